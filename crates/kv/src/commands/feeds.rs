@@ -6,7 +6,7 @@ use shards::feeds::Entry;
 use crate::data::{Expiry, KeyEvent, Stream, Value, key_slot};
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
-use crate::runtime::{Bound, CommandSpec, FEEDS_MAX, Feed, ShardRule, State, WriteContext};
+use crate::runtime::{Bound, CommandSpec, FEEDS_MAX, Feed, ShardRule, State, WriteContext, feeds};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::{DATABASE_COUNT, FeedDefinition, SourceFeed, tables, tagged_stream};
 
@@ -54,13 +54,15 @@ pub(crate) fn feed(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let is = |name: &str| args[2].eq_ignore_ascii_case(name.as_bytes());
     let state = context.state();
     match &args[3..] {
-        [name, ..] if state.merged_feed(name).is_some() && state.feeds().find(name).is_none() => {
+        [name, ..]
+            if state.feeds.merged_feed(name).is_some() && state.feeds.find(name).is_none() =>
+        {
             out.error(MERGED_MEANWHILE);
         }
         [name, options @ ..] if is("create") => create(context, name, options, out),
         [name] if is("delete") => out.integer(delete(context, name).into()),
         [] if is("list") => {
-            let feeds = || state.feeds().all().iter().filter(|it| it.has_stream());
+            let feeds = || state.feeds.all().iter().filter(|it| it.has_stream());
             out.array(feeds().count());
             feeds().for_each(|feed| describe(state, feed, out));
         }
@@ -80,10 +82,10 @@ pub(super) fn change_merged(context: &mut WriteContext<'_>, args: &[&[u8]], out:
     let database = parse_integer(database).and_then(|it| u8::try_from(it).ok());
     let database = database.filter(|it| *it < DATABASE_COUNT);
     let state = context.state();
-    let old = state.merged_feed(name).map(|it| &it.definition);
+    let old = state.feeds.merged_feed(name).map(|it| &it.definition);
     let creates = verb.eq_ignore_ascii_case(b"create");
     match database {
-        Some(database) if state.feeds().own().any(|it| it.name() == *name) => {
+        Some(database) if state.feeds.own().any(|it| it.name() == *name) => {
             match creates && repeat_own(context, database, name, options) {
                 // The client's node makes this an OK, and awaits no merged stream.
                 true => out.simple("KEPT"),
@@ -100,7 +102,7 @@ pub(super) fn change_merged(context: &mut WriteContext<'_>, args: &[&[u8]], out:
                 Some(old) => or_reply!(out, check_replacement(old, &definition, replaces)),
                 None => or_reply!(
                     out,
-                    check_new(state, name, name, state.merged_feeds().len())
+                    check_new(state, name, name, state.feeds.merged_feeds().len())
                 ),
             }
             context.define_merged_feed(name, definition);
@@ -125,7 +127,7 @@ fn repeat_own(
     options: &[&[u8]],
 ) -> bool {
     let state = context.state();
-    let old = state.feeds().find(name).map(Feed::definition);
+    let old = state.feeds.find(name).map(Feed::definition);
     let Ok((mut definition, _)) = FeedDefinition::parse(database, options) else {
         return false;
     };
@@ -149,7 +151,7 @@ fn apply_entry(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder
 fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &mut Encoder<'_>) {
     let parsed = FeedDefinition::parse(context.database_number(), options);
     let (mut definition, replaces) = or_reply!(out, parsed);
-    let old = context.state().feeds().find(name);
+    let old = context.state().feeds.find(name);
     let (stream, is_tagged) = match old {
         Some(old) => (old.name().to_vec(), old.definition().is_tagged),
         None => or_reply!(out, new_stream(context.state(), definition.database, name)),
@@ -162,7 +164,7 @@ fn create(context: &mut WriteContext<'_>, name: &[u8], options: &[&[u8]], out: &
         Some(_) if is_repeated => {}
         Some(old) => or_reply!(out, check_replacement(old, &definition, replaces)),
         None => {
-            let count = context.state().feeds().own().count();
+            let count = context.state().feeds.own().count();
             or_reply!(out, check_new(context.state(), name, &stream, count));
         }
     }
@@ -212,7 +214,7 @@ fn check_replacement(
 /// Creates the feeds that a range's source has and this shard lacks, so that they go on covering its keys.
 pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]) {
     // A restored shard may remember feeds whose streams have left it.
-    let (feeds, slots) = (context.state().feeds(), context.state().shards().slots());
+    let (feeds, slots) = (&context.state().feeds, context.state().shards().slots());
     let streams = feeds.own().filter(|it| it.definition().database == 0);
     let gone = streams.filter(|it| !slots.contains(key_slot(it.name())));
     for stream in Vec::from_iter(gone.map(|it| it.name().to_vec())) {
@@ -223,7 +225,7 @@ pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]
         let Some(home) = state
             .shards()
             .home()
-            .filter(|_| state.feeds().find(name).is_none())
+            .filter(|_| state.feeds.find(name).is_none())
         else {
             continue;
         };
@@ -231,7 +233,7 @@ pub(crate) fn adopt_feeds(context: &mut WriteContext<'_>, sources: &[SourceFeed]
         let stream = tagged_stream(name, home);
         let known = context.entry(&stream);
         let is_free = known.is_none_or(|it| it.value.is::<Stream>() && it.expire_at().is_none());
-        if is_free && state.feeds().own().count() < FEEDS_MAX {
+        if is_free && state.feeds.own().count() < FEEDS_MAX {
             let mut definition = source.definition.clone();
             (definition.database, definition.is_tagged) = (0, true);
             define(context, &stream, &definition);
@@ -257,7 +259,7 @@ fn new_stream(state: &State, database: u8, name: &[u8]) -> Result<(Vec<u8>, bool
 
 fn define(context: &mut WriteContext<'_>, stream: &[u8], definition: &FeedDefinition) {
     context.put(&tables::FEEDS, stream, definition);
-    context.state_mut().reload_feeds();
+    feeds::reload(context.state_mut());
     if !context.exists(stream) {
         let (event, value) = (KeyEvent::Stream("feed-create"), Stream::default());
         context.set(event, stream, Value::from(value), Expiry::Clear);
@@ -290,14 +292,14 @@ fn check_new(state: &State, name: &[u8], stream: &[u8], count: usize) -> Result<
 
 /// Returns true if the feed existed.
 fn delete(context: &mut WriteContext<'_>, name: &[u8]) -> bool {
-    let Some(feed) = context.state().feeds().find(name) else {
+    let Some(feed) = context.state().feeds.find(name) else {
         return false;
     };
     // The name is still reserved, so no other feed reports this removal.
     let (database, stream) = (feed.definition().database, feed.name().to_vec());
     context.in_database(database).remove(KeyEvent::DEL, &stream);
     context.delete(&tables::FEEDS, &stream[..]);
-    context.state_mut().reload_feeds();
+    feeds::reload(context.state_mut());
     true
 }
 
@@ -310,7 +312,7 @@ fn describe(state: &State, feed: &Feed, out: &mut Encoder<'_>) {
     let numbers = [
         ("maxlen", definition.length_max),
         ("maxage", definition.age_seconds_max),
-        ("maxbytes", state.feed_bytes_max(definition)),
+        ("maxbytes", feeds::feed_bytes_max(state, definition)),
         ("values", definition.value_bytes_max),
         ("length", stream.len() as u64),
     ];

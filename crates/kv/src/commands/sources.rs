@@ -94,8 +94,8 @@ fn parse(host: &[u8], port: &[u8], slots: Slots) -> Result<Named, &'static str> 
 /// A new source inherits the position of the old one with the same slots. So a replica that has
 /// replaced its master continues without a full copy. A working link is left alone.
 fn replace_sources(context: &mut WriteContext<'_>, named: Vec<Named>) {
-    let old = context.state().sources().to_vec();
-    let first_phase = match context.state().has_copied() {
+    let old = context.state().following.sources().to_vec();
+    let first_phase = match context.state().following.has_copied() {
         true => Phase::Clearing,
         false => Phase::Waiting,
     };
@@ -183,7 +183,7 @@ pub(super) fn parse_login<'a>(pairs: &[&'a [u8]]) -> Result<Vec<(String, &'a [u8
 
 /// `QUORATE SOURCES`
 pub(crate) fn list(context: &ReadContext<'_>, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let sources = context.state().sources();
+    let sources = context.state().following.sources();
     out.array(sources.len());
     for source in sources {
         let Progress { phase, link, .. } = &source.progress;
@@ -240,13 +240,20 @@ pub(crate) fn report(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
 
 /// Executes a [`STEP`](crate::following::STEP).
 pub(crate) fn step(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let open = context.state().open_step().map(|step| step.source);
+    let open = context
+        .state()
+        .following
+        .open_step()
+        .map(|step| step.source);
     match (open, args) {
         (Some(index), [_, b"CLEAR", _]) => clear(context, index),
         (Some(_), [_, b"EXTEND", key, payload]) => return dump::extend(context, key, payload, out),
         (Some(_), [_, b"JSON", digits]) if context.feature_level() >= levels::JSON_PATH_RULES => {
             let version = parse_integer(digits).and_then(|it| it.try_into().ok());
-            context.state_mut().set_source_json_version(version);
+            context
+                .state_mut()
+                .following
+                .set_source_json_version(version);
         }
         (Some(_), _) => return out.error(errors::SYNTAX),
         (None, _) if !context.state().is_in_transaction() => return out.error(errors::SYNTAX),
@@ -279,7 +286,7 @@ fn advance(context: &mut WriteContext<'_>, args: &[&[u8]]) -> Option<(usize, u64
 fn clear(context: &mut WriteContext<'_>, index: usize) {
     let stored = tables::SOURCES.get(context.state().system(), &(index as u64));
     let Some(mut source) = stored else { return };
-    let mut others = context.state().sources().iter().enumerate();
+    let mut others = context.state().following.sources().iter().enumerate();
     let is_first = others.all(|(other, it)| {
         other == index || matches!(it.progress.phase, Phase::Waiting | Phase::Clearing)
     });
@@ -312,7 +319,7 @@ fn first_keys(state: &State, slots: &Slots) -> Vec<(u8, Key)> {
             let end = Position::of_slot(range.last() + 1);
             let entries = keys.entries_from(first);
             let entries = entries.take_while(|(position, _)| end.is_none_or(|end| *position < end));
-            let entries = entries.filter(|(_, entry)| !state.feeds().is_stream(number, entry.key));
+            let entries = entries.filter(|(_, entry)| !state.feeds.is_stream(number, entry.key));
             let entries = entries.take(CLEARED_KEYS_MAX - found.len());
             found.extend(entries.map(|(_, entry)| (number, Key::new(entry.key))));
         }

@@ -12,8 +12,9 @@ use resp::Encoder;
 
 use super::budget::Budget;
 use super::changes::Change;
-use super::feeds::DatabaseChange;
+use super::feeds::{self, DatabaseChange};
 use super::indexes::{Asked, Extent};
+use super::loans;
 use super::local::Local;
 use super::state::State;
 use super::unpacked::{StateMut, Unpacked};
@@ -248,7 +249,7 @@ impl<'a> ReadContext<'a> {
         charge_key(key);
         let mut entry = self.database().raw(key);
         if entry.is_none() && self.state.loans.is_in_use() && self.database == 0 {
-            entry = self.state.readable_copy(key);
+            entry = loans::readable_copy(self.state, key);
         }
         let entry = entry.filter(|entry| self.shows(*entry));
         if let (Some(entry), Some(budget)) = (entry, self.budget) {
@@ -685,7 +686,7 @@ impl<'a> WriteContext<'a> {
         if event != KeyEvent::Hidden {
             self.state.waits.note_change(self.database, key);
             if !self.state.feeds.is_empty() {
-                self.state.stage_change(event, self.database, key, None);
+                feeds::stage_change(&mut self.state, event, self.database, key, None);
             }
             self.raise(event, key);
         }
@@ -696,7 +697,13 @@ impl<'a> WriteContext<'a> {
         if event != KeyEvent::Hidden {
             self.state.waits.note_change(self.database, &entry.key);
             if !self.state.feeds.is_empty() {
-                (self.state).stage_change(event, self.database, &entry.key, Some(entry.view()));
+                feeds::stage_change(
+                    &mut self.state,
+                    event,
+                    self.database,
+                    &entry.key,
+                    Some(entry.view()),
+                );
             }
             self.raise(event, &entry.key);
         }
@@ -711,7 +718,7 @@ impl<'a> WriteContext<'a> {
 
     /// Reports that whole databases have changed.
     pub(crate) fn notify_databases(&mut self, change: DatabaseChange) {
-        self.state.stage_database_change(change);
+        self.state.feeds.stage_database_change(change);
         self.in_database(0).raise(KeyEvent::Databases, b"");
     }
 

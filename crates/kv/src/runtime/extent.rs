@@ -15,7 +15,7 @@ impl State {
             Extent::Slots(slots) => Extent::Slots(slots.within(self.shards().slots())),
             Extent::Keys(keys) => Extent::Keys(
                 keys.iter()
-                    .filter(|it| self.has_place_for(it))
+                    .filter(|it| self.loans.has_place_for(self.shards(), it))
                     .cloned()
                     .collect(),
             ),

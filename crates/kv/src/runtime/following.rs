@@ -53,6 +53,46 @@ impl Following {
             ..Following::default()
         }
     }
+
+    pub(crate) fn begin_replay(&mut self) {
+        self.is_replaying = true;
+    }
+
+    pub(crate) fn set_source_json_version(&mut self, version: Option<u32>) {
+        self.json_version = version;
+    }
+
+    pub(super) fn source_json_version(&self) -> Option<u32> {
+        self.json_version
+    }
+
+    /// Returns true if a Redis has run the current write already, and has rewritten it for replicas.
+    pub(crate) fn repeats_redis(&self) -> bool {
+        self.step.is_some() || self.is_replaying
+    }
+
+    pub(crate) fn open_step_mut(&mut self) -> Option<&mut OpenStep> {
+        self.step.as_mut()
+    }
+
+    pub(crate) fn open_step(&self) -> Option<&OpenStep> {
+        self.step.as_ref()
+    }
+
+    pub(crate) fn sources(&self) -> &[Source] {
+        &self.sources
+    }
+
+    /// Returns true if a source has replaced keys of the cluster.
+    pub(crate) fn has_copied(&self) -> bool {
+        let mut sources = self.sources().iter();
+        sources.any(|source| source.progress.phase != Phase::Waiting)
+    }
+
+    pub(crate) fn step_failure(&self, source: usize, token: u64) -> Option<&str> {
+        let (failed, reason) = self.failures.get(&source)?;
+        (*failed == token).then_some(reason)
+    }
 }
 
 impl State {
@@ -88,31 +128,6 @@ impl State {
         }
     }
 
-    pub(crate) fn begin_replay(&mut self) {
-        self.following.is_replaying = true;
-    }
-
-    pub(crate) fn set_source_json_version(&mut self, version: Option<u32>) {
-        self.following.json_version = version;
-    }
-
-    pub(crate) fn source_json_version(&self) -> Option<u32> {
-        self.following.json_version
-    }
-
-    /// Returns true if a Redis has run the current write already, and has rewritten it for replicas.
-    pub(crate) fn repeats_redis(&self) -> bool {
-        self.following.step.is_some() || self.following.is_replaying
-    }
-
-    pub(crate) fn open_step_mut(&mut self) -> Option<&mut OpenStep> {
-        self.following.step.as_mut()
-    }
-
-    pub(crate) fn open_step(&self) -> Option<&OpenStep> {
-        self.following.step.as_ref()
-    }
-
     #[inline]
     pub(crate) fn follows(&self) -> bool {
         !self.following.sources.is_empty()
@@ -123,16 +138,6 @@ impl State {
         self.following.is_loading
     }
 
-    pub(crate) fn sources(&self) -> &[Source] {
-        &self.following.sources
-    }
-
-    /// Returns true if a source has replaced keys of the cluster.
-    pub(crate) fn has_copied(&self) -> bool {
-        let mut sources = self.sources().iter();
-        sources.any(|source| source.progress.phase != Phase::Waiting)
-    }
-
     /// Returns true if the cluster follows, and this command of a client would change its data.
     #[inline]
     pub(crate) fn is_read_only_for(&self, spec: &CommandSpec) -> bool {
@@ -141,10 +146,5 @@ impl State {
             && spec.flags.contains(CommandFlags::WRITE)
             && spec.is_data_write()
             && spec.id != FEED_COMMAND
-    }
-
-    pub(crate) fn step_failure(&self, source: usize, token: u64) -> Option<&str> {
-        let (failed, reason) = self.following.failures.get(&source)?;
-        (*failed == token).then_some(reason)
     }
 }

@@ -31,7 +31,7 @@ mod command;
 mod common;
 mod context;
 mod extent;
-mod feeds;
+pub(crate) mod feeds;
 mod following;
 pub(crate) mod indexes;
 mod journal;

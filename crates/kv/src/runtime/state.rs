@@ -8,10 +8,10 @@ use siphasher::sip::SipHasher13;
 
 use super::changes::Changes;
 use super::command::CommandTable;
-use super::feeds::{Feeds, Listed};
+use super::feeds::{self, Feeds, Listed};
 use super::following::Following;
 use super::indexes::Indexes;
-use super::loans::Loans;
+use super::loans::{self, Loans};
 use super::local::Recorder;
 use super::memory::MemoryLimit;
 use super::scripts::PausedScript;
@@ -95,8 +95,8 @@ pub(crate) struct State {
     pub(super) work: Work,
     pub(super) unit: Unit,
     pub(super) memory: MemoryLimit,
-    pub(super) following: Following,
-    pub(super) feeds: Feeds,
+    pub(crate) following: Following,
+    pub(crate) feeds: Feeds,
     pub(super) shards: shards::State,
     pub(crate) loans: Loans,
     pub(crate) indexes: Indexes,
@@ -225,12 +225,13 @@ impl State {
                 return;
             };
             self.waits.note_change(number, &first.key);
-            let feed_cost = self.stage_removal(first.events, number, &first.key, first.removed);
+            let feed_cost =
+                feeds::stage_removal(self, first.events, number, &first.key, first.removed);
             left = left.saturating_sub(first.count + feed_cost);
             let events = first.events.iter();
             let events = events.map(|event| (*event, number, first.key.clone()));
             expired.extend(events);
-            self.append_to_feeds(&mut Listed(expired), false);
+            feeds::append(self, &mut Listed(expired), false);
             self.release_changes();
         }
     }
@@ -288,7 +289,7 @@ impl State {
     /// Removes all keys of some databases, except the streams of feeds and borrowed keys. A small data set is
     /// freed at once.
     pub(crate) fn flush(&mut self, databases: impl IntoIterator<Item = u8>) {
-        self.record_results_beside_feeds();
+        feeds::record_results(self);
         let mut flush = Flush {
             index: self.applied,
             time_ms: self.time_ms,
@@ -297,7 +298,10 @@ impl State {
         };
         for (place, number) in databases.into_iter().enumerate() {
             self.waits.note_changes(number);
-            let (streams, borrowed) = (self.feed_streams(number), self.borrowed_entries(number));
+            let (streams, borrowed) = (
+                feeds::streams(self, number),
+                loans::borrowed_entries(self, number),
+            );
             let kept = || streams.iter().chain(&borrowed);
             let database = &mut self.databases[usize::from(number)];
             // The first keys are freed at once.
@@ -311,7 +315,7 @@ impl State {
                 Some(journal) => journal.flush(number, database, bytes - kept_bytes),
                 None => database.clear(),
             }
-            self.end_flush(number, streams);
+            feeds::end_flush(self, number, streams);
             for entry in borrowed {
                 let key = entry.key.clone();
                 self.database_mut(number).restore(&key, Some(entry));
@@ -338,7 +342,7 @@ impl State {
         self.record_result(first, |changes| {
             changes.command_with(&[b"SWAPDB"], [first, second].map(|it| it.to_string()));
         });
-        self.unswap_feeds(first, second);
+        feeds::unswap(self, first, second);
     }
 
     pub(crate) fn reload_settings(&mut self) {

@@ -2,6 +2,7 @@
 
 use super::budget::{Budget, Estimate, Limit};
 use super::context::Effects;
+use super::feeds;
 use super::journal::Journal;
 use super::state::State;
 use crate::work::steps;
@@ -84,7 +85,7 @@ impl State {
             (self.unit.budget, self.unit.journal) = (None, None);
             self.release_changes();
         }
-        self.append_to_feeds(effects, may_pause)
+        feeds::append(self, effects, may_pause)
     }
 
     /// Puts back what the unit has changed. Returns false if that takes another turn.
@@ -117,7 +118,7 @@ impl State {
                 (
                     self.data_bytes(),
                     self.feeds.staged_bytes(),
-                    self.feeds_give_way(),
+                    feeds::give_way(self.feature_level()),
                 ),
                 journal,
                 is_single,

@@ -44,7 +44,9 @@ impl Store {
         let found = Vec::from_iter(keys.iter().filter(|key| {
             let entry = context.database().raw(key);
             entry.is_some_and(|it| {
-                self.state.has_place_for(key) && selection.takes_type(it) && context.shows(it)
+                self.state.loans.has_place_for(self.state.shards(), key)
+                    && selection.takes_type(it)
+                    && context.shows(it)
             })
         }));
         out.array(found.len());

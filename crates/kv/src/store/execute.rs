@@ -9,7 +9,7 @@ use crate::commands::{SHARD_LOAN, SHARD_STEP};
 use crate::runtime::routing::{Need, need};
 use crate::runtime::{
     CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint, Handler, Trace, WriteOutcome,
-    error_text,
+    error_text, loans,
 };
 use crate::syntax::errors;
 use crate::system::{DATABASE_COUNT, MAXMEMORY_POLICY};
@@ -134,7 +134,7 @@ impl Store {
 
     #[cold]
     fn refuse_write(&mut self, error: String, out: &mut Encoder<'_>) -> WriteOutcome {
-        self.state.fence();
+        loans::fence(&mut self.state);
         // A transaction is checked before it begins, except for the keys that the patterns of SORT name.
         if self.state.is_in_transaction() && self.state.budget().is_some() && self.allows_crossing()
         {
@@ -219,7 +219,7 @@ impl Store {
 
     /// Returns the footprint that every write has: the streams of the feeds.
     pub fn footprint(&self) -> Footprint {
-        Footprint::of_keys(self.state.feeds().all().iter().map(Feed::name))
+        Footprint::of_keys(self.state.feeds.all().iter().map(Feed::name))
     }
 
     /// Sets the paused native command aside, so that reads of other keys can run. Call

@@ -19,7 +19,7 @@ impl Store {
     /// Returns the servers that the cluster follows. A step that is still being applied does not show.
     #[inline]
     pub fn sources(&self) -> &[Source] {
-        self.state.sources()
+        self.state.following.sources()
     }
 
     /// Returns true while a full copy is incomplete.
@@ -34,7 +34,7 @@ impl Store {
 
     /// Returns the reason why the step that would have given `token` to a source was undone.
     pub fn step_failure(&self, source: usize, token: u64) -> Option<&str> {
-        self.state.step_failure(source, token)
+        self.state.following.step_failure(source, token)
     }
 
     /// Names the Redis that has written the file which this store replays, such as `7.4.1`.
@@ -46,7 +46,7 @@ impl Store {
             (Some(Ok(major)), Some(Ok(minor))) => Some(10_000 * major + 100 * minor),
             _ => None,
         };
-        self.state.set_source_json_version(version);
+        self.state.following.set_source_json_version(version);
     }
 
     #[cold]
@@ -58,7 +58,7 @@ impl Store {
         effects: &mut dyn Effects,
         out: &mut Encoder<'_>,
     ) -> WriteOutcome {
-        if self.state.open_step().is_some() {
+        if self.state.following.open_step().is_some() {
             let outcome = self.write_of_source(spec, database, args, effects);
             if outcome == WriteOutcome::Stopped {
                 let failure = format!("{}: {}", describe(spec, args), self.take_stop_error());
@@ -84,7 +84,9 @@ impl Store {
         args: &[&[u8]],
         effects: &mut dyn Effects,
     ) -> WriteOutcome {
-        let step = self.state.open_step_mut().expect("a step is open");
+        let step = (self.state.following)
+            .open_step_mut()
+            .expect("a step is open");
         let (source, mut reply) = (step.source, std::mem::take(&mut step.reply));
         let slots = &self.sources()[source].slots;
         let is_master_of_cluster = !slots.is_all();
@@ -107,7 +109,10 @@ impl Store {
             reply.clear();
         }
         reply.shrink_to(REPLY_BYTES_MAX);
-        self.state.open_step_mut().expect("a step is open").reply = reply;
+        (self.state.following)
+            .open_step_mut()
+            .expect("a step is open")
+            .reply = reply;
         outcome
     }
 

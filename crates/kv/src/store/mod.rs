@@ -199,7 +199,7 @@ impl Store {
     /// is not replicated.
     #[must_use]
     pub fn replaying_redis(mut self) -> Self {
-        self.state.begin_replay();
+        self.state.following.begin_replay();
         self
     }
 

@@ -74,7 +74,7 @@ impl Store {
 
     /// Measures the feeds whose streams are in this store.
     pub fn feed_figures(&self) -> Vec<FeedFigures> {
-        let feeds = (1..).zip(self.state.feeds().all());
+        let feeds = (1..).zip(self.state.feeds.all());
         let feeds = feeds.filter(|(_, feed)| feed.has_stream());
         // A paused command must not pay for this.
         meter::free(|| Vec::from_iter(feeds.map(|(number, feed)| self.measure_feed(number, feed))))

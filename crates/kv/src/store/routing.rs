@@ -7,10 +7,10 @@ use shards::{Route, Standing};
 
 use super::Store;
 use crate::commands::changes_common_state;
-use crate::runtime::CommandSpec;
 use crate::runtime::routing::{
     Listing, Misses, Need, Reach, Refusal, deletes_documents, names_channels, need,
 };
+use crate::runtime::{CommandSpec, loans};
 
 /// Marks the watched version of an absent key. No log position reaches this bit.
 const ABSENT: u64 = 1 << 62;
@@ -79,12 +79,12 @@ impl Store {
 
     /// Returns the reply to an operation with these keys, unless this shard serves them all.
     pub fn reach_error(&self, reach: &Reach<'_>, is_relayed: bool) -> Option<String> {
-        if let Err(refusal) = self.state.check_counts(reach) {
+        if let Err(refusal) = loans::check_counts(self.state.feature_level(), reach) {
             return Some(refusal.to_string());
         }
         let mut misses = Misses::default();
-        self.state.find_misses(reach, reach.crosses(), &mut misses);
-        self.state.miss_error(&misses, is_relayed)
+        loans::find_misses(&self.state, reach, reach.crosses(), &mut misses);
+        loans::miss_error(&self.state, &misses, is_relayed)
     }
 
     /// Returns the reply to a shard that is asked for databases 1 to 15, but is not the first.
@@ -106,24 +106,24 @@ impl Store {
     /// Returns true if the record must not run, because an earlier one of its chain was refused.
     #[inline]
     pub fn begin_chain(&mut self, chain: u64, listed: &[u8]) -> bool {
-        self.state.begin_chain(chain, listed)
+        loans::begin_chain(&mut self.state, chain, listed)
     }
 
     /// Returns the facts that a relay needs beside this shard's reply to KEYS.
     pub fn listing(&self, pattern: &[u8]) -> Listing {
-        self.state.listing(pattern)
+        self.state.loans.listing(self.state.shards(), pattern)
     }
 
     /// Refuses the rest of the current record's chain.
     #[doc(hidden)]
     pub fn fence_chain(&mut self) {
-        self.state.fence();
+        loans::fence(&mut self.state);
     }
 
     /// Refuses the rest of the chain if this shard does not serve a read of it. A write does that itself.
     pub fn check_read_in_chain(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]]) {
         if self.route_error_for(true, spec, database, args).is_some() {
-            self.state.fence();
+            loans::fence(&mut self.state);
         }
     }
 
@@ -196,8 +196,8 @@ impl Store {
             Err(refusal) => return Some(refusal.to_string()),
         };
         let mut misses = Misses::default();
-        match self.state.find_misses_of(command, crosses, &mut misses) {
-            Ok(()) => self.state.miss_error(&misses, is_relayed),
+        match loans::find_misses_of(&self.state, command, crosses, &mut misses) {
+            Ok(()) => loans::miss_error(&self.state, &misses, is_relayed),
             Err(refusal) => Some(refusal.to_string()),
         }
     }

@@ -255,7 +255,10 @@ fn prepare(
         (database, args),
         source.map_or(0, |it| it.value.data_bytes()),
     );
-    let (seed, attempt) = state.begin_attempt(only_reads, seed);
+    let (seed, attempt) =
+        state
+            .loans
+            .begin_attempt(state.shards(), state.feature_level(), only_reads, seed);
     let mut engine = catalogue.engine(&found.library, system)?;
     set_level(&mut engine, state.feature_level());
     engine.start_function(

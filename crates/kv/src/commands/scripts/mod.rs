@@ -225,7 +225,12 @@ fn prepare(
             return None;
         }
     };
-    let (seed, attempt) = state.begin_attempt(call.only_reads, call.seed);
+    let (seed, attempt) = state.loans.begin_attempt(
+        state.shards(),
+        state.feature_level(),
+        call.only_reads,
+        call.seed,
+    );
     // Only the turn counts the compiling, because other nodes may have the program already.
     let source = || {
         let source = source();

@@ -54,7 +54,7 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let catalogue = &state.indexes.catalogue;
     let exists = catalogue.find(&name).is_some();
     // Each master of a followed cluster sends the definition, and the latest one counts.
-    if exists && (catalogue.is_alias(&name) || !state.repeats_redis()) {
+    if exists && (catalogue.is_alias(&name) || !state.following.repeats_redis()) {
         return out.error("Index already exists");
     } else if !exists && catalogue.definitions().len() >= NAMES_MAX {
         return out.error(too_many(&format!("{NAMES_MAX} indexes")));
@@ -79,7 +79,7 @@ pub(super) fn alter(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         [_, word, name, ..] if word.eq_ignore_ascii_case(b"as") => name,
         _ => args[4],
     };
-    if context.state().repeats_redis() && definition.position(first_name).is_some() {
+    if context.state().following.repeats_redis() && definition.position(first_name).is_some() {
         return out.ok();
     }
     store(
@@ -94,7 +94,7 @@ pub(super) fn alter(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
 /// Refuses a command whose index or alias does not exist. One that repeats a Redis succeeds: another master has
 /// removed the name, or the index was skipped.
 fn lack(context: &WriteContext<'_>, error: &str, out: &mut Encoder<'_>) {
-    match context.state().repeats_redis() {
+    match context.state().following.repeats_redis() {
         true => out.ok(),
         false => out.error(error),
     }
@@ -201,7 +201,7 @@ pub(super) fn drop_index(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
 pub(super) fn add_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let alias = IndexName::new(context.database_number(), args[1]);
     let state = context.state();
-    match state.indexes.catalogue.is_alias(&alias) && !state.repeats_redis() {
+    match state.indexes.catalogue.is_alias(&alias) && !state.following.repeats_redis() {
         true => out.error("Alias already exists"),
         false => update_alias(context, args, out),
     }
@@ -213,7 +213,7 @@ pub(super) fn update_alias(context: &mut WriteContext<'_>, args: &[&[u8]], out: 
     let (alias, catalogue) = (IndexName::new(number, args[1]), &state.indexes.catalogue);
     let target = find(state, number, args[2]).filter(|(name, _)| name.name() == args[2]);
     let Some((name, definition)) = target else {
-        if state.repeats_redis() {
+        if state.following.repeats_redis() {
             // The alias now names a skipped index, so it must not keep its old one.
             context.set_alias(alias, None);
         }

@@ -19,6 +19,7 @@ use self::buffer::Buffer;
 use super::command::{CommandSpec, Propagation, WriteHandler, command_keys};
 use super::context::WriteContext;
 use super::state::State;
+use super::{feeds, loans};
 use crate::system::{SYSTEM_DATABASE, source_of, tables};
 use crate::work::meter;
 
@@ -139,7 +140,7 @@ impl WriteContext<'_> {
         out: &mut Encoder<'_>,
     ) {
         let database = self.database_number();
-        if let Some(error) = self.state().feed_refusal(spec, database, args) {
+        if let Some(error) = feeds::refusal(self.state(), spec, database, args) {
             return out.error(error);
         } else if !self.is_recording() {
             return handler(self, args, out);
@@ -219,7 +220,7 @@ impl State {
 
     /// Records the state of a key of database 0 that a loan has brought, kept or taken away.
     pub(crate) fn record_loan(&mut self, key: &[u8]) {
-        if self.changes.is_recording && !self.has_stub(key) {
+        if self.changes.is_recording && !loans::has_stub(self, key) {
             self.record(0, |changes| changes.value(key));
         }
     }

@@ -3,7 +3,8 @@
 use shards::feeds::Role;
 use smallvec::SmallVec;
 
-use super::pressure::{displacing_bytes_max, entry_bytes};
+use super::outbox::append_merged;
+use super::pressure::{displaces_entries, displacing_bytes_max, entry_bytes};
 use super::stage::{After, Copied, ENTRY_STEPS, Staged};
 use super::{Feed, members};
 use crate::data::values::stream::StreamId;
@@ -65,173 +66,171 @@ impl Effects for Listed<'_> {
     }
 }
 
-impl State {
-    /// Appends the changes of a unit that can no longer be undone. Returns false if that takes
-    /// another turn.
-    #[inline]
-    pub(crate) fn append_to_feeds(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
-        !self.feeds.has_staged() || self.unit.is_open() || self.append_staged(effects, may_pause)
-    }
+/// Appends the changes of a unit that can no longer be undone. Returns false if that takes
+/// another turn.
+#[inline]
+pub(crate) fn append(state: &mut State, effects: &mut dyn Effects, may_pause: bool) -> bool {
+    !state.feeds.has_staged() || state.unit.is_open() || append_staged(state, effects, may_pause)
+}
 
-    #[inline(never)]
-    fn append_staged(&mut self, effects: &mut dyn Effects, may_pause: bool) -> bool {
-        // The writer did not change the streams itself, so its NOLOOP must not hide them.
-        effects.command_done();
-        let allowed = self.work.elements_left(ENTRY_STEPS as u64, may_pause);
-        let (mut list, mut steps) = (std::mem::take(&mut self.feeds.list), 0);
-        while steps / ENTRY_STEPS < allowed
-            && let Some(change) = self.feeds.staged.pop_front()
-        {
-            let displaces = self.displaces_entries(&list);
-            for feed in members(&mut list, change.feeds) {
-                let bytes = change.entry_bytes(feed.definition.value_bytes_max);
-                steps += ENTRY_STEPS + bytes / STORED_BYTES_PER_STEP;
-                feed.staged_count -= 1;
-                // The unit has paid for the entry when it staged the change.
-                meter::free(|| self.append_change(feed, &change, displaces));
-                let is_in_stream = feed.merged.is_none_or(|(_, role)| role == Role::Appends);
-                if feed.staged_count == 0 && is_in_stream {
-                    let database = feed.definition.database;
-                    self.waits.note_feed_change(database, &feed.name);
-                    effects.key_event(APPENDED, database, &feed.name);
+#[inline(never)]
+fn append_staged(state: &mut State, effects: &mut dyn Effects, may_pause: bool) -> bool {
+    // The writer did not change the streams itself, so its NOLOOP must not hide them.
+    effects.command_done();
+    let allowed = state.work.elements_left(ENTRY_STEPS as u64, may_pause);
+    let (mut list, mut steps) = (std::mem::take(&mut state.feeds.list), 0);
+    while steps / ENTRY_STEPS < allowed
+        && let Some(change) = state.feeds.staged.pop_front()
+    {
+        let displaces = displaces_entries(state, &list);
+        for feed in members(&mut list, change.feeds) {
+            let bytes = change.entry_bytes(feed.definition.value_bytes_max);
+            steps += ENTRY_STEPS + bytes / STORED_BYTES_PER_STEP;
+            feed.staged_count -= 1;
+            // The unit has paid for the entry when it staged the change.
+            meter::free(|| append_change(state, feed, &change, displaces));
+            let is_in_stream = feed.merged.is_none_or(|(_, role)| role == Role::Appends);
+            if feed.staged_count == 0 && is_in_stream {
+                let database = feed.definition.database;
+                state.waits.note_feed_change(database, &feed.name);
+                effects.key_event(APPENDED, database, &feed.name);
+            }
+        }
+    }
+    state.feeds.list = list;
+    if state.feeds.has_staged() {
+        state.work.spend(steps as u64);
+        return false;
+    }
+    state.feeds.staged_bytes = 0;
+    state.feeds.staged.shrink_to(KEPT_CHANGES);
+    state.release_changes();
+    true
+}
+
+/// Appends the entry of one change to one feed.
+fn append_change(state: &mut State, feed: &Feed, change: &Staged, displaces: bool) {
+    let [mut database, mut position, mut number] = [itoa::Buffer::new(); 3];
+    let database = database.format(change.database.map_or(-1, i16::from));
+    let end: &[u8] = if feed.staged_count == 0 { b"1" } else { b"0" };
+    let slots;
+    let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&[
+        b"key",
+        &change.key,
+        b"db",
+        database.as_bytes(),
+        b"event",
+        change.event.as_bytes(),
+        b"position",
+        position.format(state.applied()).as_bytes(),
+        b"end",
+        end,
+    ]);
+    let value_bytes_max = feed.definition.value_bytes_max;
+    match &change.after {
+        After::Swapped(other) => {
+            fields.extend_from_slice(&[b"with", number.format(*other).as_bytes()]);
+        }
+        After::Arrived(arrival) => {
+            slots = arrival.0.to_string();
+            fields.extend_from_slice(&[b"slots", slots.as_bytes()]);
+            if let Some(source) = &arrival.1 {
+                let (stream, id) = (&source.stream[..], &source.last_id[..]);
+                fields.extend_from_slice(&[b"from", stream, b"from-id", id]);
+            }
+        }
+        After::Absent if value_bytes_max > 0 => fields.extend_from_slice(&[b"type", b"none"]),
+        After::Present(content) | After::Removed(content) if value_bytes_max > 0 => {
+            let mut names = &NEW;
+            if matches!(change.after, After::Removed(_)) {
+                fields.extend_from_slice(&[b"type", b"none"]);
+                names = &OLD;
+            }
+            let (type_name, expiry) = (content.type_name, number.format(content.expiry_ms));
+            fields.extend([
+                names.kind,
+                type_name.as_bytes(),
+                names.expires,
+                expiry.as_bytes(),
+            ]);
+            match content.value(value_bytes_max) {
+                None => fields.extend_from_slice(&[names.omitted, b"1"]),
+                Some(Copied::Payload(payload)) => fields.extend([names.value, payload]),
+                Some(Copied::String(string)) => {
+                    return string.with_bytes(|bytes| {
+                        let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&fields);
+                        fields.extend_from_slice(&[names.value, bytes]);
+                        append_entry(state, feed, &fields, displaces);
+                    });
                 }
             }
         }
-        self.feeds.list = list;
-        if self.feeds.has_staged() {
-            self.work.spend(steps as u64);
-            return false;
-        }
-        self.feeds.staged_bytes = 0;
-        self.feeds.staged.shrink_to(KEPT_CHANGES);
-        self.release_changes();
-        true
+        After::Unknown | After::Absent | After::Present(_) | After::Removed(_) => {}
     }
+    append_entry(state, feed, &fields, displaces);
+}
 
-    /// Appends the entry of one change to one feed.
-    fn append_change(&mut self, feed: &Feed, change: &Staged, displaces: bool) {
-        let [mut database, mut position, mut number] = [itoa::Buffer::new(); 3];
-        let database = database.format(change.database.map_or(-1, i16::from));
-        let end: &[u8] = if feed.staged_count == 0 { b"1" } else { b"0" };
-        let slots;
-        let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&[
-            b"key",
-            &change.key,
-            b"db",
-            database.as_bytes(),
-            b"event",
-            change.event.as_bytes(),
-            b"position",
-            position.format(self.applied()).as_bytes(),
-            b"end",
-            end,
-        ]);
-        let value_bytes_max = feed.definition.value_bytes_max;
-        match &change.after {
-            After::Swapped(other) => {
-                fields.extend_from_slice(&[b"with", number.format(*other).as_bytes()]);
-            }
-            After::Arrived(arrival) => {
-                slots = arrival.0.to_string();
-                fields.extend_from_slice(&[b"slots", slots.as_bytes()]);
-                if let Some(source) = &arrival.1 {
-                    let (stream, id) = (&source.stream[..], &source.last_id[..]);
-                    fields.extend_from_slice(&[b"from", stream, b"from-id", id]);
-                }
-            }
-            After::Absent if value_bytes_max > 0 => fields.extend_from_slice(&[b"type", b"none"]),
-            After::Present(content) | After::Removed(content) if value_bytes_max > 0 => {
-                let mut names = &NEW;
-                if matches!(change.after, After::Removed(_)) {
-                    fields.extend_from_slice(&[b"type", b"none"]);
-                    names = &OLD;
-                }
-                let (type_name, expiry) = (content.type_name, number.format(content.expiry_ms));
-                fields.extend([
-                    names.kind,
-                    type_name.as_bytes(),
-                    names.expires,
-                    expiry.as_bytes(),
-                ]);
-                match content.value(value_bytes_max) {
-                    None => fields.extend_from_slice(&[names.omitted, b"1"]),
-                    Some(Copied::Payload(payload)) => fields.extend([names.value, payload]),
-                    Some(Copied::String(string)) => {
-                        return string.with_bytes(|bytes| {
-                            let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&fields);
-                            fields.extend_from_slice(&[names.value, bytes]);
-                            self.append_entry(feed, &fields, displaces);
-                        });
-                    }
-                }
-            }
-            After::Unknown | After::Absent | After::Present(_) | After::Removed(_) => {}
-        }
-        self.append_entry(feed, &fields, displaces);
+fn append_entry(state: &mut State, feed: &Feed, fields: &[&[u8]], displaces: bool) {
+    match feed.merged {
+        None => append_to_stream(state, feed, fields, displaces, false),
+        Some(_) => append_merged(state, feed, fields, displaces),
     }
+}
 
-    fn append_entry(&mut self, feed: &Feed, fields: &[&[u8]], displaces: bool) {
-        match feed.merged {
-            None => self.append_to_stream(feed, fields, displaces, false),
-            Some(_) => self.append_merged(feed, fields, displaces),
-        }
+/// Adds an entry to a feed's stream, and trims the stream. With `displaces`, the stream does not grow.
+/// With `jumps`, the entry leaves one number out.
+pub(super) fn append_to_stream(
+    state: &mut State,
+    feed: &Feed,
+    fields: &[&[u8]],
+    displaces: bool,
+    jumps: bool,
+) {
+    let (number, name) = (feed.definition.database, &feed.name);
+    let (version, time_ms) = (state.current_version(), state.time_ms());
+    let bytes_max = feed_bytes_max(state, &feed.definition);
+    let database = state.database_mut(number);
+    let updated = database.update(name, version, time_ms, |stream: &mut Stream| {
+        // The sequence number never starts again, so a reader can count the entries it has missed.
+        let last = stream.counters().last_id;
+        let sequence = last.sequence() + 1 + u64::from(jumps);
+        let id = StreamId::new(time_ms.max(last.time_ms()), sequence);
+        let kept_bytes = displaces.then(|| displacing_bytes_max(stream));
+        stream.push(id, fields);
+        let displaced = kept_bytes.map_or(0, |bytes| excess_by_bytes(stream, bytes, 0));
+        let count = excess(stream, &feed.definition, bytes_max, time_ms).max(displaced);
+        // The newest entry stays: it shows a reader the gap.
+        let count = count.min(stream.len() - 1);
+        let trimmed = (count > 0).then(|| (stream.remove_first(count), stream.len()));
+        ((id, trimmed), Some(APPENDED))
+    });
+    let Some((id, trimmed)) = updated.map(|updated| updated.result) else {
+        return;
+    };
+    let length = trimmed.map(|(garbage, length)| {
+        database.discard(garbage);
+        length
+    });
+    state.record(number, |changes| {
+        let id = id.to_string();
+        changes.command_with(&[b"XADD", name, id.as_bytes()], fields);
+        let length = length.map(|length| length.to_string());
+        changes.command_with(&[b"XTRIM", name, b"MAXLEN"], length);
+    });
+}
+
+/// Returns a feed's bound in bytes, or 0 if it has only other bounds.
+pub(crate) fn feed_bytes_max(state: &State, feed: &FeedDefinition) -> u64 {
+    match (feed.length_max, feed.age_seconds_max, feed.bytes_max) {
+        (0, 0, 0) => default_feed_bytes(state),
+        (_, _, bytes_max) => bytes_max,
     }
+}
 
-    /// Adds an entry to a feed's stream, and trims the stream. With `displaces`, the stream does not grow.
-    /// With `jumps`, the entry leaves one number out.
-    pub(super) fn append_to_stream(
-        &mut self,
-        feed: &Feed,
-        fields: &[&[u8]],
-        displaces: bool,
-        jumps: bool,
-    ) {
-        let (number, name) = (feed.definition.database, &feed.name);
-        let (version, time_ms) = (self.current_version(), self.time_ms());
-        let bytes_max = self.feed_bytes_max(&feed.definition);
-        let database = self.database_mut(number);
-        let updated = database.update(name, version, time_ms, |stream: &mut Stream| {
-            // The sequence number never starts again, so a reader can count the entries it has missed.
-            let last = stream.counters().last_id;
-            let sequence = last.sequence() + 1 + u64::from(jumps);
-            let id = StreamId::new(time_ms.max(last.time_ms()), sequence);
-            let kept_bytes = displaces.then(|| displacing_bytes_max(stream));
-            stream.push(id, fields);
-            let displaced = kept_bytes.map_or(0, |bytes| excess_by_bytes(stream, bytes, 0));
-            let count = excess(stream, &feed.definition, bytes_max, time_ms).max(displaced);
-            // The newest entry stays: it shows a reader the gap.
-            let count = count.min(stream.len() - 1);
-            let trimmed = (count > 0).then(|| (stream.remove_first(count), stream.len()));
-            ((id, trimmed), Some(APPENDED))
-        });
-        let Some((id, trimmed)) = updated.map(|updated| updated.result) else {
-            return;
-        };
-        let length = trimmed.map(|(garbage, length)| {
-            database.discard(garbage);
-            length
-        });
-        self.record(number, |changes| {
-            let id = id.to_string();
-            changes.command_with(&[b"XADD", name, id.as_bytes()], fields);
-            let length = length.map(|length| length.to_string());
-            changes.command_with(&[b"XTRIM", name, b"MAXLEN"], length);
-        });
-    }
-
-    /// Returns a feed's bound in bytes, or 0 if it has only other bounds.
-    pub(crate) fn feed_bytes_max(&self, feed: &FeedDefinition) -> u64 {
-        match (feed.length_max, feed.age_seconds_max, feed.bytes_max) {
-            (0, 0, 0) => self.default_feed_bytes(),
-            (_, _, bytes_max) => bytes_max,
-        }
-    }
-
-    pub(super) fn default_feed_bytes(&self) -> u64 {
-        match self.setting(&MAXMEMORY) {
-            0 => DEFAULT_BYTES_MAX,
-            limit => limit.div_ceil(MAXMEMORY_PARTS).min(DEFAULT_BYTES_MAX),
-        }
+pub(super) fn default_feed_bytes(state: &State) -> u64 {
+    match state.setting(&MAXMEMORY) {
+        0 => DEFAULT_BYTES_MAX,
+        limit => limit.div_ceil(MAXMEMORY_PARTS).min(DEFAULT_BYTES_MAX),
     }
 }
 

@@ -26,90 +26,88 @@ const READERS: [&str; 10] = [
     "xtrim",
 ];
 
-impl State {
-    /// Returns the error for a write that names the key of a feed in order to change it.
-    pub(in crate::runtime) fn feed_refusal(
-        &self,
-        spec: &CommandSpec,
-        database: u8,
-        args: &[&[u8]],
-    ) -> Option<String> {
-        // A paused command was checked when it began, and a script's commands are checked one by one.
-        if self.work.has_task()
-            || !args.iter().any(|arg| self.feeds.named(arg).is_some())
-            || matches!(spec.bound, Bound::Script)
-            || spec.id == FEED_COMMAND
-        {
-            return None;
-        }
-        let is_reader = READERS.contains(&spec.name) || READERS.contains(&spec.container);
-        let changes = KeyFlags::INSERT | KeyFlags::UPDATE | KeyFlags::DELETE;
-        let keys = match args {
-            // A step of a followed server has no key specification.
-            [_, b"EXTEND", _, _] if spec.container == "source" => vec![(2, KeyFlags::INSERT)],
-            _ => request_keys(spec, args),
-        };
-        let changed = keys.iter().filter(|(_, flags)| flags.intersects(changes));
-        let feed = changed
-            .filter_map(|(place, _)| self.feeds.named(args[*place]))
-            .find(|feed| !is_reader || feed.definition.database != database)?;
-        Some(format!(
-            "ERR the key '{}' {FEED_REFUSAL} in database {}, so nothing was written; \
-             use another key, or end the feed with QUORATE FEED DELETE",
-            feed.name.escape_ascii(),
-            feed.definition.database
-        ))
+/// Returns the error for a write that names the key of a feed in order to change it.
+pub(in crate::runtime) fn refusal(
+    state: &State,
+    spec: &CommandSpec,
+    database: u8,
+    args: &[&[u8]],
+) -> Option<String> {
+    // A paused command was checked when it began, and a script's commands are checked one by one.
+    if state.work.has_task()
+        || !args.iter().any(|arg| state.feeds.named(arg).is_some())
+        || matches!(spec.bound, Bound::Script)
+        || spec.id == FEED_COMMAND
+    {
+        return None;
     }
+    let is_reader = READERS.contains(&spec.name) || READERS.contains(&spec.container);
+    let changes = KeyFlags::INSERT | KeyFlags::UPDATE | KeyFlags::DELETE;
+    let keys = match args {
+        // A step of a followed server has no key specification.
+        [_, b"EXTEND", _, _] if spec.container == "source" => vec![(2, KeyFlags::INSERT)],
+        _ => request_keys(spec, args),
+    };
+    let changed = keys.iter().filter(|(_, flags)| flags.intersects(changes));
+    let feed = changed
+        .filter_map(|(place, _)| state.feeds.named(args[*place]))
+        .find(|feed| !is_reader || feed.definition.database != database)?;
+    Some(format!(
+        "ERR the key '{}' {FEED_REFUSAL} in database {}, so nothing was written; \
+         use another key, or end the feed with QUORATE FEED DELETE",
+        feed.name.escape_ascii(),
+        feed.definition.database
+    ))
+}
 
-    /// Overrules the row of FLUSHALL. Its request would take the streams and borrowed keys from a Redis replica.
-    pub(in crate::runtime) fn record_results_beside_feeds(&mut self) {
-        if !self.feeds.is_empty() || self.loans.is_in_use() {
-            self.begin_changes(Propagation::Results);
-        }
+/// Overrules the row of FLUSHALL. Its request would take the streams and borrowed keys from a Redis replica.
+pub(in crate::runtime) fn record_results(state: &mut State) {
+    if !state.feeds.is_empty() || state.loans.is_in_use() {
+        state.begin_changes(Propagation::Results);
     }
+}
 
-    /// Returns the streams of the feeds in a database that is about to be flushed.
-    pub(in crate::runtime) fn feed_streams(&self, number: u8) -> Vec<Entry> {
-        let names = self.feeds.names_in(number);
-        let entries = names.filter_map(|name| self.database(number).raw(name));
-        entries.map(EntryRef::to_entry).collect()
+/// Returns the streams of the feeds in a database that is about to be flushed.
+pub(in crate::runtime) fn streams(state: &State, number: u8) -> Vec<Entry> {
+    let names = state.feeds.names_in(number);
+    let entries = names.filter_map(|name| state.database(number).raw(name));
+    entries.map(EntryRef::to_entry).collect()
+}
+
+/// Puts [`streams`] back after the flush, and records that flush.
+///
+/// A replica that runs Redis moves the streams aside meanwhile, so it needs no new copy of them.
+pub(in crate::runtime) fn end_flush(state: &mut State, number: u8, streams: Vec<Entry>) {
+    let aside = u8::from(number == 0);
+    for stream in &streams {
+        record_move(state, &stream.key, number, aside);
     }
-
-    /// Puts [`State::feed_streams`] back after the flush, and records that flush.
-    ///
-    /// A replica that runs Redis moves the streams aside meanwhile, so it needs no new copy of them.
-    pub(in crate::runtime) fn end_flush(&mut self, number: u8, streams: Vec<Entry>) {
-        let aside = u8::from(number == 0);
-        for stream in &streams {
-            self.record_move(&stream.key, number, aside);
-        }
-        self.record_result(number, |changes| changes.command(&[b"FLUSHDB", b"ASYNC"]));
-        for stream in streams {
-            let name = stream.key.clone();
-            self.record_move(&name, aside, number);
-            self.database_mut(number).restore(&name, Some(stream));
-        }
+    state.record_result(number, |changes| changes.command(&[b"FLUSHDB", b"ASYNC"]));
+    for stream in streams {
+        let name = stream.key.clone();
+        record_move(state, &name, aside, number);
+        state.database_mut(number).restore(&name, Some(stream));
     }
+}
 
-    /// Returns the streams of feeds to their databases after a swap.
-    pub(in crate::runtime) fn unswap_feeds(&mut self, first: u8, second: u8) {
-        for (home, other) in [(first, second), (second, first)] {
-            let names: Vec<Key> = self.feeds.names_in(home).cloned().collect();
-            for name in names.iter().filter(|_| home != other) {
-                let entries =
-                    [other, home].map(|it| self.database(it).raw(name).map(EntryRef::to_entry));
-                for (number, entry) in [home, other].into_iter().zip(entries) {
-                    self.note_change(number, name);
-                    self.database_mut(number).restore(name, entry);
-                }
-                self.record_move(name, other, home);
+/// Returns the streams of feeds to their databases after a swap.
+pub(in crate::runtime) fn unswap(state: &mut State, first: u8, second: u8) {
+    for (home, other) in [(first, second), (second, first)] {
+        let names: Vec<Key> = state.feeds.names_in(home).cloned().collect();
+        for name in names.iter().filter(|_| home != other) {
+            let entries =
+                [other, home].map(|it| state.database(it).raw(name).map(EntryRef::to_entry));
+            for (number, entry) in [home, other].into_iter().zip(entries) {
+                state.note_change(number, name);
+                state.database_mut(number).restore(name, entry);
             }
+            record_move(state, name, other, home);
         }
     }
+}
 
-    fn record_move(&mut self, key: &[u8], from: u8, to: u8) {
-        self.record_result(from, |changes| {
-            changes.command(&[b"MOVE", key, to.to_string().as_bytes()]);
-        });
-    }
+fn record_move(state: &mut State, key: &[u8], from: u8, to: u8) {
+    state.record_result(from, |changes| {
+        changes.command(&[b"MOVE", key, to.to_string().as_bytes()]);
+    });
 }

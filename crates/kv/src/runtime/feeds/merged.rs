@@ -5,10 +5,10 @@ use shards::feeds::{
     Collector, Definitions, FeedId, Place, Progress, Role, Stored as _, handover, handover_of_loans,
 };
 
-use super::Feed;
-use super::outbox::{gap_fields, outbox_name};
+use super::outbox::{append_to_outbox, gap_fields, outbox_name};
+use super::{Feed, Feeds};
 use crate::data::{Expiry, Key, KeyEvent, Stream, Value};
-use crate::runtime::loans::COUNT_GRACE_MS;
+use crate::runtime::loans::{self, COUNT_GRACE_MS};
 use crate::runtime::{State, WriteContext};
 use crate::system::{FeedDefinition, MergedFeed, SYSTEM_DATABASE, System, tables};
 
@@ -46,72 +46,73 @@ impl Merged {
     }
 }
 
-impl State {
+impl Feeds {
     pub(crate) fn merged_feed(&self, name: &[u8]) -> Option<&MergedFeed> {
         self.merged_feeds().iter().find(|it| it.place.name == name)
     }
 
     pub(crate) fn merged_feeds(&self) -> &[MergedFeed] {
-        &self.feeds.merged.defined
+        &self.merged.defined
     }
 
-    pub(crate) fn feed_activity(&self) -> u64 {
-        self.feeds.merged.activity
+    pub(crate) fn activity(&self) -> u64 {
+        self.merged.activity
     }
+}
 
-    /// Encodes the marks, the collectors and the definitions that go with the departed range.
-    pub(crate) fn hand_feeds_over(&self) -> Vec<u8> {
-        let definitions = newest_definitions(self.system(), self.progress());
-        handover(self.shards(), self, definitions)
-    }
+/// Encodes the marks, the collectors and the definitions that go with the departed range.
+pub(crate) fn hand_over(state: &State) -> Vec<u8> {
+    let definitions = newest_definitions(state.system(), state.progress());
+    handover(state.shards(), state, definitions)
+}
 
-    /// Encodes the marks and the definitions that go with lent or returned keys.
-    pub(crate) fn hand_feed_marks_over(&self) -> Vec<u8> {
-        if self.progress().outboxes.is_empty() {
-            return Vec::new();
-        }
-        let definitions = newest_definitions(self.system(), self.progress());
-        handover_of_loans(self.shards(), self, definitions)
+/// Encodes the marks and the definitions that go with lent or returned keys.
+pub(crate) fn hand_marks_over(state: &State) -> Vec<u8> {
+    if state.progress().outboxes.is_empty() {
+        return Vec::new();
     }
+    let definitions = newest_definitions(state.system(), state.progress());
+    handover_of_loans(state.shards(), state, definitions)
+}
 
-    /// Takes the result of either, when its keys arrive.
-    pub(crate) fn take_over_feeds(&mut self, handover: &[u8]) {
-        if self.feature_level() >= levels::MERGED_FEEDS && !handover.is_empty() {
-            let mut progress = self.progress().clone();
-            progress.take_over(self.shards(), self, handover);
-            self.store_progress(progress);
-        }
+/// Takes the result of either, when its keys arrive.
+pub(crate) fn take_over(state: &mut State, handover: &[u8]) {
+    if state.feature_level() >= levels::MERGED_FEEDS && !handover.is_empty() {
+        let mut progress = state.progress().clone();
+        progress.take_over(state.shards(), state, handover);
+        store_progress(state, progress);
     }
+}
 
-    pub(super) fn store_progress(&mut self, progress: Progress) {
-        if progress != self.feeds.merged.progress {
-            let bytes = (progress != Progress::default()).then(|| progress.encode());
-            self.set_record(&tables::FEED_PROGRESS, &(), bytes.as_deref());
-            self.feeds.merged.progress = progress;
-            self.feeds.merged.activity += 1;
-        }
+pub(super) fn store_progress(state: &mut State, progress: Progress) {
+    if progress != state.feeds.merged.progress {
+        let bytes = (progress != Progress::default()).then(|| progress.encode());
+        state.set_record(&tables::FEED_PROGRESS, &(), bytes.as_deref());
+        state.feeds.merged.progress = progress;
+        state.feeds.merged.activity += 1;
     }
+}
 
-    /// Changes the definitions, on the first shard. `change` also gets the id for a new feed.
-    fn change_definitions(&mut self, change: impl FnOnce(&mut Vec<MergedFeed>, FeedId)) {
-        self.raise_common_version(0);
-        let mut defined = MergedFeed::decode_all(&own_definitions(self.system()).bytes);
-        change(&mut defined, self.common_version());
-        let bytes = (!defined.is_empty()).then(|| MergedFeed::encode_all(&defined));
-        self.set_record(&tables::MERGED_FEEDS, &(), bytes.as_deref());
-    }
+/// Changes the definitions, on the first shard. `change` also gets the id for a new feed.
+fn change_definitions(state: &mut State, change: impl FnOnce(&mut Vec<MergedFeed>, FeedId)) {
+    state.raise_common_version(0);
+    let mut defined = MergedFeed::decode_all(&own_definitions(state.system()).bytes);
+    change(&mut defined, state.common_version());
+    let bytes = (!defined.is_empty()).then(|| MergedFeed::encode_all(&defined));
+    state.set_record(&tables::MERGED_FEEDS, &(), bytes.as_deref());
+}
 
-    fn drop_outbox(&mut self, feed: FeedId) {
-        let time_ms = self.time_ms();
-        self.database_mut(SYSTEM_DATABASE)
-            .remove(&outbox_name(feed), time_ms);
-    }
+fn drop_outbox(state: &mut State, feed: FeedId) {
+    let time_ms = state.time_ms();
+    state
+        .database_mut(SYSTEM_DATABASE)
+        .remove(&outbox_name(feed), time_ms);
 }
 
 impl WriteContext<'_> {
     /// Creates a merged feed, or changes its options. Only the first shard does this.
     pub(crate) fn define_merged_feed(&mut self, name: &[u8], definition: FeedDefinition) {
-        self.state_mut().change_definitions(|defined, id| {
+        change_definitions(self.state_mut(), |defined, id| {
             match defined.iter_mut().find(|it| it.place.name == name) {
                 Some(known) => known.definition = definition,
                 None => defined.push(MergedFeed::new(id, name, definition)),
@@ -121,8 +122,9 @@ impl WriteContext<'_> {
     }
 
     pub(crate) fn delete_merged_feed(&mut self, name: &[u8]) {
-        self.state_mut()
-            .change_definitions(|defined, _| defined.retain(|it| it.place.name != name));
+        change_definitions(self.state_mut(), |defined, _| {
+            defined.retain(|it| it.place.name != name)
+        });
         self.align_feeds();
     }
 
@@ -135,14 +137,14 @@ impl WriteContext<'_> {
         let mut progress = state.progress().clone();
         for feed in std::mem::take(&mut state.feeds.list) {
             state.set_record(&tables::FEEDS, &feed.name[..], None);
-            state.change_definitions(|defined, id| {
+            change_definitions(state, |defined, id| {
                 let merged = MergedFeed::new(id, &feed.name, feed.definition);
                 let collector = Collector::new(merged.place.clone());
                 progress.collectors.insert(id, collector);
                 defined.push(merged);
             });
         }
-        state.store_progress(progress);
+        store_progress(state, progress);
     }
 
     /// Follows a change of the definitions, of the shard's state, or of the feeds' progress.
@@ -166,7 +168,7 @@ impl WriteContext<'_> {
             progress.outbox(self.state().shards(), feed.id).role = role;
         }
         let state = self.state_mut();
-        state.store_progress(progress);
+        store_progress(state, progress);
         state.feeds.merged.defined = defined;
         state.feeds.set_list(list);
     }
@@ -177,7 +179,7 @@ impl WriteContext<'_> {
         let is_deleted = |id: FeedId| id <= version && defined.iter().all(|it| it.id != id);
         progress.outboxes.retain(|id, _| {
             if is_deleted(*id) {
-                self.state_mut().drop_outbox(*id);
+                drop_outbox(self.state_mut(), *id);
             }
             !is_deleted(*id)
         });
@@ -200,12 +202,12 @@ impl WriteContext<'_> {
         let state = self.state_mut();
         let outbox = progress.outbox(state.shards(), feed.id);
         if outbox.follow_life(state.shards()) {
-            state.drop_outbox(feed.id);
+            drop_outbox(state, feed.id);
         }
         if outbox.follow_grant(state.shards()) {
             let position = state.applied().to_string();
             let fields = gap_fields(position.as_bytes(), b"1");
-            state.append_to_outbox(feed.id, &feed.definition, &fields, false);
+            append_to_outbox(state, feed.id, &feed.definition, &fields, false);
         }
     }
 
@@ -217,7 +219,7 @@ impl WriteContext<'_> {
         }
         if self.state().is_lent(place) {
             let slots = SlotRange::new(place.slot, place.slot).into();
-            self.state_mut().recall(&slots, COUNT_GRACE_MS);
+            loans::recall(self.state_mut(), &slots, COUNT_GRACE_MS);
             return Role::Sends;
         }
         match self.is_stream_at(place) {

@@ -34,8 +34,13 @@ use crate::data::Key;
 use crate::system::{FeedDefinition, System, tables};
 
 pub(super) use self::append::Listed;
+pub(crate) use self::append::{append, feed_bytes_max};
 pub use self::guard::FEED_REFUSAL;
+pub(super) use self::guard::{end_flush, record_results, refusal, streams, unswap};
+pub(crate) use self::merged::{hand_marks_over, hand_over, take_over};
+pub(super) use self::pressure::give_way;
 pub(crate) use self::stage::DatabaseChange;
+pub(super) use self::stage::{stage_change, stage_removal};
 
 /// The number of `QUORATE FEED`.
 pub(crate) const FEED_COMMAND: CommandId = CommandId(785);
@@ -167,17 +172,10 @@ impl Feeds {
     }
 }
 
-impl State {
-    #[inline]
-    pub(crate) fn feeds(&self) -> &Feeds {
-        &self.feeds
-    }
-
-    /// Reads the feeds from the system database again.
-    pub(crate) fn reload_feeds(&mut self) {
-        assert!(!self.feeds.has_staged(), "feeds change within a unit");
-        self.feeds = Feeds::of(self.system());
-    }
+/// Reads the feeds from the system database again.
+pub(crate) fn reload(state: &mut State) {
+    assert!(!state.feeds.has_staged(), "feeds change within a unit");
+    state.feeds = Feeds::of(state.system());
 }
 
 /// Returns the feeds of a set.

@@ -10,8 +10,11 @@ use shards::{SLOT_COUNT, ShardId};
 use smallvec::SmallVec;
 
 use super::Feed;
-use super::append::{APPENDED, NEW, OLD, SLACK_BYTES_MAX, excess_by_bytes};
-use super::pressure::displacing_bytes_max;
+use super::append::{
+    APPENDED, NEW, OLD, SLACK_BYTES_MAX, append_to_stream, default_feed_bytes, excess_by_bytes,
+};
+use super::merged::store_progress;
+use super::pressure::{displaces_entries, displacing_bytes_max};
 use crate::data::Stream;
 use crate::data::values::stream::StreamId;
 use crate::runtime::{State, WriteContext};
@@ -32,90 +35,94 @@ const DRAINED_BYTES_MAX: usize = 1 << 20;
 
 type Fields<'a> = SmallVec<[&'a [u8]; 20]>;
 
-impl State {
-    /// Appends one of this shard's own changes to a merged feed.
-    pub(super) fn append_merged(&mut self, feed: &Feed, fields: &[&[u8]], displaces: bool) {
-        let (Some((id, role)), Some(own)) = (feed.merged, self.shards().number()) else {
+/// Appends one of this shard's own changes to a merged feed.
+pub(super) fn append_merged(state: &mut State, feed: &Feed, fields: &[&[u8]], displaces: bool) {
+    let (Some((id, role)), Some(own)) = (feed.merged, state.shards().number()) else {
+        return;
+    };
+    let part;
+    let slots = state.shards().slots();
+    let mut fields = Fields::from_slice(fields);
+    let flushes_slots = matches!(
+        (fields[EVENT], fields[DATABASE]),
+        (b"flushall", _) | (b"flushdb", b"0")
+    );
+    if flushes_slots && own != ShardId::FIRST {
+        if slots.is_empty() {
             return;
-        };
-        let part;
-        let slots = self.shards().slots();
-        let mut fields = Fields::from_slice(fields);
-        let flushes_slots = matches!(
-            (fields[EVENT], fields[DATABASE]),
-            (b"flushall", _) | (b"flushdb", b"0")
-        );
-        if flushes_slots && own != ShardId::FIRST {
-            if slots.is_empty() {
-                return;
-            }
-            (fields[EVENT], fields[DATABASE]) = (b"flushdb", b"0");
         }
-        if flushes_slots && slots.count() < SLOT_COUNT {
-            part = slots.to_string();
-            fields.extend([&b"slots"[..], part.as_bytes()]);
-        }
-        match role {
-            Role::Appends => self.append_of_shard(feed, own, &fields, displaces),
-            _ => self.append_to_outbox(id, &feed.definition, &fields, displaces),
-        }
+        (fields[EVENT], fields[DATABASE]) = (b"flushdb", b"0");
     }
-
-    /// Adds an entry to an outbox, and drops the oldest ones beyond its bound.
-    pub(super) fn append_to_outbox(
-        &mut self,
-        feed: FeedId,
-        definition: &FeedDefinition,
-        fields: &[&[u8]],
-        displaces: bool,
-    ) {
-        let bytes_max = self.default_feed_bytes().max(definition.bytes_max);
-        self.change_outbox(feed, |stream| {
-            let id = StreamId::new(0, stream.counters().last_id.sequence() + 1);
-            let kept_bytes = displaces.then(|| displacing_bytes_max(stream));
-            stream.push(id, fields);
-            let displaced = kept_bytes.map_or(0, |bytes| excess_by_bytes(stream, bytes, 0));
-            let excess = excess_by_bytes(stream, bytes_max, (bytes_max / 16).min(SLACK_BYTES_MAX));
-            // The newest entry stays: its number shows the collector the gap.
-            excess.max(displaced).min(stream.len() - 1)
-        });
+    if flushes_slots && slots.count() < SLOT_COUNT {
+        part = slots.to_string();
+        fields.extend([&b"slots"[..], part.as_bytes()]);
     }
-
-    pub(super) fn outbox(&self, feed: FeedId) -> Option<&Stream> {
-        let entry = self.database(SYSTEM_DATABASE).raw(&outbox_name(feed))?;
-        entry.value.whole::<Stream>()
+    match role {
+        Role::Appends => append_of_shard(state, feed, own, &fields, displaces),
+        _ => append_to_outbox(state, id, &feed.definition, &fields, displaces),
     }
+}
 
-    /// Calls `change` on an outbox. It returns the number of old entries to drop.
-    fn change_outbox(&mut self, feed: FeedId, change: impl FnOnce(&mut Stream) -> usize) {
-        let (version, time_ms) = (self.current_version(), self.time_ms());
-        let system = self.database_mut(SYSTEM_DATABASE);
-        let updated = system.update(&outbox_name(feed), version, time_ms, |it: &mut Stream| {
-            let count = change(it);
-            ((count > 0).then(|| it.remove_first(count)), Some(APPENDED))
-        });
-        if let Some(garbage) = updated.and_then(|updated| updated.result) {
-            system.discard(garbage);
-        }
-        self.feeds.merged.activity += 1;
+/// Adds an entry to an outbox, and drops the oldest ones beyond its bound.
+pub(super) fn append_to_outbox(
+    state: &mut State,
+    feed: FeedId,
+    definition: &FeedDefinition,
+    fields: &[&[u8]],
+    displaces: bool,
+) {
+    let bytes_max = default_feed_bytes(state).max(definition.bytes_max);
+    change_outbox(state, feed, |stream| {
+        let id = StreamId::new(0, stream.counters().last_id.sequence() + 1);
+        let kept_bytes = displaces.then(|| displacing_bytes_max(stream));
+        stream.push(id, fields);
+        let displaced = kept_bytes.map_or(0, |bytes| excess_by_bytes(stream, bytes, 0));
+        let excess = excess_by_bytes(stream, bytes_max, (bytes_max / 16).min(SLACK_BYTES_MAX));
+        // The newest entry stays: its number shows the collector the gap.
+        excess.max(displaced).min(stream.len() - 1)
+    });
+}
+
+pub(super) fn outbox(state: &State, feed: FeedId) -> Option<&Stream> {
+    let entry = state.database(SYSTEM_DATABASE).raw(&outbox_name(feed))?;
+    entry.value.whole::<Stream>()
+}
+
+/// Calls `change` on an outbox. It returns the number of old entries to drop.
+fn change_outbox(state: &mut State, feed: FeedId, change: impl FnOnce(&mut Stream) -> usize) {
+    let (version, time_ms) = (state.current_version(), state.time_ms());
+    let system = state.database_mut(SYSTEM_DATABASE);
+    let updated = system.update(&outbox_name(feed), version, time_ms, |it: &mut Stream| {
+        let count = change(it);
+        ((count > 0).then(|| it.remove_first(count)), Some(APPENDED))
+    });
+    if let Some(garbage) = updated.and_then(|updated| updated.result) {
+        system.discard(garbage);
     }
+    state.feeds.merged.activity += 1;
+}
 
-    /// Adds an entry to the stream of a merged feed.
-    fn append_of_shard(&mut self, feed: &Feed, shard: ShardId, fields: &[&[u8]], displaces: bool) {
-        // A reader that ignores `slots` would delete the keys of other shards. After a jump it scans instead.
-        let jumps = fields[EVENT] == GAP || fields.get(FIELD_COUNT_MIN) == Some(&&b"slots"[..]);
-        let (mut number, mut fields) = (itoa::Buffer::new(), Fields::from_slice(fields));
-        fields.extend([&b"shard"[..], number.format(shard.0).as_bytes()]);
-        self.append_to_stream(feed, &fields, displaces, jumps);
-    }
+/// Adds an entry to the stream of a merged feed.
+fn append_of_shard(
+    state: &mut State,
+    feed: &Feed,
+    shard: ShardId,
+    fields: &[&[u8]],
+    displaces: bool,
+) {
+    // A reader that ignores `slots` would delete the keys of other shards. After a jump it scans instead.
+    let jumps = fields[EVENT] == GAP || fields.get(FIELD_COUNT_MIN) == Some(&&b"slots"[..]);
+    let (mut number, mut fields) = (itoa::Buffer::new(), Fields::from_slice(fields));
+    fields.extend([&b"shard"[..], number.format(shard.0).as_bytes()]);
+    append_to_stream(state, feed, &fields, displaces, jumps);
+}
 
-    fn confirm(&mut self, receipt: Receipt) {
-        let mut progress = self.progress().clone();
-        let count = progress.confirm(receipt, &self.numbers(receipt.feed));
-        if count > 0 {
-            self.change_outbox(receipt.feed, |_| count);
-            self.store_progress(progress);
-        }
+fn confirm(state: &mut State, receipt: Receipt) {
+    let mut progress = state.progress().clone();
+    let count = progress.confirm(receipt, &state.numbers(receipt.feed));
+    if count > 0 {
+        change_outbox(state, receipt.feed, |_| count);
+        store_progress(state, progress);
     }
 }
 
@@ -123,13 +130,13 @@ impl WriteContext<'_> {
     pub(crate) fn apply_feed_entry(&mut self, entry: Entry) {
         match entry {
             Entry::Collect(shipment) => _ = self.collect(&shipment),
-            Entry::Confirm(receipt) => self.state_mut().confirm(receipt),
+            Entry::Confirm(receipt) => confirm(self.state_mut(), receipt),
             Entry::Drain(feed) => {
                 let (state, sizes) = (self.state(), (DRAINED_BYTES_MAX, usize::MAX));
                 let oldest = (feed, state.numbers(feed).start);
                 let shipment = feeds::shipment(state.shards(), state, oldest, sizes);
                 if let Some(receipt) = shipment.and_then(|it| self.collect(&it)) {
-                    self.state_mut().confirm(receipt);
+                    confirm(self.state_mut(), receipt);
                 }
             }
         }
@@ -145,7 +152,7 @@ impl WriteContext<'_> {
         let collector = progress.collectors.get_mut(&shipment.feed)?;
         let taken = collector.take(state.shards(), shipment);
         let receipt = collector.receipt_for(shipment);
-        state.store_progress(progress);
+        store_progress(state, progress);
         let position = state.applied().to_string();
         let gap = || Fields::from_slice(&gap_fields(position.as_bytes(), b"1"));
         let items = taken.items.iter().map(|item| {
@@ -156,8 +163,8 @@ impl WriteContext<'_> {
             }
         });
         for fields in taken.has_gap.then(gap).into_iter().chain(items) {
-            let displaces = state.displaces_entries(&state.feeds.list);
-            state.append_of_shard(&feed, shipment.from, &fields, displaces);
+            let displaces = displaces_entries(state, &state.feeds.list);
+            append_of_shard(state, &feed, shipment.from, &fields, displaces);
         }
         if taken.has_gap || !taken.items.is_empty() {
             self.in_database(feed.definition.database)
@@ -177,11 +184,16 @@ impl Stored for State {
     }
 
     fn places(&self) -> Vec<(FeedId, &Place)> {
-        Vec::from_iter(self.merged_feeds().iter().map(|it| (it.id, &it.place)))
+        Vec::from_iter(
+            self.feeds
+                .merged_feeds()
+                .iter()
+                .map(|it| (it.id, &it.place)),
+        )
     }
 
     fn numbers(&self, feed: FeedId) -> Range<u64> {
-        self.outbox(feed).map_or(1..1, |stream| {
+        outbox(self, feed).map_or(1..1, |stream| {
             let end = stream.counters().last_id.sequence() + 1;
             end - stream.len() as u64..end
         })
@@ -193,7 +205,7 @@ impl Stored for State {
         first: u64,
         bytes_max: usize,
     ) -> Box<dyn Iterator<Item = Item> + '_> {
-        let entries = self.outbox(feed).into_iter().flat_map(move |stream| {
+        let entries = outbox(self, feed).into_iter().flat_map(move |stream| {
             stream.range(stream.places(StreamId::new(0, first), StreamId::MAX))
         });
         Box::new(entries.map(move |(_, fields)| {

@@ -7,6 +7,7 @@
 //! An eviction frees nothing if its value goes to a feed that still grows. So such values give way early.
 
 use super::Feed;
+use super::outbox::outbox;
 use crate::data::{DataType as _, Stream};
 use crate::runtime::State;
 use crate::runtime::budget::slack_bytes;
@@ -26,49 +27,49 @@ const FEED_BYTES_MIN: u64 = 1 << 20;
 /// Evicted values may fill the feeds up to this part of the size at which eviction begins.
 const EVICTED_PARTS: u64 = 4;
 
-impl State {
-    /// Returns true if the feeds limit their own growth, so that no write is refused for it.
-    pub(in crate::runtime) fn feeds_give_way(&self) -> bool {
-        self.feature_level() >= levels::FEED_PRESSURE
-    }
+/// Returns true if the feeds limit their own growth, so that no write is refused for it.
+pub(in crate::runtime) fn give_way(level: u32) -> bool {
+    level >= levels::FEED_PRESSURE
+}
 
-    /// Returns true if the store cannot take this many more bytes of values in its feeds.
-    pub(super) fn omits_value(&self, bytes: u64) -> bool {
-        let added_bytes = self.feeds.staged_bytes + bytes;
-        self.is_overrun(added_bytes, VALUE_SLACK_PARTS)
-            && self.feed_bytes(&self.feeds.list) + added_bytes > WITH_VALUES_BYTES_MIN
-    }
+/// Returns true if the store cannot take this many more bytes of values in its feeds.
+pub(super) fn omits_value(state: &State, bytes: u64) -> bool {
+    let added_bytes = state.feeds.staged_bytes + bytes;
+    is_overrun(state, added_bytes, VALUE_SLACK_PARTS)
+        && feed_bytes(state, &state.feeds.list) + added_bytes > WITH_VALUES_BYTES_MIN
+}
 
-    /// Returns true if an evicted value must leave the store.
-    pub(super) fn omits_evicted_value(&self) -> bool {
-        self.is_short_of_evictions()
-            || self.feed_bytes(&self.feeds.list)
-                > self.eviction_limit().unwrap_or(0) / EVICTED_PARTS
-    }
+/// Returns true if an evicted value must leave the store.
+pub(super) fn omits_evicted_value(state: &State) -> bool {
+    state.is_short_of_evictions()
+        || feed_bytes(state, &state.feeds.list)
+            > state.eviction_limit().unwrap_or(0) / EVICTED_PARTS
+}
 
-    /// Returns true if a new entry must displace old ones.
-    pub(super) fn displaces_entries(&self, feeds: &[Feed]) -> bool {
-        self.is_overrun(0, 1) && self.feed_bytes(feeds) > ALL_FEEDS_BYTES_MIN
-    }
+/// Returns true if a new entry must displace old ones.
+pub(super) fn displaces_entries(state: &State, feeds: &[Feed]) -> bool {
+    is_overrun(state, 0, 1) && feed_bytes(state, feeds) > ALL_FEEDS_BYTES_MIN
+}
 
-    /// Returns true if the grown data would use up the room, or a part of the slack.
-    fn is_overrun(&self, added_bytes: u64, slack_parts: u64) -> bool {
-        if !self.feeds_give_way() {
-            return false;
-        }
-        let (bytes, limit) = (self.data_bytes() + added_bytes, self.data_limit());
-        self.measured_room().is_some_and(|it| it.left(bytes) == 0)
-            || (limit != 0 && bytes.saturating_sub(limit) > slack_bytes(limit) / slack_parts)
+/// Returns true if the grown data would use up the room, or a part of the slack.
+fn is_overrun(state: &State, added_bytes: u64, slack_parts: u64) -> bool {
+    if !give_way(state.feature_level()) {
+        return false;
     }
+    let (bytes, limit) = (state.data_bytes() + added_bytes, state.data_limit());
+    state.measured_room().is_some_and(|it| it.left(bytes) == 0)
+        || (limit != 0 && bytes.saturating_sub(limit) > slack_bytes(limit) / slack_parts)
+}
 
-    fn feed_bytes(&self, feeds: &[Feed]) -> u64 {
-        let streams = feeds.iter().filter_map(|feed| {
-            let entry = self.database(feed.definition.database).raw(&feed.name)?;
-            entry.value.whole::<Stream>()
-        });
-        let outboxes = feeds.iter().filter_map(|feed| self.outbox(feed.merged?.0));
-        meter::free(|| streams.chain(outboxes).map(entry_bytes).sum())
-    }
+fn feed_bytes(state: &State, feeds: &[Feed]) -> u64 {
+    let streams = feeds.iter().filter_map(|feed| {
+        let entry = state.database(feed.definition.database).raw(&feed.name)?;
+        entry.value.whole::<Stream>()
+    });
+    let outboxes = feeds
+        .iter()
+        .filter_map(|feed| outbox(state, feed.merged?.0));
+    meter::free(|| streams.chain(outboxes).map(entry_bytes).sum())
 }
 
 /// Returns the size to which a stream must return after an entry that displaces others.

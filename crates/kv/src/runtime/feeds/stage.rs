@@ -2,6 +2,7 @@
 
 use shards::SlotRange;
 
+use super::pressure::{omits_evicted_value, omits_value};
 use super::{FeedSet, Feeds, members};
 use crate::data::{Entry, EntryRef, Key, KeyEvent, Skew, StringValue, Value};
 use crate::runtime::{Estimate, State};
@@ -106,148 +107,91 @@ impl Content {
     }
 }
 
-impl State {
-    /// Stages the change of a key for the feeds that select it. Call it right after the change, with the entry that
-    /// it has removed.
-    #[inline(never)]
-    pub(in crate::runtime) fn stage_change(
-        &mut self,
-        event: KeyEvent,
-        database: u8,
-        key: &[u8],
-        removed: Option<EntryRef<'_>>,
-    ) {
-        if database == SYSTEM_DATABASE || !is_change(event) || self.feeds.named(key).is_some() {
-            return;
+/// Stages the change of a key for the feeds that select it. Call it right after the change, with the entry that
+/// it has removed.
+#[inline(never)]
+pub(in crate::runtime) fn stage_change(
+    state: &mut State,
+    event: KeyEvent,
+    database: u8,
+    key: &[u8],
+    removed: Option<EntryRef<'_>>,
+) {
+    if database == SYSTEM_DATABASE || !is_change(event) || state.feeds.named(key).is_some() {
+        return;
+    }
+    let (mut feeds, mut value_bytes_max) = (FeedSet::MIN, 0);
+    for (place, feed) in state.feeds.list.iter().enumerate() {
+        if feed.definition.shows(database) && feed.definition.selects(event, key) {
+            feeds |= 1 << place;
+            value_bytes_max = value_bytes_max.max(feed.definition.value_bytes_max);
         }
-        let (mut feeds, mut value_bytes_max) = (FeedSet::MIN, 0);
-        for (place, feed) in self.feeds.list.iter().enumerate() {
-            if feed.definition.shows(database) && feed.definition.selects(event, key) {
-                feeds |= 1 << place;
-                value_bytes_max = value_bytes_max.max(feed.definition.value_bytes_max);
-            }
+    }
+    let content = |entry: EntryRef<'_>, may_copy: bool| {
+        let bytes = entry.value.data_bytes() as u64;
+        let is_omitted = !may_copy
+            || entry.is_stub()
+            || bytes > value_bytes_max
+            || omits_value(state, bytes * u64::from(feeds.count_ones()));
+        Content::of(entry, value_bytes_max, is_omitted, state.skew())
+    };
+    let after = match (event, removed) {
+        _ if feeds == 0 => return,
+        _ if value_bytes_max == 0 => After::Unknown,
+        (_, Some(entry)) if state.feature_level() >= levels::FEED_OLD_VALUES => {
+            let bytes = entry.value.data_bytes() as u64 * u64::from(feeds.count_ones());
+            let is_omitted = state.feeds.staged_bytes + bytes > old_value_bytes_max(state)
+                || (event == KeyEvent::Evicted && omits_evicted_value(state));
+            After::Removed(content(entry, !is_omitted))
         }
-        let content = |entry: EntryRef<'_>, may_copy: bool| {
-            let bytes = entry.value.data_bytes() as u64;
-            let is_omitted = !may_copy
-                || entry.is_stub()
-                || bytes > value_bytes_max
-                || self.omits_value(bytes * u64::from(feeds.count_ones()));
-            Content::of(entry, value_bytes_max, is_omitted, self.skew())
-        };
-        let after = match (event, removed) {
-            _ if feeds == 0 => return,
-            _ if value_bytes_max == 0 => After::Unknown,
-            (_, Some(entry)) if self.feature_level() >= levels::FEED_OLD_VALUES => {
-                let bytes = entry.value.data_bytes() as u64 * u64::from(feeds.count_ones());
-                let is_omitted = self.feeds.staged_bytes + bytes > self.old_value_bytes_max()
-                    || (event == KeyEvent::Evicted && self.omits_evicted_value());
-                After::Removed(content(entry, !is_omitted))
+        // The write that has found the expired key may have replaced it already.
+        (KeyEvent::Expired, _) => After::Absent,
+        _ => match state.database(database).raw(key) {
+            Some(entry) => After::Present(content(entry, true)),
+            None => After::Absent,
+        },
+    };
+    state.feeds.stage(Staged {
+        feeds,
+        event: event.name(),
+        database: Some(database),
+        key: Key::new(key),
+        after,
+    });
+}
+
+/// Old values take at most half of the budget, at a step for each byte. So they keep no key from its deletion.
+fn old_value_bytes_max(state: &State) -> u64 {
+    let budget = state
+        .setting(&COMMAND_STEPS_MAX)
+        .min(state.setting(&COMMAND_BYTES_MAX));
+    WITH_OLD_VALUES_BYTES_MAX.min(budget / 2)
+}
+
+/// Stages an expiry or an eviction, which has no budget, and discards the removed value. Returns the cost as a
+/// number of further keys, by which the caller lowers the entry's allowance.
+pub(in crate::runtime) fn stage_removal(
+    state: &mut State,
+    events: &[KeyEvent],
+    database: u8,
+    key: &[u8],
+    removed: Option<Entry>,
+) -> usize {
+    let mut steps = 0;
+    if !state.feeds.is_empty() {
+        steps = meter::free(|| {
+            for event in events {
+                let removed = removed.as_ref().filter(|_| events.last() == Some(event));
+                stage_change(state, *event, database, key, removed.map(Entry::view));
             }
-            // The write that has found the expired key may have replaced it already.
-            (KeyEvent::Expired, _) => After::Absent,
-            _ => match self.database(database).raw(key) {
-                Some(entry) => After::Present(content(entry, true)),
-                None => After::Absent,
-            },
-        };
-        self.feeds.stage(Staged {
-            feeds,
-            event: event.name(),
-            database: Some(database),
-            key: Key::new(key),
-            after,
+            Meter::current().steps_since(Meter::UNLIMITED)
         });
+        state.work.finish_write(steps);
     }
-
-    /// Returns true if a feed would show the value of a key of database 0 at its deletion.
-    pub(crate) fn feeds_show(&self, entry: EntryRef<'_>) -> bool {
-        let bytes = (entry.value.data_bytes() as u64).max(1);
-        let mut feeds = self.feeds.list.iter().map(|it| &it.definition);
-        feeds.any(|it| bytes <= it.value_bytes_max && it.shows(0))
+    if let Some(entry) = removed {
+        state.database_mut(database).discard_value(entry.value);
     }
-
-    /// Old values take at most half of the budget, at a step for each byte. So they keep no key from its deletion.
-    fn old_value_bytes_max(&self) -> u64 {
-        let budget = self
-            .setting(&COMMAND_STEPS_MAX)
-            .min(self.setting(&COMMAND_BYTES_MAX));
-        WITH_OLD_VALUES_BYTES_MAX.min(budget / 2)
-    }
-
-    /// Stages an expiry or an eviction, which has no budget, and discards the removed value. Returns the cost as a
-    /// number of further keys, by which the caller lowers the entry's allowance.
-    pub(in crate::runtime) fn stage_removal(
-        &mut self,
-        events: &[KeyEvent],
-        database: u8,
-        key: &[u8],
-        removed: Option<Entry>,
-    ) -> usize {
-        let mut steps = 0;
-        if !self.feeds.is_empty() {
-            steps = meter::free(|| {
-                for event in events {
-                    let removed = removed.as_ref().filter(|_| events.last() == Some(event));
-                    self.stage_change(*event, database, key, removed.map(Entry::view));
-                }
-                Meter::current().steps_since(Meter::UNLIMITED)
-            });
-            self.work.finish_write(steps);
-        }
-        if let Some(entry) = removed {
-            self.database_mut(database).discard_value(entry.value);
-        }
-        (steps / STEPS_PER_KEY) as usize
-    }
-
-    /// Stages an entry for each own feed that names a range, and the feed of that name at the range's source.
-    pub(crate) fn stage_arrival(&mut self, range: SlotRange, mut sources: Vec<SourceFeed>) {
-        for place in 0..self.feeds.list.len() {
-            let feed = &self.feeds.list[place];
-            if feed.merged.is_some() {
-                continue;
-            }
-            let name = feed.definition.name_of(&feed.name);
-            let source = sources.iter().position(|it| it.name() == name);
-            let source = source.map(|at| sources.remove(at));
-            self.feeds.stage(Staged {
-                feeds: 1 << place,
-                event: "arrived",
-                database: Some(0),
-                key: Key::new(b""),
-                after: After::Arrived(Box::new((range, source))),
-            });
-        }
-    }
-
-    pub(in crate::runtime) fn stage_database_change(&mut self, change: DatabaseChange) {
-        let (event, database, after) = match change {
-            _ if self.feeds.is_empty() => return,
-            DatabaseChange::FlushedAll => ("flushall", None, After::Unknown),
-            DatabaseChange::Flushed(number) => ("flushdb", Some(number), After::Unknown),
-            DatabaseChange::Swapped(first, second) if first == second => return,
-            DatabaseChange::Swapped(first, second) => {
-                ("swapdb", Some(first), After::Swapped(second))
-            }
-        };
-        let mut feeds = FeedSet::MIN;
-        for (place, feed) in self.feeds.list.iter().enumerate() {
-            let is_shown = database.is_none_or(|it| feed.definition.shows(it))
-                || matches!(after, After::Swapped(other) if feed.definition.shows(other));
-            feeds |= FeedSet::from(is_shown) << place;
-        }
-        if feeds == 0 {
-            return;
-        }
-        self.feeds.stage(Staged {
-            feeds,
-            event,
-            database,
-            key: Key::new(b""),
-            after,
-        });
-    }
+    (steps / STEPS_PER_KEY) as usize
 }
 
 impl Staged {
@@ -283,6 +227,61 @@ impl Feeds {
         ]
         .map(|(steps, bytes)| (steps * EVENTS_PER_ARGUMENT, bytes * EVENTS_PER_ARGUMENT));
         estimate.enlarged(per_argument, per_byte)
+    }
+
+    /// Returns true if a feed would show the value of a key of database 0 at its deletion.
+    pub(crate) fn show_value(&self, entry: EntryRef<'_>) -> bool {
+        let bytes = (entry.value.data_bytes() as u64).max(1);
+        let mut feeds = self.list.iter().map(|it| &it.definition);
+        feeds.any(|it| bytes <= it.value_bytes_max && it.shows(0))
+    }
+
+    /// Stages an entry for each own feed that names a range, and the feed of that name at the range's source.
+    pub(crate) fn stage_arrival(&mut self, range: SlotRange, mut sources: Vec<SourceFeed>) {
+        for place in 0..self.list.len() {
+            let feed = &self.list[place];
+            if feed.merged.is_some() {
+                continue;
+            }
+            let name = feed.definition.name_of(&feed.name);
+            let source = sources.iter().position(|it| it.name() == name);
+            let source = source.map(|at| sources.remove(at));
+            self.stage(Staged {
+                feeds: 1 << place,
+                event: "arrived",
+                database: Some(0),
+                key: Key::new(b""),
+                after: After::Arrived(Box::new((range, source))),
+            });
+        }
+    }
+
+    pub(in crate::runtime) fn stage_database_change(&mut self, change: DatabaseChange) {
+        let (event, database, after) = match change {
+            _ if self.is_empty() => return,
+            DatabaseChange::FlushedAll => ("flushall", None, After::Unknown),
+            DatabaseChange::Flushed(number) => ("flushdb", Some(number), After::Unknown),
+            DatabaseChange::Swapped(first, second) if first == second => return,
+            DatabaseChange::Swapped(first, second) => {
+                ("swapdb", Some(first), After::Swapped(second))
+            }
+        };
+        let mut feeds = FeedSet::MIN;
+        for (place, feed) in self.list.iter().enumerate() {
+            let is_shown = database.is_none_or(|it| feed.definition.shows(it))
+                || matches!(after, After::Swapped(other) if feed.definition.shows(other));
+            feeds |= FeedSet::from(is_shown) << place;
+        }
+        if feeds == 0 {
+            return;
+        }
+        self.stage(Staged {
+            feeds,
+            event,
+            database,
+            key: Key::new(b""),
+            after,
+        });
     }
 
     fn stage(&mut self, change: Staged) {

@@ -9,7 +9,7 @@ use search::{Definition, Visible};
 use shards::SlotSet;
 
 use crate::data::key_slot;
-use crate::runtime::State;
+use crate::runtime::{State, loans};
 
 /// The first byte of a share. It changes with the encoding of its body.
 const FORMAT: u8 = 1;
@@ -116,9 +116,11 @@ impl Portion {
             Extent::Slots(slots) => Extent::Slots(slots.within(state.shards().slots())),
             // No index has a stub.
             Extent::Keys(_) => match state.covered(wanted) {
-                Extent::Keys(keys) => {
-                    Extent::Keys(keys.into_iter().filter(|it| state.holds(it)).collect())
-                }
+                Extent::Keys(keys) => Extent::Keys(
+                    keys.into_iter()
+                        .filter(|it| loans::holds(state, it))
+                        .collect(),
+                ),
                 none => none,
             },
         };

@@ -23,7 +23,9 @@ impl Rules {
     pub(crate) fn of(state: &State) -> Rules {
         match state.feature_level() {
             ..levels::JSON_PATH_RULES => Rules::Level5,
-            _ if state.repeats_redis() => Rules::Source(state.source_json_version()),
+            _ if state.following.repeats_redis() => {
+                Rules::Source(state.following.source_json_version())
+            }
             _ => Rules::Own,
         }
     }

@@ -3,7 +3,8 @@
 use shards::ShardId;
 use shards::loans::Lives;
 
-use super::{Item, encode};
+use super::outbox::tell;
+use super::{Item, change_pair, encode};
 use crate::runtime::State;
 use crate::system::tables;
 
@@ -14,38 +15,38 @@ pub(crate) enum Role {
     Borrower,
 }
 
-impl State {
-    pub(crate) fn agree(&mut self, peer: ShardId, role: Role, lives: Lives) {
-        match self.is_role_of_pair(role) {
-            true => self.change_pair(peer, |pair, _| pair.agreed = lives),
-            false => self.set_record(&tables::LOAN_LIVES, &encode(&peer), Some(&encode(&lives))),
-        }
+pub(crate) fn agree(state: &mut State, peer: ShardId, role: Role, lives: Lives) {
+    match is_role_of_pair(state.shards(), role) {
+        true => change_pair(state, peer, |pair, _| pair.agreed = lives),
+        false => state.set_record(&tables::LOAN_LIVES, &encode(&peer), Some(&encode(&lives))),
     }
+}
 
-    /// Returns true if this home and a borrower agree on the loans. Otherwise asks for that, once.
-    pub(crate) fn seek_agreement(&mut self, borrower: ShardId) -> bool {
-        let Some(lives) = Lives::of(&self.shards, borrower) else {
-            return false;
-        };
-        let asked = self.change_pair(borrower, |it, _| std::mem::replace(&mut it.asked, lives));
-        let is_agreed = self.is_agreed(borrower, Role::Home);
-        if !is_agreed && asked != lives {
-            self.tell(borrower, Item::Ask(lives));
-        }
-        is_agreed
+/// Returns true if this home and a borrower agree on the loans. Otherwise asks for that, once.
+pub(crate) fn seek_agreement(state: &mut State, borrower: ShardId) -> bool {
+    let Some(lives) = Lives::of(&state.shards, borrower) else {
+        return false;
+    };
+    let asked = change_pair(state, borrower, |it, _| {
+        std::mem::replace(&mut it.asked, lives)
+    });
+    let is_agreed = is_agreed(state, borrower, Role::Home);
+    if !is_agreed && asked != lives {
+        tell(state, borrower, Item::Ask(lives));
     }
+    is_agreed
+}
 
-    pub(crate) fn is_agreed(&self, peer: ShardId, role: Role) -> bool {
-        let agreed = match self.is_role_of_pair(role) {
-            true => self.loans.pairs.get(&peer).map(|it| it.agreed),
-            false => (tables::LOAN_LIVES.get(self.system(), &encode(&peer)))
-                .and_then(|it| borsh::from_slice(&it).ok()),
-        };
-        Lives::of(&self.shards, peer) == Some(agreed.unwrap_or_default())
-    }
+pub(crate) fn is_agreed(state: &State, peer: ShardId, role: Role) -> bool {
+    let agreed = match is_role_of_pair(&state.shards, role) {
+        true => state.loans.pairs.get(&peer).map(|it| it.agreed),
+        false => (tables::LOAN_LIVES.get(state.system(), &encode(&peer)))
+            .and_then(|it| borsh::from_slice(&it).ok()),
+    };
+    Lives::of(&state.shards, peer) == Some(agreed.unwrap_or_default())
+}
 
-    /// Returns true for the only role that this shard has at level 6. The record of a pair has its agreement.
-    fn is_role_of_pair(&self, role: Role) -> bool {
-        (role == Role::Borrower) == self.shards.is_first()
-    }
+/// Returns true for the only role that this shard has at level 6. The record of a pair has its agreement.
+fn is_role_of_pair(shards: &shards::State, role: Role) -> bool {
+    (role == Role::Borrower) == shards.is_first()
 }

@@ -10,10 +10,10 @@ use shards::Route;
 
 use crate::data::{Entry, EntryRef, Key, StringValue, Value, key_slot};
 use crate::runtime::{State, VERSION_OPERATION_BITS};
-use crate::system::{SYSTEM_DATABASE, tables};
+use crate::system::{SYSTEM_DATABASE, System, tables};
 use crate::work::meter;
 
-use super::Loan;
+use super::{Loan, Loans};
 
 /// The version of every stub. It lies before the first entry of a log.
 pub(crate) const STUB_VERSION: u64 = (1 << VERSION_OPERATION_BITS) - 1;
@@ -60,56 +60,22 @@ impl Loan {
     }
 }
 
-impl State {
-    pub(crate) fn keep_copy(&mut self, entry: Entry) {
-        let name = tables::LOAN_COPIES.name(&entry.key);
-        let copy = Entry {
-            key: Key::new(&name),
-            expire_at: None,
-            ..entry
-        };
-        (self.database_mut(SYSTEM_DATABASE)).restore(&name, Some(copy));
-    }
-
+impl Loans {
     /// Returns a lent key as it has left, or `None` if it was absent or has no copy.
-    pub(crate) fn copy_of(&self, key: &[u8]) -> Option<Entry> {
-        let copy = tables::LOAN_COPIES.entry(self.system(), key)?;
-        Some(self.loans.lent.get(key)?.entry(key, copy.to_entry().value))
-    }
-
-    /// Returns true if reads of a lent key may use its copy, or its absence.
-    pub(crate) fn is_copy_readable(&self, key: &[u8]) -> bool {
-        let terms = self.loans.lent.get(key).and_then(|it| it.terms);
-        let Some(terms) = terms.filter(|it| !it.access.changes) else {
-            return false;
-        };
-        let is_lasting = |copy: EntryRef<'_>| {
-            let age_ms = self.time_ms().saturating_sub(terms.held_until_ms);
-            let until_ms = self.time_ms() + EXPIRY_MARGIN_MS + age_ms * DRIFT_PERCENT_MAX / 100;
-            !copy.is_expired(until_ms) && copy.value.next_expiry(0).is_none_or(|it| it > until_ms)
-        };
-        self.credit(terms.anchor.shard).is_silent()
-            && self.feature_level() >= levels::READ_COPIES
-            && !self.loans.is_in_doubt()
-            && self.shards.route(key_slot(key)) == Route::Here
-            && self.view_copy(key).is_none_or(is_lasting)
-    }
-
-    /// Returns the entry that a read finds in place of a key that database 0 lacks.
-    #[inline(never)]
-    pub(crate) fn readable_copy(&self, key: &[u8]) -> Option<EntryRef<'_>> {
-        self.is_copy_readable(key).then(|| self.view_copy(key))?
+    pub(crate) fn copy_of(&self, system: System<'_>, key: &[u8]) -> Option<Entry> {
+        let copy = tables::LOAN_COPIES.entry(system, key)?;
+        Some(self.lent.get(key)?.entry(key, copy.to_entry().value))
     }
 
     /// Returns true for a borrowed key whose home may answer reads from its copy.
-    pub(crate) fn must_stay_unchanged(&self, key: &[u8]) -> bool {
-        (self.loans.borrowed.get(key)).is_some_and(|it| !it.access().changes)
-            && self.feature_level() >= levels::READ_COPIES
+    pub(crate) fn must_stay_unchanged(&self, level: u32, key: &[u8]) -> bool {
+        (self.borrowed.get(key)).is_some_and(|it| !it.access().changes)
+            && level >= levels::READ_COPIES
     }
 
-    fn view_copy(&self, key: &[u8]) -> Option<EntryRef<'_>> {
-        let copy = meter::free(|| tables::LOAN_COPIES.entry(self.system(), key))?;
-        let loan = self.loans.lent.get(key)?;
+    fn view_copy<'a>(&self, system: System<'a>, key: &[u8]) -> Option<EntryRef<'a>> {
+        let copy = meter::free(|| tables::LOAN_COPIES.entry(system, key))?;
+        let loan = self.lent.get(key)?;
         Some(EntryRef {
             key: tables::LOAN_COPIES.key_of(copy)?,
             value: copy.value,
@@ -117,16 +83,53 @@ impl State {
             expire_at: loan.terms.and_then(|it| it.expire_at),
         })
     }
+}
 
-    pub(crate) fn drop_copy(&mut self, key: &[u8]) {
-        if tables::LOAN_COPIES.entry(self.system(), key).is_some() {
-            self.set_record(&tables::LOAN_COPIES, key, None);
-        }
-    }
+pub(crate) fn keep_copy(state: &mut State, entry: Entry) {
+    let name = tables::LOAN_COPIES.name(&entry.key);
+    let copy = Entry {
+        key: Key::new(&name),
+        expire_at: None,
+        ..entry
+    };
+    (state.database_mut(SYSTEM_DATABASE)).restore(&name, Some(copy));
+}
 
-    /// Returns true if a key of database 0 is a stub.
-    pub(crate) fn has_stub(&self, key: &[u8]) -> bool {
-        let entry = meter::free(|| self.database(0).raw(key));
-        entry.is_some_and(EntryRef::is_stub)
+/// Returns true if reads of a lent key may use its copy, or its absence.
+pub(super) fn is_copy_readable(state: &State, key: &[u8]) -> bool {
+    let terms = state.loans.lent.get(key).and_then(|it| it.terms);
+    let Some(terms) = terms.filter(|it| !it.access.changes) else {
+        return false;
+    };
+    let is_lasting = |copy: EntryRef<'_>| {
+        let age_ms = state.time_ms().saturating_sub(terms.held_until_ms);
+        let until_ms = state.time_ms() + EXPIRY_MARGIN_MS + age_ms * DRIFT_PERCENT_MAX / 100;
+        !copy.is_expired(until_ms) && copy.value.next_expiry(0).is_none_or(|it| it > until_ms)
+    };
+    state.loans.credit(terms.anchor.shard).is_silent()
+        && state.feature_level() >= levels::READ_COPIES
+        && !state.loans.is_in_doubt()
+        && state.shards.route(key_slot(key)) == Route::Here
+        && state
+            .loans
+            .view_copy(state.system(), key)
+            .is_none_or(is_lasting)
+}
+
+/// Returns the entry that a read finds in place of a key that database 0 lacks.
+#[inline(never)]
+pub(in crate::runtime) fn readable_copy<'a>(state: &'a State, key: &[u8]) -> Option<EntryRef<'a>> {
+    is_copy_readable(state, key).then(|| state.loans.view_copy(state.system(), key))?
+}
+
+pub(crate) fn drop_copy(state: &mut State, key: &[u8]) {
+    if tables::LOAN_COPIES.entry(state.system(), key).is_some() {
+        state.set_record(&tables::LOAN_COPIES, key, None);
     }
+}
+
+/// Returns true if a key of database 0 is a stub.
+pub(crate) fn has_stub(state: &State, key: &[u8]) -> bool {
+    let entry = meter::free(|| state.database(0).raw(key));
+    entry.is_some_and(EntryRef::is_stub)
 }

@@ -10,9 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::Misses;
+use super::{Loans, Misses};
 use crate::data::Random;
-use crate::runtime::State;
 
 /// The most bytes of members in the draws of a script. Further picks follow the seed.
 const MEMBER_BYTES_MAX: usize = 64 << 10;
@@ -98,14 +97,20 @@ pub(crate) struct Attempt {
     random: Random,
 }
 
-impl State {
+impl Loans {
     /// Returns the seed of a script that begins, and its attempt if a relay can repeat it.
-    pub(crate) fn begin_attempt(&self, only_reads: bool, seed: u64) -> (u64, Option<Box<Attempt>>) {
-        let is_relayed = self.shards.is_sharded() && self.loans.is_relayed.get();
-        if !is_relayed || self.feature_level() < levels::DRAWS {
+    pub(crate) fn begin_attempt(
+        &self,
+        shards: &shards::State,
+        level: u32,
+        only_reads: bool,
+        seed: u64,
+    ) -> (u64, Option<Box<Attempt>>) {
+        let is_relayed = shards.is_sharded() && self.is_relayed.get();
+        if !is_relayed || level < levels::DRAWS {
             return (seed, None);
         }
-        let Attempts { given, counts, .. } = &self.loans.attempts;
+        let Attempts { given, counts, .. } = &self.attempts;
         let count = &counts[usize::from(only_reads)];
         let position = (only_reads, count.get());
         // A read without draws may belong to a session, and so to no record.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
+use super::listed::set_listed;
 use super::{decode, encode};
 use crate::runtime::State;
 use crate::system::{System, tables};
@@ -39,48 +40,49 @@ impl Fences {
     }
 }
 
-impl State {
-    /// Notes the chain of the next record. Returns true if it is fenced.
-    #[inline]
-    pub(crate) fn begin_chain(&mut self, chain: u64, listed: &[u8]) -> bool {
-        self.loans.fences.current = chain;
-        self.loans.attempts.begin_record();
-        if chain == 0 {
-            return false;
-        }
-        self.set_listed(listed);
-        let fenced = self.loans.fences.chains.get(&self.connection());
-        fenced.is_some_and(|(it, _)| *it == chain)
+/// Notes the chain of the next record. Returns true if it is fenced.
+#[inline]
+pub(crate) fn begin_chain(state: &mut State, chain: u64, listed: &[u8]) -> bool {
+    state.loans.fences.current = chain;
+    state.loans.attempts.begin_record();
+    if chain == 0 {
+        return false;
     }
+    set_listed(state, listed);
+    let fenced = state.loans.fences.chains.get(&connection(state));
+    fenced.is_some_and(|(it, _)| *it == chain)
+}
 
-    /// Returns true while a record with a chain is applied.
-    pub(super) fn is_in_chain(&self) -> bool {
-        self.waits.relayed.is_some() && self.loans.fences.current != 0
-    }
+/// Returns true while a record with a chain is applied.
+pub(super) fn is_in_chain(state: &State) -> bool {
+    state.waits.relayed.is_some() && state.loans.fences.current != 0
+}
 
-    /// Fences the chain of the current record, if it has one. No journal undoes this.
-    pub(crate) fn fence(&mut self) {
-        let (connection, fence) = (
-            self.connection(),
-            (self.loans.fences.current, self.time_ms()),
-        );
-        if fence.0 == 0 {
-            return;
-        }
-        let chains = &mut self.loans.fences.chains;
-        chains.insert(connection, fence);
-        let later = chains.range((Excluded(connection), Unbounded));
-        let others = later.chain(chains.range(..connection)).take(CHECKED_COUNT);
-        let old = others.filter(|(_, (_, time_ms))| time_ms + KEPT_MS <= fence.1);
-        for other in Vec::from_iter(old.map(|(other, _)| *other)) {
-            self.loans.fences.chains.remove(&other);
-            self.set_record(&tables::FENCES, &encode(&other), None);
-        }
-        self.set_record(&tables::FENCES, &encode(&connection), Some(&encode(&fence)));
+/// Fences the chain of the current record, if it has one. No journal undoes this.
+pub(crate) fn fence(state: &mut State) {
+    let (connection, fence) = (
+        connection(state),
+        (state.loans.fences.current, state.time_ms()),
+    );
+    if fence.0 == 0 {
+        return;
     }
+    let chains = &mut state.loans.fences.chains;
+    chains.insert(connection, fence);
+    let later = chains.range((Excluded(connection), Unbounded));
+    let others = later.chain(chains.range(..connection)).take(CHECKED_COUNT);
+    let old = others.filter(|(_, (_, time_ms))| time_ms + KEPT_MS <= fence.1);
+    for other in Vec::from_iter(old.map(|(other, _)| *other)) {
+        state.loans.fences.chains.remove(&other);
+        state.set_record(&tables::FENCES, &encode(&other), None);
+    }
+    state.set_record(&tables::FENCES, &encode(&connection), Some(&encode(&fence)));
+}
 
-    #[inline]
-    fn connection(&self) -> Connection {
-        (self.waits.gateway, (self.loans.fences.current >> 32) as u32)
-    }
+#[inline]
+fn connection(state: &State) -> Connection {
+    (
+        state.waits.gateway,
+        (state.loans.fences.current >> 32) as u32,
+    )
 }

@@ -37,41 +37,39 @@ impl Holds {
     }
 }
 
-impl State {
-    /// Records the shard that has asked for an own key, and the key's weight there.
-    pub(crate) fn set_hold(&mut self, key: &[u8], hold: Anchor) {
-        let (hash, time_ms) = (xxh3_64(key), self.time_ms());
-        self.drop_hold(key);
-        for _ in 0..REMOVED_COUNT {
-            let holds = &mut self.loans.holds.0;
-            if let Some(&(oldest_ms, oldest)) = holds.first()
-                && (oldest_ms + KEPT_MS <= time_ms || holds.len() >= COUNT_MAX)
-            {
-                holds.pop_first();
-                self.set_record(&tables::LOAN_HOLDS, &encode(&oldest), None);
-            }
-        }
-        self.loans.holds.0.insert((time_ms, hash));
-        let record = encode(&(hold, time_ms));
-        self.set_record(&tables::LOAN_HOLDS, &encode(&hash), Some(&record));
-    }
-
-    pub(crate) fn drop_hold(&mut self, key: &[u8]) {
-        let hash = xxh3_64(key);
-        if let Some((_, time_ms)) = self.stored_hold(hash) {
-            self.loans.holds.0.remove(&(time_ms, hash));
-            self.set_record(&tables::LOAN_HOLDS, &encode(&hash), None);
+/// Records the shard that has asked for an own key, and the key's weight there.
+pub(crate) fn set_hold(state: &mut State, key: &[u8], hold: Anchor) {
+    let (hash, time_ms) = (xxh3_64(key), state.time_ms());
+    drop_hold(state, key);
+    for _ in 0..REMOVED_COUNT {
+        let holds = &mut state.loans.holds.0;
+        if let Some(&(oldest_ms, oldest)) = holds.first()
+            && (oldest_ms + KEPT_MS <= time_ms || holds.len() >= COUNT_MAX)
+        {
+            holds.pop_first();
+            state.set_record(&tables::LOAN_HOLDS, &encode(&oldest), None);
         }
     }
+    state.loans.holds.0.insert((time_ms, hash));
+    let record = encode(&(hold, time_ms));
+    state.set_record(&tables::LOAN_HOLDS, &encode(&hash), Some(&record));
+}
 
-    pub(crate) fn hold(&self, key: &[u8]) -> Option<Anchor> {
-        let counts = |time_ms: u64| self.time_ms() < time_ms + KEPT_MS;
-        self.loans.holds.0.last().filter(|it| counts(it.0))?;
-        let (hold, time_ms) = self.stored_hold(xxh3_64(key))?;
-        counts(time_ms).then_some(hold)
+pub(crate) fn drop_hold(state: &mut State, key: &[u8]) {
+    let hash = xxh3_64(key);
+    if let Some((_, time_ms)) = stored_hold(state.system(), hash) {
+        state.loans.holds.0.remove(&(time_ms, hash));
+        state.set_record(&tables::LOAN_HOLDS, &encode(&hash), None);
     }
+}
 
-    fn stored_hold(&self, hash: u64) -> Option<(Anchor, u64)> {
-        decode(tables::LOAN_HOLDS.entry(self.system(), &encode(&hash))?)
-    }
+pub(crate) fn hold(state: &State, key: &[u8]) -> Option<Anchor> {
+    let counts = |time_ms: u64| state.time_ms() < time_ms + KEPT_MS;
+    state.loans.holds.0.last().filter(|it| counts(it.0))?;
+    let (hold, time_ms) = stored_hold(state.system(), xxh3_64(key))?;
+    counts(time_ms).then_some(hold)
+}
+
+fn stored_hold(system: System<'_>, hash: u64) -> Option<(Anchor, u64)> {
+    decode(tables::LOAN_HOLDS.entry(system, &encode(&hash))?)
 }

@@ -15,7 +15,10 @@ use std::fmt::Write as _;
 use shards::loans::Access;
 use shards::{Route, SLOT_COUNT, ShardId, Standing};
 
-use super::Draws;
+use super::copies::{has_stub, is_copy_readable};
+use super::listed::{check_counts, find_pattern_miss, find_sort_listing_misses};
+use super::sizes::{full_home, growth_bytes, outgrows_borrower};
+use super::{Draws, Loans};
 use crate::data::{Value, key_slot};
 use crate::runtime::routing::{Need, Reach, Refusal, sort_options};
 use crate::runtime::{CommandSpec, ShardRule, State};
@@ -187,161 +190,161 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
     bytes.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
 }
 
-impl State {
-    /// Adds the data of an operation that is elsewhere. With `renews`, its borrowed keys count as used.
-    pub(crate) fn find_misses(&self, reach: &Reach<'_>, renews: bool, misses: &mut Misses) {
-        if reach.needs_first() {
-            match self.shards.standing() {
-                Standing::Open | Standing::Retired if !self.shards.is_first() => {
-                    misses.needs_first = true;
-                }
-                standing => misses.is_down |= standing != Standing::Open,
-            }
-        }
-        let uses =
-            (reach.uses()).filter(|it| reach.needs_originals || !self.is_copy_readable(it.0));
-        uses.for_each(|it| self.find_miss(it, renews, misses));
-        // As in a full store, a transaction or script that has begun to write runs to its end.
-        if reach.needs_memory && !self.is_in_transaction() && !self.has_changes() {
-            let changed = reach.uses().filter(|(_, access)| access.changes);
-            misses.full_home = misses.full_home.or(self.full_home(changed.map(|it| it.0)));
-        }
-        (reach.patterns().iter()).for_each(|pattern| self.find_pattern_miss(pattern, misses));
-    }
-
-    /// Does the same for one command, with the keys that the patterns of SORT name.
-    pub(crate) fn find_misses_of(
-        &self,
-        (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
-        renews: bool,
-        misses: &mut Misses,
-    ) -> Result<(), Refusal> {
-        let mut reach = Reach::default();
-        reach.add(spec, database, args)?;
-        self.check_counts(&reach)?;
-        self.find_misses(&reach, renews, misses);
-        if spec.shard_rule() == ShardRule::Sort
-            && !self.has_stub(args[1])
-            && database == 0
-            && let Some(source) = self.database(0).live(args[1], self.time_ms())
-        {
-            let visit = |key: &[u8]| self.find_miss((key, Access::READ), renews, misses);
-            if !visit_pattern_keys(args, &source.value.unpack(), visit) {
-                return self.find_sort_listing_misses(args, misses);
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks a command that a script calls. `need` is that of the script's own request.
-    ///
-    /// The script goes on after a miss as if the key were absent, so that one attempt finds most of its keys.
-    #[inline]
-    pub(crate) fn check_call(
-        &self,
-        (need, is_relayed): (Need, bool),
-        (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
-        misses: &mut Misses,
-    ) -> Result<(), Refusal> {
-        let verdict = need.check_call(spec, database, args);
-        match (verdict, need) {
-            (Ok(()), Need::Slot(slot)) if self.loans.touches(slot) => {}
-            (Err(_), _) if is_relayed || self.is_undivided() => {}
-            _ => return verdict,
-        }
-        self.find_misses_of((spec, database, args), verdict.is_err(), misses)?;
-        misses.full_home.take_if(|_| self.script_allows_oom());
-        Ok(())
-    }
-
-    /// Checks a script's write after it has run. No request shows how much a script adds, so one that
-    /// [outgrows this borrower](State::outgrows_borrower) misses the key, and runs again at its home.
-    #[inline]
-    pub(crate) fn check_growth(
-        &self,
-        need: (Need, bool),
-        (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
-        misses: &mut Misses,
-    ) {
-        let may_have_loan = matches!(need, (Need::Slot(slot), true) if self.loans.touches(slot));
-        if !may_have_loan || self.is_in_transaction() {
-            return;
-        }
-        let mut reach = Reach::default();
-        // The write has passed this before it ran.
-        _ = reach.add(spec, database, args);
-        for key in reach.keys() {
-            if let Some(loan) = self.loans.borrowed.get(key)
-                && self.outgrows_borrower(key, loan)
-            {
-                misses.add_loan(key, loan.borrower(), Access::default());
-                misses.weight = self.growth_bytes(key, loan);
-            }
-        }
-    }
-
-    /// Returns the reply to an operation with these misses. Only a relay understands a miss.
-    pub(crate) fn miss_error(&self, misses: &Misses, is_relayed: bool) -> Option<String> {
-        if let Some(home) = misses.full_home {
-            return Some(format!(
-                "OOM shard {home} has no room for the growth of a key that it has lent, nothing was written; try \
-                 again, delete keys of that shard, or give it more memory"
-            ));
-        }
-        if misses.is_empty() {
-            return None;
-        }
-        Some(match misses.keys.first_key_value() {
-            _ if misses.is_down => self.down_error(),
-            _ if is_relayed => misses.encode(),
-            _ if !misses.patterns.is_empty() => Refusal::WholeKeyspace.to_string(),
-            // The home relays the next request for a lent key.
-            Some((key, owner)) => {
-                let owner = owner.or(self.shards.number());
-                self.moved(key_slot(key), owner.unwrap_or(ShardId::FIRST))
-            }
-            None => self.first_shard_error(),
-        })
-    }
-
+impl Loans {
     /// Returns true from the first `add-shard` until its first slot departs. The log may still get scripts that their
     /// nodes have sent without a relay, because they knew of no shards.
-    fn is_undivided(&self) -> bool {
-        let shards = &self.shards;
-        self.loans.has_begun
+    fn is_undivided(&self, shards: &shards::State) -> bool {
+        self.has_begun
             && (shards.epoch(), shards.slots().count()) == (1, SLOT_COUNT)
             && shards.is_first()
     }
+}
 
-    pub(super) fn find_miss(
-        &self,
-        (key, access): (&[u8], Access),
-        renews: bool,
-        misses: &mut Misses,
-    ) {
-        let (slot, is_open) = (key_slot(key), self.shards.standing() == Standing::Open);
-        if let Some((loan, used_ms)) = self.loans.borrowed.find(slot, key).filter(|_| is_open) {
-            // An operation is checked several times, and counts once.
-            if renews && used_ms.replace(self.time_ms()) != self.time_ms() {
-                let mut prefixes = self.loans.counts.prefixes.borrow_mut();
-                prefixes.add(key, self.time_ms());
+/// Adds the data of an operation that is elsewhere. With `renews`, its borrowed keys count as used.
+pub(crate) fn find_misses(state: &State, reach: &Reach<'_>, renews: bool, misses: &mut Misses) {
+    if reach.needs_first() {
+        match state.shards.standing() {
+            Standing::Open | Standing::Retired if !state.shards.is_first() => {
+                misses.needs_first = true;
             }
-            let mut allowed = loan.access();
-            allowed.needs_value = allowed.needs_value || !self.has_stub(key);
-            if !allowed.covers(access) {
-                misses.add_loan(key, loan.borrower(), access);
-            }
-            return;
+            standing => misses.is_down |= standing != Standing::Open,
         }
-        match (self.shards.route(slot), self.loans.lent.find(slot, key)) {
-            (Route::Here, None) if !self.loans.is_in_doubt => {}
-            (Route::Here, Some((loan, _))) => {
-                misses.add_loan(key, loan.borrower(), Access::default());
-            }
-            (Route::Here, None) => misses.add(key, None),
-            (Route::Arriving(owner) | Route::Elsewhere(owner), _) => misses.add(key, Some(owner)),
-            (Route::Nowhere, _) => misses.is_down = true,
+    }
+    let uses = (reach.uses()).filter(|it| reach.needs_originals || !is_copy_readable(state, it.0));
+    uses.for_each(|it| find_miss(state, it, renews, misses));
+    // As in a full store, a transaction or script that has begun to write runs to its end.
+    if reach.needs_memory && !state.is_in_transaction() && !state.has_changes() {
+        let changed = reach.uses().filter(|(_, access)| access.changes);
+        misses.full_home = misses
+            .full_home
+            .or(full_home(state, changed.map(|it| it.0)));
+    }
+    (reach.patterns().iter()).for_each(|pattern| find_pattern_miss(state, pattern, misses));
+}
+
+/// Does the same for one command, with the keys that the patterns of SORT name.
+pub(crate) fn find_misses_of(
+    state: &State,
+    (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
+    renews: bool,
+    misses: &mut Misses,
+) -> Result<(), Refusal> {
+    let mut reach = Reach::default();
+    reach.add(spec, database, args)?;
+    check_counts(state.feature_level(), &reach)?;
+    find_misses(state, &reach, renews, misses);
+    if spec.shard_rule() == ShardRule::Sort
+        && !has_stub(state, args[1])
+        && database == 0
+        && let Some(source) = state.database(0).live(args[1], state.time_ms())
+    {
+        let visit = |key: &[u8]| find_miss(state, (key, Access::READ), renews, misses);
+        if !visit_pattern_keys(args, &source.value.unpack(), visit) {
+            return find_sort_listing_misses(state, args, misses);
         }
+    }
+    Ok(())
+}
+
+/// Checks a command that a script calls. `need` is that of the script's own request.
+///
+/// The script goes on after a miss as if the key were absent, so that one attempt finds most of its keys.
+#[inline]
+pub(in crate::runtime) fn check_call(
+    state: &State,
+    (need, is_relayed): (Need, bool),
+    (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
+    misses: &mut Misses,
+) -> Result<(), Refusal> {
+    let verdict = need.check_call(spec, database, args);
+    match (verdict, need) {
+        (Ok(()), Need::Slot(slot)) if state.loans.touches(slot) => {}
+        (Err(_), _) if is_relayed || state.loans.is_undivided(state.shards()) => {}
+        _ => return verdict,
+    }
+    find_misses_of(state, (spec, database, args), verdict.is_err(), misses)?;
+    misses.full_home.take_if(|_| state.script_allows_oom());
+    Ok(())
+}
+
+/// Checks a script's write after it has run. No request shows how much a script adds, so one that
+/// [outgrows this borrower](outgrows_borrower) misses the key, and runs again at its home.
+#[inline]
+pub(in crate::runtime) fn check_growth(
+    state: &State,
+    need: (Need, bool),
+    (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
+    misses: &mut Misses,
+) {
+    let may_have_loan = matches!(need, (Need::Slot(slot), true) if state.loans.touches(slot));
+    if !may_have_loan || state.is_in_transaction() {
+        return;
+    }
+    let mut reach = Reach::default();
+    // The write has passed this before it ran.
+    _ = reach.add(spec, database, args);
+    for key in reach.keys() {
+        if let Some(loan) = state.loans.borrowed.get(key)
+            && outgrows_borrower(state, key, loan)
+        {
+            misses.add_loan(key, loan.borrower(), Access::default());
+            misses.weight = growth_bytes(state, key, loan);
+        }
+    }
+}
+
+/// Returns the reply to an operation with these misses. Only a relay understands a miss.
+pub(crate) fn miss_error(state: &State, misses: &Misses, is_relayed: bool) -> Option<String> {
+    if let Some(home) = misses.full_home {
+        return Some(format!(
+            "OOM shard {home} has no room for the growth of a key that it has lent, nothing was written; try \
+             again, delete keys of that shard, or give it more memory"
+        ));
+    }
+    if misses.is_empty() {
+        return None;
+    }
+    Some(match misses.keys.first_key_value() {
+        _ if misses.is_down => state.down_error(),
+        _ if is_relayed => misses.encode(),
+        _ if !misses.patterns.is_empty() => Refusal::WholeKeyspace.to_string(),
+        // The home relays the next request for a lent key.
+        Some((key, owner)) => {
+            let owner = owner.or(state.shards.number());
+            state.moved(key_slot(key), owner.unwrap_or(ShardId::FIRST))
+        }
+        None => state.first_shard_error(),
+    })
+}
+
+pub(super) fn find_miss(
+    state: &State,
+    (key, access): (&[u8], Access),
+    renews: bool,
+    misses: &mut Misses,
+) {
+    let (slot, is_open) = (key_slot(key), state.shards.standing() == Standing::Open);
+    if let Some((loan, used_ms)) = state.loans.borrowed.find(slot, key).filter(|_| is_open) {
+        // An operation is checked several times, and counts once.
+        if renews && used_ms.replace(state.time_ms()) != state.time_ms() {
+            let mut prefixes = state.loans.counts.prefixes.borrow_mut();
+            prefixes.add(key, state.time_ms());
+        }
+        let mut allowed = loan.access();
+        allowed.needs_value = allowed.needs_value || !has_stub(state, key);
+        if !allowed.covers(access) {
+            misses.add_loan(key, loan.borrower(), access);
+        }
+        return;
+    }
+    match (state.shards.route(slot), state.loans.lent.find(slot, key)) {
+        (Route::Here, None) if !state.loans.is_in_doubt => {}
+        (Route::Here, Some((loan, _))) => {
+            misses.add_loan(key, loan.borrower(), Access::default());
+        }
+        (Route::Here, None) => misses.add(key, None),
+        (Route::Arriving(owner) | Route::Elsewhere(owner), _) => misses.add(key, Some(owner)),
+        (Route::Nowhere, _) => misses.is_down = true,
     }
 }
 

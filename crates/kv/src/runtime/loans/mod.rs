@@ -51,17 +51,30 @@ use self::prefixes::Prefixes;
 use self::record::LoanMap;
 use self::sizes::Sizes;
 
-pub(crate) use self::agreement::Role;
+pub(crate) use self::agreement::{Role, agree, is_agreed, seek_agreement};
 pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Passage, Unpacker};
-pub(crate) use self::copies::STUB_VERSION;
+pub(super) use self::copies::readable_copy;
+pub(crate) use self::copies::{STUB_VERSION, drop_copy, has_stub, keep_copy};
 pub(crate) use self::draws::Attempt;
 pub use self::draws::Draws;
+pub(crate) use self::fences::{begin_chain, fence};
+pub(crate) use self::holds::{drop_hold, hold, set_hold};
 pub use self::listed::Listing;
+pub(crate) use self::listed::check_counts;
+pub(super) use self::listed::is_listing;
 pub use self::misses::Misses;
-pub(crate) use self::outbox::{COUNT_GRACE_MS, LONG_GRACE_MS};
+pub(super) use self::misses::{check_call, check_growth};
+pub(crate) use self::misses::{find_misses, find_misses_of, miss_error};
+pub(crate) use self::outbox::{
+    COUNT_GRACE_MS, LONG_GRACE_MS, drop_pieces, end_recall, join_piece, piece, recall,
+    recall_for_count, shorten_recall, store_pieces, tell,
+};
 pub use self::prefixes::key_prefix;
 pub(crate) use self::record::{Loan, STUB_BYTES, Terms};
-pub(crate) use self::sizes::{OPTIONAL_BYTES_MAX, RESERVE_BYTES};
+pub(super) use self::sizes::exempt_bytes;
+pub(crate) use self::sizes::{
+    OPTIONAL_BYTES_MAX, RESERVE_BYTES, loan_bytes, outgrows_borrower, set_credit,
+};
 
 /// A copy of the records of loans in the system database, and this node's knowledge of their use.
 #[derive(Debug, Default)]
@@ -178,6 +191,17 @@ impl Loans {
         &self.pairs
     }
 
+    /// Returns true if a key of database 0, or its stub, belongs into this shard's database now.
+    pub(crate) fn has_place_for(&self, shards: &shards::State, key: &[u8]) -> bool {
+        self.borrowed.get(key).is_some()
+            || (self.lent.get(key).is_none() && shards.slots().contains(key_slot(key)))
+    }
+
+    fn raise_stamp(&mut self, applied: u64) -> u64 {
+        self.stamp = (self.stamp + 1).max(applied << VERSION_OPERATION_BITS);
+        self.stamp
+    }
+
     fn keep(&mut self, peer: ShardId, pair: Option<Pair>) {
         match pair {
             Some(pair) => _ = self.pairs.insert(peer, pair),
@@ -215,95 +239,85 @@ impl Loans {
     }
 }
 
-impl State {
-    /// Returns true if popped elements may return to a key of database 0 here.
-    pub(crate) fn takes_elements(&self, key: &[u8]) -> bool {
-        self.holds(key) && !self.must_stay_unchanged(key)
-    }
+/// Returns true if popped elements may return to a key of database 0 here.
+pub(crate) fn takes_elements(state: &State, key: &[u8]) -> bool {
+    holds(state, key) && !state.loans.must_stay_unchanged(state.feature_level(), key)
+}
 
-    /// Returns true if a key of database 0 belongs into this shard's database now, with its value.
-    pub(crate) fn holds(&self, key: &[u8]) -> bool {
-        self.has_place_for(key) && !self.has_stub(key)
-    }
+/// Returns true if a key of database 0 belongs into this shard's database now, with its value.
+pub(super) fn holds(state: &State, key: &[u8]) -> bool {
+    state.loans.has_place_for(state.shards(), key) && !has_stub(state, key)
+}
 
-    /// Returns true if the key or its stub does.
-    pub(crate) fn has_place_for(&self, key: &[u8]) -> bool {
-        self.loans.borrowed.get(key).is_some()
-            || (self.loans.lent.get(key).is_none() && self.shards.slots().contains(key_slot(key)))
-    }
+/// Records that all shards have the feature level of loans.
+pub(crate) fn begin(state: &mut State) {
+    state.loans.has_begun = true;
+    state.set_record(&tables::LOANS_BEGUN, &(), Some(&[][..]));
+    state.finish_upgrade();
+}
 
-    /// Records that all shards have the feature level of loans.
-    pub(crate) fn begin_loans(&mut self) {
-        self.loans.has_begun = true;
-        self.set_record(&tables::LOANS_BEGUN, &(), Some(&[][..]));
-        self.finish_upgrade();
-    }
+/// Records that all shards have the feature level at which any of them borrows.
+pub(crate) fn let_any_borrow(state: &mut State) {
+    state.loans.may_any_borrow = true;
+    state.set_record(&tables::LOANS_ANYWHERE, &(), Some(&[][..]));
+}
 
-    /// Records that all shards have the feature level at which any of them borrows.
-    pub(crate) fn let_any_borrow(&mut self) {
-        self.loans.may_any_borrow = true;
-        self.set_record(&tables::LOANS_ANYWHERE, &(), Some(&[][..]));
-    }
-
-    /// Records a loan, its new terms, or its end. Returns the key's earlier loan.
-    pub(crate) fn set_loan(&mut self, key: &[u8], loan: Option<Loan>) -> Option<Loan> {
-        self.database_mut(0).note_change(key);
-        let (earlier, own, time_ms) =
-            (self.loans.remove(key), self.shards.number(), self.time_ms());
-        if let Some(loan) = loan {
-            self.loans.insert(own, key, loan, time_ms);
-            self.loans.counts.begun += u64::from(earlier.is_none());
-            if Some(loan.home) != own {
-                self.loans.counts.prefixes.get_mut().add(key, time_ms);
-            }
+/// Records a loan, its new terms, or its end. Returns the key's earlier loan.
+pub(crate) fn set_loan(state: &mut State, key: &[u8], loan: Option<Loan>) -> Option<Loan> {
+    state.database_mut(0).note_change(key);
+    let (earlier, own, time_ms) = (
+        state.loans.remove(key),
+        state.shards.number(),
+        state.time_ms(),
+    );
+    if let Some(loan) = loan {
+        state.loans.insert(own, key, loan, time_ms);
+        state.loans.counts.begun += u64::from(earlier.is_none());
+        if Some(loan.home) != own {
+            state.loans.counts.prefixes.get_mut().add(key, time_ms);
         }
-        self.set_record(&tables::LOANS, key, loan.map(|it| it.encode()).as_deref());
-        let stamp = self.raise_stamp();
-        if let Some(changed) = self.loans.changed.get_mut(usize::from(key_slot(key))) {
-            *changed = stamp;
-        }
-        earlier
     }
+    state.set_record(&tables::LOANS, key, loan.map(|it| it.encode()).as_deref());
+    let stamp = state.loans.raise_stamp(state.applied());
+    if let Some(changed) = state.loans.changed.get_mut(usize::from(key_slot(key))) {
+        *changed = stamp;
+    }
+    earlier
+}
 
-    /// Changes the pair with another shard, and stores it.
-    pub(crate) fn change_pair<R>(
-        &mut self,
-        peer: ShardId,
-        change: impl FnOnce(&mut Pair, &shards::State) -> R,
-    ) -> R {
-        let known = self.loans.pairs.get(&peer);
-        let mut pair = known.cloned().unwrap_or_default();
-        let result = change(&mut pair, &self.shards);
-        if known != Some(&pair) {
-            self.set_record(&tables::LOAN_PAIRS, &encode(&peer), Some(&encode(&pair)));
-            self.raise_stamp();
-            self.loans.keep(peer, Some(pair));
-        }
-        result
+/// Changes the pair with another shard, and stores it.
+pub(crate) fn change_pair<R>(
+    state: &mut State,
+    peer: ShardId,
+    change: impl FnOnce(&mut Pair, &shards::State) -> R,
+) -> R {
+    let known = state.loans.pairs.get(&peer);
+    let mut pair = known.cloned().unwrap_or_default();
+    let result = change(&mut pair, &state.shards);
+    if known != Some(&pair) {
+        state.set_record(&tables::LOAN_PAIRS, &encode(&peer), Some(&encode(&pair)));
+        state.loans.raise_stamp(state.applied());
+        state.loans.keep(peer, Some(pair));
     }
+    result
+}
 
-    /// Forgets a shard that has left.
-    pub(crate) fn drop_pair(&mut self, peer: ShardId) {
-        self.drop_pieces(peer, u64::MAX);
-        self.set_record(&tables::LOAN_ARRIVING, &encode(&peer), None);
-        self.set_record(&tables::LOAN_PAIRS, &encode(&peer), None);
-        self.set_record(&tables::LOAN_LIVES, &encode(&peer), None);
-        self.set_record(&tables::LOAN_CREDITS, &encode(&peer), None);
-        self.loans.credits.remove(&peer);
-        self.loans.keep(peer, None);
-    }
+/// Forgets a shard that has left.
+pub(crate) fn drop_pair(state: &mut State, peer: ShardId) {
+    drop_pieces(state, peer, u64::MAX);
+    state.set_record(&tables::LOAN_ARRIVING, &encode(&peer), None);
+    state.set_record(&tables::LOAN_PAIRS, &encode(&peer), None);
+    state.set_record(&tables::LOAN_LIVES, &encode(&peer), None);
+    state.set_record(&tables::LOAN_CREDITS, &encode(&peer), None);
+    state.loans.credits.remove(&peer);
+    state.loans.keep(peer, None);
+}
 
-    /// Returns the entries that a borrower keeps through a flush of a database, because they are not its own.
-    pub(super) fn borrowed_entries(&self, database: u8) -> Vec<Entry> {
-        let loans = self.loans.borrowed.all().filter(|_| database == 0);
-        let entries = loans.filter_map(|(key, ..)| self.database(0).raw(key));
-        entries.map(EntryRef::to_entry).collect()
-    }
-
-    fn raise_stamp(&mut self) -> u64 {
-        self.loans.stamp = (self.loans.stamp + 1).max(self.applied() << VERSION_OPERATION_BITS);
-        self.loans.stamp
-    }
+/// Returns the entries that a borrower keeps through a flush of a database, because they are not its own.
+pub(super) fn borrowed_entries(state: &State, database: u8) -> Vec<Entry> {
+    let loans = state.loans.borrowed.all().filter(|_| database == 0);
+    let entries = loans.filter_map(|(key, ..)| state.database(0).raw(key));
+    entries.map(EntryRef::to_entry).collect()
 }
 
 fn encode(value: &impl BorshSerialize) -> Vec<u8> {

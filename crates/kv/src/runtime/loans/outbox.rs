@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use shards::loans::{PIECE_BYTES_MAX, Piece, Recall};
 use shards::{ShardId, SlotSet};
 
-use super::{Item, Loans, Packer, decode, encode};
+use super::{Item, Loans, Packer, change_pair, decode, encode};
 use crate::runtime::State;
 use crate::system::{System, tables};
 
@@ -60,123 +60,131 @@ impl Loans {
     pub(crate) fn unconfirmed_bytes(&self, peer: ShardId) -> usize {
         self.outboxes.get(&peer).map_or(0, |it| it.bytes)
     }
-}
-
-impl State {
-    pub(crate) fn piece(&self, peer: ShardId, number: u64) -> Option<Piece> {
-        decode(tables::LOAN_PIECES.entry(self.system(), &encode(&(peer, number)))?)
-    }
-
-    /// Turns the encoded bytes of a bundle into pieces. It keeps the last one back until the bundle is done.
-    pub(crate) fn store_pieces(&mut self, peer: ShardId, packer: &mut Packer) {
-        let end = match packer.is_done() {
-            true => packer.bytes.len(),
-            false => packer.bytes.len().saturating_sub(1) / PIECE_BYTES_MAX * PIECE_BYTES_MAX,
-        };
-        let time_ms = self.time_ms();
-        for start in (0..end).step_by(PIECE_BYTES_MAX) {
-            let bytes = packer.bytes[start..end.min(start + PIECE_BYTES_MAX)].to_vec();
-            let is_first = !std::mem::replace(&mut packer.has_begun, true);
-            let place = (is_first, start + bytes.len() == packer.bytes.len());
-            let piece =
-                self.change_pair(peer, |it, shards| it.piece(shards, time_ms, place, bytes));
-            let name = encode(&(peer, piece.number));
-            self.set_record(&tables::LOAN_PIECES, &name, Some(&encode(&piece)));
-            self.loans.outboxes.entry(peer).or_default().push(&piece);
-        }
-        packer.bytes.drain(..end);
-    }
-
-    /// Sends one small item to a shard.
-    pub(crate) fn tell(&mut self, peer: ShardId, item: Item) {
-        let mut packer = Packer::default();
-        packer.push(item);
-        packer.step();
-        self.store_pieces(peer, &mut packer);
-    }
-
-    /// Drops the whole bundles up to a number. A restored receiver needs a bundle from its beginning.
-    pub(crate) fn drop_pieces(&mut self, peer: ShardId, number: u64) {
-        let Some(outbox) = self.loans.outboxes.get_mut(&peer) else {
-            return;
-        };
-        let taken = outbox.pieces.partition_point(|it| it.0 <= number);
-        let last = outbox.pieces.range(..taken).rposition(|it| it.2);
-        let dropped = Vec::from_iter(outbox.pieces.drain(..last.map_or(0, |it| it + 1)));
-        outbox.bytes -= dropped.iter().map(|it| it.1).sum::<usize>();
-        for (number, ..) in dropped {
-            self.set_record(&tables::LOAN_PIECES, &encode(&(peer, number)), None);
-        }
-    }
-
-    /// Keeps a piece that this shard has taken. Returns its bundle if that is complete.
-    pub(crate) fn join_piece(&mut self, peer: ShardId, piece: &Piece) -> Option<Vec<u8>> {
-        let (table, name) = (&tables::LOAN_ARRIVING, encode(&peer));
-        if piece.begins_bundle {
-            // The sender may have been restored in the middle of another one.
-            self.set_record(table, &name, None);
-        }
-        if !piece.ends_bundle {
-            self.extend_record(table, &name, &piece.bytes);
-            return None;
-        }
-        let mut bundle = table.get(self.system(), &name).unwrap_or_default();
-        self.set_record(table, &name, None);
-        bundle.extend_from_slice(&piece.bytes);
-        Some(bundle)
-    }
 
     /// Returns the slots that this home must not lend now.
-    pub(crate) fn recalled_slots(&self) -> Option<&SlotSet> {
-        let recall = &self.loans.pairs.get(&ShardId::FIRST)?.recall;
-        let is_in_force = self.time_ms() < recall.since_ms.saturating_add(recall.grace_ms)
-            || self.loans.lends_any(&recall.slots);
+    pub(crate) fn recalled_slots(&self, time_ms: u64) -> Option<&SlotSet> {
+        let recall = &self.pairs.get(&ShardId::FIRST)?.recall;
+        let is_in_force = time_ms < recall.since_ms.saturating_add(recall.grace_ms)
+            || self.lends_any(&recall.slots);
         is_in_force.then_some(&recall.slots)
     }
+}
 
-    /// Asks for the lent keys of some slots, and keeps those slots at home for a while.
-    pub(crate) fn recall(&mut self, slots: &SlotSet, grace_ms: u64) {
-        let (known, time_ms) = (self.recalled_slots().cloned(), self.time_ms());
-        let new = slots.without(known.as_ref().unwrap_or(&SlotSet::default()));
-        self.change_pair(ShardId::FIRST, |pair, _| {
-            if known.is_none() {
-                pair.recall = Recall::default();
-            }
-            let recall = &mut pair.recall;
-            recall.slots.extend(new.ranges().iter().copied());
-            (recall.grace_ms, recall.since_ms) = (recall.grace_ms.max(grace_ms), time_ms);
+pub(crate) fn piece(system: System<'_>, peer: ShardId, number: u64) -> Option<Piece> {
+    decode(tables::LOAN_PIECES.entry(system, &encode(&(peer, number)))?)
+}
+
+/// Turns the encoded bytes of a bundle into pieces. It keeps the last one back until the bundle is done.
+pub(crate) fn store_pieces(state: &mut State, peer: ShardId, packer: &mut Packer) {
+    let end = match packer.is_done() {
+        true => packer.bytes.len(),
+        false => packer.bytes.len().saturating_sub(1) / PIECE_BYTES_MAX * PIECE_BYTES_MAX,
+    };
+    let time_ms = state.time_ms();
+    for start in (0..end).step_by(PIECE_BYTES_MAX) {
+        let bytes = packer.bytes[start..end.min(start + PIECE_BYTES_MAX)].to_vec();
+        let is_first = !std::mem::replace(&mut packer.has_begun, true);
+        let place = (is_first, start + bytes.len() == packer.bytes.len());
+        let piece = change_pair(state, peer, |it, shards| {
+            it.piece(shards, time_ms, place, bytes)
         });
-        let loans = self.loans.lent.within(new.ranges());
-        for borrower in BTreeSet::from_iter(loans.map(|(_, loan, _)| loan.borrower())) {
-            self.tell(borrower, Item::Recall(new.clone()));
-        }
+        let name = encode(&(peer, piece.number));
+        state.set_record(&tables::LOAN_PIECES, &name, Some(&encode(&piece)));
+        state.loans.outboxes.entry(peer).or_default().push(&piece);
     }
+    packer.bytes.drain(..end);
+}
 
-    /// Recalls for a command that counts or lists keys, unless it is the turn of the loans. Its relay then asks again.
-    ///
-    /// An operation may need the keys of several homes at once. Their clocks agree, so they have the same turns.
-    pub(crate) fn recall_for_count(&mut self, slots: &SlotSet) {
-        let last = self.loans.pairs.get(&ShardId::FIRST).map(|it| &it.recall);
-        let ended_ms = last.map_or(0, |it| it.since_ms.saturating_add(it.grace_ms));
-        let follows_another = self.time_ms().saturating_sub(ended_ms) < TURN_MS;
-        if !(follows_another && (self.time_ms() / TURN_MS).is_multiple_of(2)) {
-            self.recall(slots, COUNT_GRACE_MS);
-        }
+/// Sends one small item to a shard.
+pub(crate) fn tell(state: &mut State, peer: ShardId, item: Item) {
+    let mut packer = Packer::default();
+    packer.push(item);
+    packer.step();
+    store_pieces(state, peer, &mut packer);
+}
+
+/// Drops the whole bundles up to a number. A restored receiver needs a bundle from its beginning.
+pub(crate) fn drop_pieces(state: &mut State, peer: ShardId, number: u64) {
+    let Some(outbox) = state.loans.outboxes.get_mut(&peer) else {
+        return;
+    };
+    let taken = outbox.pieces.partition_point(|it| it.0 <= number);
+    let last = outbox.pieces.range(..taken).rposition(|it| it.2);
+    let dropped = Vec::from_iter(outbox.pieces.drain(..last.map_or(0, |it| it + 1)));
+    outbox.bytes -= dropped.iter().map(|it| it.1).sum::<usize>();
+    for (number, ..) in dropped {
+        state.set_record(&tables::LOAN_PIECES, &encode(&(peer, number)), None);
     }
+}
 
-    /// Ends the long grace of a range that has departed. A count would otherwise extend it to all slots.
-    pub(crate) fn shorten_recall(&mut self) {
-        if self.feature_level() >= levels::SHORT_RECALLS && self.recalled_slots().is_some() {
-            self.change_pair(ShardId::FIRST, |pair, _| {
-                pair.recall.grace_ms = COUNT_GRACE_MS
-            });
-        }
+/// Keeps a piece that this shard has taken. Returns its bundle if that is complete.
+pub(crate) fn join_piece(state: &mut State, peer: ShardId, piece: &Piece) -> Option<Vec<u8>> {
+    let (table, name) = (&tables::LOAN_ARRIVING, encode(&peer));
+    if piece.begins_bundle {
+        // The sender may have been restored in the middle of another one.
+        state.set_record(table, &name, None);
     }
+    if !piece.ends_bundle {
+        state.extend_record(table, &name, &piece.bytes);
+        return None;
+    }
+    let mut bundle = table.get(state.system(), &name).unwrap_or_default();
+    state.set_record(table, &name, None);
+    bundle.extend_from_slice(&piece.bytes);
+    Some(bundle)
+}
 
-    /// Lets a home lend again at once, if no key is on its way back.
-    pub(crate) fn end_recall(&mut self) {
-        if (self.recalled_slots()).is_some_and(|slots| !self.loans.lends_any(slots)) {
-            self.change_pair(ShardId::FIRST, |pair, _| pair.recall = Recall::default());
+/// Asks for the lent keys of some slots, and keeps those slots at home for a while.
+pub(crate) fn recall(state: &mut State, slots: &SlotSet, grace_ms: u64) {
+    let (known, time_ms) = (
+        state.loans.recalled_slots(state.time_ms()).cloned(),
+        state.time_ms(),
+    );
+    let new = slots.without(known.as_ref().unwrap_or(&SlotSet::default()));
+    change_pair(state, ShardId::FIRST, |pair, _| {
+        if known.is_none() {
+            pair.recall = Recall::default();
         }
+        let recall = &mut pair.recall;
+        recall.slots.extend(new.ranges().iter().copied());
+        (recall.grace_ms, recall.since_ms) = (recall.grace_ms.max(grace_ms), time_ms);
+    });
+    let loans = state.loans.lent.within(new.ranges());
+    for borrower in BTreeSet::from_iter(loans.map(|(_, loan, _)| loan.borrower())) {
+        tell(state, borrower, Item::Recall(new.clone()));
+    }
+}
+
+/// Recalls for a command that counts or lists keys, unless it is the turn of the loans. Its relay then asks again.
+///
+/// An operation may need the keys of several homes at once. Their clocks agree, so they have the same turns.
+pub(crate) fn recall_for_count(state: &mut State, slots: &SlotSet) {
+    let last = state.loans.pairs.get(&ShardId::FIRST).map(|it| &it.recall);
+    let ended_ms = last.map_or(0, |it| it.since_ms.saturating_add(it.grace_ms));
+    let follows_another = state.time_ms().saturating_sub(ended_ms) < TURN_MS;
+    if !(follows_another && (state.time_ms() / TURN_MS).is_multiple_of(2)) {
+        recall(state, slots, COUNT_GRACE_MS);
+    }
+}
+
+/// Ends the long grace of a range that has departed. A count would otherwise extend it to all slots.
+pub(crate) fn shorten_recall(state: &mut State) {
+    if state.feature_level() >= levels::SHORT_RECALLS
+        && state.loans.recalled_slots(state.time_ms()).is_some()
+    {
+        change_pair(state, ShardId::FIRST, |pair, _| {
+            pair.recall.grace_ms = COUNT_GRACE_MS
+        });
+    }
+}
+
+/// Lets a home lend again at once, if no key is on its way back.
+pub(crate) fn end_recall(state: &mut State) {
+    if (state.loans.recalled_slots(state.time_ms()))
+        .is_some_and(|slots| !state.loans.lends_any(slots))
+    {
+        change_pair(state, ShardId::FIRST, |pair, _| {
+            pair.recall = Recall::default()
+        });
     }
 }

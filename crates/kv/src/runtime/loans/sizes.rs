@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use shards::ShardId;
 use shards::loans::Credit;
 
-use super::{Loan, Role, Terms, encode};
+use super::{Loan, Loans, Role, Terms, encode};
 use crate::data::{Count, EntryRef, entry_bytes};
 use crate::runtime::State;
 use crate::system::{MAXMEMORY, SYSTEM_DATABASE, tables};
@@ -78,7 +78,7 @@ impl Sizes {
     }
 }
 
-impl super::Loans {
+impl Loans {
     /// Adds up one figure of all loans in a role.
     pub(crate) fn sum(&self, role: Role, figure: impl Fn(&Sums) -> u64) -> u64 {
         self.sizes.of(role).map(figure).sum()
@@ -87,18 +87,9 @@ impl super::Loans {
     pub(crate) fn sums(&self, role: Role, peer: ShardId) -> Sums {
         self.sizes.0.get(&(role, peer)).copied().unwrap_or_default()
     }
-}
-
-impl State {
-    pub(crate) fn set_credit(&mut self, credit: Credit) {
-        let name = encode(&credit.borrower);
-        self.set_record(&tables::LOAN_CREDITS, &name, Some(&credit.encode()));
-        self.loans.credits.insert(credit.borrower, credit);
-        self.raise_stamp();
-    }
 
     pub(crate) fn credit(&self, borrower: ShardId) -> Credit {
-        let known = self.loans.credits.get(&borrower).copied();
+        let known = self.credits.get(&borrower).copied();
         known.unwrap_or(Credit::unlimited(borrower))
     }
 
@@ -117,80 +108,89 @@ impl State {
                  them the same hash tag, or free that shard's memory or disk"
             ));
         }
-        let lent = self.loans.sums(Role::Home, borrower);
+        let lent = self.sums(Role::Home, borrower);
         Ok(lent.shipped_bytes + bytes <= bytes_max || lent.small_bytes + bytes <= RESERVE_BYTES)
     }
 
-    /// Returns the bytes by which a borrowed key has grown.
-    pub(crate) fn growth_bytes(&self, key: &[u8], loan: &Loan) -> u64 {
-        let bytes = meter::free(|| self.loan_bytes(key, self.database(0).raw(key)));
-        bytes.saturating_sub(loan.bytes)
-    }
-
-    /// Returns true if only a pipeline has borrowed a key, and would fill this shard if all its keys grew as much.
-    pub(crate) fn outgrows_borrower(&self, key: &[u8], loan: &Loan) -> bool {
-        let is_recent = |it: Terms| self.time_ms() < it.held_until_ms + OPTIONAL_LOAN_MS;
-        let is_optional =
-            loan.needed_count == 0 && loan.weight() == 0 && loan.terms.is_some_and(is_recent);
-        if !is_optional || self.feature_level() < levels::SETTLING {
-            return false;
-        }
-        let rooms = || {
-            let below_limit = self
-                .eviction_limit()
-                .map(|it| it.saturating_sub(self.data_bytes()));
-            below_limit.into_iter().chain(self.memory_room())
-        };
-        let bytes = self.growth_bytes(key, loan);
-        bytes > OPTIONAL_BYTES_MAX && rooms().any(|it| bytes > it / STRETCH_REQUESTS_MAX)
-    }
-
-    /// Returns a home that has no room for the further growth of one of some keys.
-    pub(super) fn full_home<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Option<ShardId> {
-        let mut loans = keys.filter_map(|key| Some((key, self.loans.borrowed.get(key)?)));
-        let full = loans
-            .find(|(key, it)| self.growth_bytes(key, it) >= self.credit(it.home).growth_bytes_max);
-        full.map(|(_, loan)| loan.home)
-    }
-
-    /// Returns [`Loan::bytes`] for a key and its entry.
-    pub(crate) fn loan_bytes(&self, key: &[u8], entry: Option<EntryRef<'_>>) -> u64 {
-        match entry {
-            None => key.len() as u64,
-            Some(entry) if self.feature_level() < levels::CREDITS => entry_bytes(entry),
-            Some(entry) => {
-                let mut count = Count::default();
-                count.add(entry, None);
-                count.at_level(self.feature_level())
-            }
-        }
-    }
-
     pub(crate) fn lent_bytes(&self) -> u64 {
-        self.loans.sum(Role::Home, |it| it.bytes)
+        self.sum(Role::Home, |it| it.bytes)
     }
 
     pub(crate) fn borrowed_bytes(&self) -> u64 {
-        self.loans.sum(Role::Borrower, |it| it.shipped_bytes)
-    }
-
-    /// Returns the bytes by which loans may take the data beyond `maxmemory`.
-    #[inline]
-    pub(crate) fn exempt_bytes(&self) -> u64 {
-        let record_bytes = self.database(SYSTEM_DATABASE).keys().count().loan_bytes;
-        if record_bytes == 0 || self.feature_level() < levels::CREDITS {
-            return 0;
-        }
-        // Otherwise a key could grow without end, by one `maxmemory` in each of its loans.
-        let (limit, loans) = (self.setting(&MAXMEMORY), &self.loans);
-        let borrowed_bytes = loans.sum(Role::Borrower, |it| it.bytes.min(limit));
-        (record_bytes + borrowed_bytes).saturating_sub(loans.sum(Role::Home, |it| it.kept_bytes))
+        self.sum(Role::Borrower, |it| it.shipped_bytes)
     }
 
     /// Returns true if eviction should pass a key over, because only its home knows its use.
-    pub(crate) fn spares_borrowed(&self, database: u8, key: &[u8]) -> bool {
-        database == 0
-            && self.loans.borrowed.get(key).is_some()
-            && self.feature_level() >= levels::CREDITS
+    pub(in crate::runtime) fn spares_borrowed(&self, level: u32, database: u8, key: &[u8]) -> bool {
+        database == 0 && self.borrowed.get(key).is_some() && level >= levels::CREDITS
     }
+}
+
+pub(crate) fn set_credit(state: &mut State, credit: Credit) {
+    let name = encode(&credit.borrower);
+    state.set_record(&tables::LOAN_CREDITS, &name, Some(&credit.encode()));
+    state.loans.credits.insert(credit.borrower, credit);
+    state.loans.raise_stamp(state.applied());
+}
+
+/// Returns the bytes by which a borrowed key has grown.
+pub(super) fn growth_bytes(state: &State, key: &[u8], loan: &Loan) -> u64 {
+    let bytes = meter::free(|| loan_bytes(state.feature_level(), key, state.database(0).raw(key)));
+    bytes.saturating_sub(loan.bytes)
+}
+
+/// Returns true if only a pipeline has borrowed a key, and would fill this shard if all its keys grew as much.
+pub(crate) fn outgrows_borrower(state: &State, key: &[u8], loan: &Loan) -> bool {
+    let is_recent = |it: Terms| state.time_ms() < it.held_until_ms + OPTIONAL_LOAN_MS;
+    let is_optional =
+        loan.needed_count == 0 && loan.weight() == 0 && loan.terms.is_some_and(is_recent);
+    if !is_optional || state.feature_level() < levels::SETTLING {
+        return false;
+    }
+    let rooms = || {
+        let below_limit = state
+            .eviction_limit()
+            .map(|it| it.saturating_sub(state.data_bytes()));
+        below_limit.into_iter().chain(state.memory_room())
+    };
+    let bytes = growth_bytes(state, key, loan);
+    bytes > OPTIONAL_BYTES_MAX && rooms().any(|it| bytes > it / STRETCH_REQUESTS_MAX)
+}
+
+/// Returns a home that has no room for the further growth of one of some keys.
+pub(super) fn full_home<'a>(
+    state: &State,
+    keys: impl Iterator<Item = &'a [u8]>,
+) -> Option<ShardId> {
+    let mut loans = keys.filter_map(|key| Some((key, state.loans.borrowed.get(key)?)));
+    let full = loans.find(|(key, it)| {
+        growth_bytes(state, key, it) >= state.loans.credit(it.home).growth_bytes_max
+    });
+    full.map(|(_, loan)| loan.home)
+}
+
+/// Returns [`Loan::bytes`] for a key and its entry.
+pub(crate) fn loan_bytes(level: u32, key: &[u8], entry: Option<EntryRef<'_>>) -> u64 {
+    match entry {
+        None => key.len() as u64,
+        Some(entry) if level < levels::CREDITS => entry_bytes(entry),
+        Some(entry) => {
+            let mut count = Count::default();
+            count.add(entry, None);
+            count.at_level(level)
+        }
+    }
+}
+
+/// Returns the bytes by which loans may take the data beyond `maxmemory`.
+#[inline]
+pub(in crate::runtime) fn exempt_bytes(state: &State) -> u64 {
+    let record_bytes = state.database(SYSTEM_DATABASE).keys().count().loan_bytes;
+    if record_bytes == 0 || state.feature_level() < levels::CREDITS {
+        return 0;
+    }
+    // Otherwise a key could grow without end, by one `maxmemory` in each of its loans.
+    let (limit, loans) = (state.setting(&MAXMEMORY), &state.loans);
+    let borrowed_bytes = loans.sum(Role::Borrower, |it| it.bytes.min(limit));
+    (record_bytes + borrowed_bytes).saturating_sub(loans.sum(Role::Home, |it| it.kept_bytes))
 }

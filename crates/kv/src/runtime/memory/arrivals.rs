@@ -3,7 +3,7 @@
 use shards::Space;
 
 use crate::data::entry_bytes;
-use crate::runtime::{Effects, State};
+use crate::runtime::{Effects, State, loans};
 use crate::system::MAXMEMORY;
 
 impl State {
@@ -37,7 +37,7 @@ impl State {
 
     /// Returns the part of the data that `maxmemory` limits.
     pub(crate) fn limited_bytes(&self) -> u64 {
-        self.data_bytes().saturating_sub(self.exempt_bytes())
+        self.data_bytes().saturating_sub(loans::exempt_bytes(self))
     }
 
     /// Evicts one key if the data exceeds both `maxmemory` and `bytes_max`, without using up the entry's

@@ -43,7 +43,8 @@ use self::usage::Usage;
 use self::write_times::WriteTimes;
 use super::command::{CommandId, CommandSpec};
 use super::context::Effects;
-use super::feeds::Listed;
+use super::feeds::{self, Listed};
+use super::loans;
 use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
@@ -174,7 +175,7 @@ impl State {
     pub(crate) fn data_limit(&self) -> u64 {
         match self.setting(&MAXMEMORY) {
             0 => 0,
-            limit => limit.saturating_add(self.exempt_bytes()),
+            limit => limit.saturating_add(loans::exempt_bytes(self)),
         }
     }
 
@@ -333,11 +334,11 @@ impl State {
         self.record_removal(number, &key);
         self.forget_use(number, &key);
         self.waits.note_change(number, &key);
-        let cost = 1 + self.stage_removal(&[KeyEvent::Evicted], number, &key, entry);
+        let cost = 1 + feeds::stage_removal(self, &[KeyEvent::Evicted], number, &key, entry);
         self.memory.evictions_left = self.memory.evictions_left.saturating_sub(cost);
         self.recorder.count_eviction();
         effects.key_event(KeyEvent::Evicted, number, &key);
-        self.append_to_feeds(effects, false);
+        feeds::append(self, effects, false);
         self.release_changes();
         Some(())
     }
@@ -406,7 +407,9 @@ impl State {
     fn may_evict(&self, policy: Policy, number: u8, entry: EntryRef<'_>) -> bool {
         (entry.expire_at.is_some() || !policy.is_volatile)
             && !self.feeds.is_stream(number, entry.key)
-            && !self.spares_borrowed(number, entry.key)
+            && !self
+                .loans
+                .spares_borrowed(self.feature_level(), number, entry.key)
     }
 
     /// Returns `None` for `noeviction`.

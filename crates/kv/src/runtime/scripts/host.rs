@@ -14,7 +14,7 @@ use super::run::Limits;
 use crate::data::{Position, SLOT_COUNT};
 use crate::runtime::budget::Limit;
 use crate::runtime::error_text;
-use crate::runtime::loans::Attempt;
+use crate::runtime::loans::{self, Attempt};
 use crate::runtime::routing::{Misses, Refusal};
 use crate::runtime::{
     Budget, CommandSpec, Handler, READ_ONLY, ReadContext, ReadEnv, State, WriteContext,
@@ -230,7 +230,7 @@ impl<T: Target> Commands<'_, T> {
             .filter(|_| spec.is_write() && ended.is_ok())
         {
             let call = (spec, self.progress.database, args);
-            (self.target.state()).check_growth(need, call, &mut self.progress.misses);
+            loans::check_growth(self.target.state(), need, call, &mut self.progress.misses);
         }
         match begun {
             Begun::Metered(start) => self.end_metered(spec, start, ended),
@@ -249,8 +249,12 @@ impl<T: Target> Commands<'_, T> {
         let (state, database) = (self.target.state(), self.progress.database);
         state.trace_call(database, args);
         if let Some(need) = self.limits.need
-            && let Err(refusal) =
-                state.check_call(need, (spec, database, args), &mut self.progress.misses)
+            && let Err(refusal) = loans::check_call(
+                state,
+                need,
+                (spec, database, args),
+                &mut self.progress.misses,
+            )
         {
             self.progress.refusal = Some(refusal);
             return Err(Stop::Writes);

@@ -14,7 +14,7 @@ use super::host::{Applied, Commands, Progress, Served, Target};
 use super::kill::{Gate, KILLABLE_AFTER_STEPS, KillableScript, Verdict};
 use super::old_cost::WRITTEN_BYTES_MAX;
 use crate::runtime::budget::Limit;
-use crate::runtime::loans::Attempt;
+use crate::runtime::loans::{self, Attempt};
 use crate::runtime::routing::Need;
 use crate::runtime::{Budget, ReadContext, State, WriteContext};
 use crate::system::scripts::guard;
@@ -232,7 +232,7 @@ impl Run {
         }
         context.end_script(is_completed);
         if !self.progress.misses.is_empty() {
-            context.state_mut().fence();
+            loans::fence(context.state_mut());
         }
         let state = context.state();
         // A command that a limit has stopped reports no steps to the engine.
@@ -331,7 +331,7 @@ impl Run {
         if let Some(attempt) = progress.attempt.take_if(|_| !progress.misses.is_empty()) {
             attempt.report(progress.has_read_time, &mut progress.misses);
         }
-        let error = state.miss_error(&progress.misses, is_relayed);
+        let error = loans::miss_error(state, &progress.misses, is_relayed);
         state.loans.has_script_missed.set(error.is_some());
         error
     }

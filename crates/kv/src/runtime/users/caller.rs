@@ -8,7 +8,7 @@ use super::change::CHANGE;
 use super::denial::{Context, Denial, Reason};
 use super::password::Sha256;
 use super::{User, UserId, Users};
-use crate::runtime::{CommandSpec, CommandTable, State};
+use crate::runtime::{CommandSpec, CommandTable, State, loans};
 
 /// The most refusals of one script that are kept for ACL LOG.
 const SCRIPT_DENIALS_MAX: usize = 16;
@@ -118,11 +118,11 @@ impl State {
         self.authorize(writer, spec, args)
             .or_else(|denial| match &*spec.full_name() {
                 // The link to a source acts for no user, and no client can send its commands.
-                _ if spec.container == "source" || self.open_step().is_some() => Ok(()),
+                _ if spec.container == "source" || self.following.open_step().is_some() => Ok(()),
                 // Neither does the agent of a shard.
                 _ if spec.container == "shard" => Ok(()),
                 // A relay also lists keys for other commands, and no client sees that reply.
-                "keys" if self.is_listing() => {
+                "keys" if loans::is_listing(self) => {
                     let pattern = args.last().copied().unwrap_or_default();
                     let requests: [&[&[u8]]; 5] = [
                         &[b"SCAN", b"0", b"MATCH", pattern],
@@ -224,7 +224,7 @@ impl State {
     ) -> Result<(), Denial> {
         // The link to a source acts for no user.
         let user = self.users.by_id(self.acting.user.get());
-        let user = user.filter(|it| !it.is_unrestricted() && self.open_step().is_none());
+        let user = user.filter(|it| !it.is_unrestricted() && self.following.open_step().is_none());
         let (Some(user), Some(spec)) = (user, self.commands().lookup_request(args)) else {
             return Ok(());
         };

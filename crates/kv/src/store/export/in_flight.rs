@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shards::ShardId;
-use shards::loans::{self, Lives, Pair, Piece};
+use shards::loans::{Lives, Pair, Piece, takes_return};
 
 use crate::data::{Entry, EntryRef, Value};
-use crate::runtime::loans::{Arrival, Item, Loan, Passage, Unpacker};
+use crate::runtime::loans::{self, Arrival, Item, Loan, Passage, Unpacker};
 use crate::store::{BlockKeys, Store};
 use crate::system::{SYSTEM_DATABASE, tables};
 
@@ -148,7 +148,7 @@ impl InFlight {
                     let is_marked = mark
                         .is_some_and(|it| (it.borrower(), it.number) == (borrower, head.number));
                     let is_in_doubt = home.records.pair(borrower).is_in_doubt;
-                    if loans::takes_return(
+                    if takes_return(
                         &home.state,
                         crate::key_slot(&head.key),
                         is_in_doubt,
@@ -188,7 +188,9 @@ impl LoanRecords {
         for (_, entry) in tables::ANY.entries(store.state.system()) {
             records.add(SYSTEM_DATABASE, entry);
         }
-        let stubs = store.loaned_keys().filter(|key| store.state.has_stub(key));
+        let stubs = store
+            .loaned_keys()
+            .filter(|key| loans::has_stub(&store.state, key));
         records.stubs = stubs.map(Vec::from).collect();
         records
     }

@@ -10,7 +10,7 @@ use shards::ShardId;
 
 use super::in_flight::{CutError, LoanRecords};
 use crate::data::{Entry, EntryRef};
-use crate::runtime::loans::{Arrival, Loan, Passage};
+use crate::runtime::loans::{self, Arrival, Loan, Passage};
 use crate::store::{BlockKeys, Store};
 
 /// Collects the values of one home's lent keys from its borrowers.
@@ -144,10 +144,10 @@ impl Store {
         let missing_count = key_count - found.len();
         for (key, state) in found {
             let entry = match state {
-                Found::Copy => self.state.copy_of(&key),
+                Found::Copy => self.state.loans.copy_of(self.state.system(), &key),
                 Found::Value(entry) => entry,
             };
-            self.state.drop_copy(&key);
+            loans::drop_copy(&mut self.state, &key);
             entry.into_iter().for_each(|it| self.put_outside_log(it));
         }
         Ok(missing_count)

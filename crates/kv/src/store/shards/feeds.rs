@@ -10,7 +10,7 @@ use shards::feeds::Stored;
 
 use crate::commands::adopt_feeds;
 use crate::data::Stream;
-use crate::runtime::{Effects, Propagation, WriteContext};
+use crate::runtime::{Effects, Propagation, WriteContext, feeds};
 use crate::store::Store;
 use crate::system::{SourceFeed, TRANSIT_DATABASE};
 use crate::work::meter;
@@ -24,35 +24,35 @@ impl Store {
     /// Returns a number that changes when the agent may have new work for those feeds.
     #[inline]
     pub fn feed_activity(&self) -> u64 {
-        self.state.feed_activity()
+        self.state.feeds.activity()
     }
 
     /// Counts the entries in the outboxes of all feeds.
     pub fn feed_outbox_count(&self) -> u64 {
-        let feeds = self.state.merged_feeds().iter();
+        let feeds = self.state.feeds.merged_feeds().iter();
         let numbers = feeds.map(|feed| self.state.numbers(feed.id));
         numbers.map(|it| it.end - it.start).sum()
     }
 
     pub fn has_merged_feed(&self, name: &[u8]) -> bool {
-        self.state.merged_feed(name).is_some()
+        self.state.feeds.merged_feed(name).is_some()
     }
 
     /// Returns true if a feed of this name has only this shard's changes.
     pub fn has_own_feed(&self, name: &[u8]) -> bool {
-        self.state.feeds().find(name).is_some()
+        self.state.feeds.find(name).is_some()
     }
 
     /// Returns true if any feed of database 0 has only this shard's changes.
     #[doc(hidden)]
     pub fn has_own_feeds(&self) -> bool {
-        self.state.feeds().own().any(|it| it.definition().shows(0))
+        self.state.feeds.own().any(|it| it.definition().shows(0))
     }
 
     /// See [`shards::Host::feeds`].
     pub fn encode_feeds(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        for feed in self.state.feeds().own() {
+        for feed in self.state.feeds.own() {
             // The stream departs with the last slot of a leaving shard.
             let mut databases = [feed.definition().database, TRANSIT_DATABASE].into_iter();
             let entry = databases.find_map(|it| self.state.database(it).raw(feed.name()));
@@ -65,7 +65,7 @@ impl Store {
                 source.encode(&mut bytes);
             }
         }
-        SourceFeed::encode_handover(&self.state.hand_feeds_over(), &mut bytes);
+        SourceFeed::encode_handover(&feeds::hand_over(&self.state), &mut bytes);
         bytes
     }
 
@@ -92,15 +92,15 @@ impl Store {
     ) {
         let (sources, version) = (SourceFeed::decode_all(feeds), self.state.current_version());
         meter::free(|| {
-            self.state.take_over_feeds(SourceFeed::handover_in(feeds));
+            feeds::take_over(&mut self.state, SourceFeed::handover_in(feeds));
             self.state.begin_changes(Propagation::Results);
             adopt_feeds(
                 &mut WriteContext::new(&mut self.state, 0, version, effects),
                 &sources,
             );
-            self.state.stage_arrival(range, sources);
+            self.state.feeds.stage_arrival(range, sources);
             self.state.end_changes();
-            self.state.append_to_feeds(effects, false);
+            feeds::append(&mut self.state, effects, false);
         });
     }
 }

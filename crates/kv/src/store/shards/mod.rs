@@ -29,6 +29,7 @@ use shards::{Digest, Effect, Facts, SlotRange, SlotSize, Step};
 use super::Store;
 use super::unit::Ending;
 use crate::data::{EntryRef, Key, Keyspace, Position, entry_bytes_at_level};
+use crate::runtime::loans::shorten_recall;
 use crate::runtime::{Effects, VERSION_OPERATION_BITS, WriteOutcome};
 use crate::system::{TRANSIT_DATABASE, tables};
 use crate::work::steps;
@@ -92,7 +93,7 @@ impl Store {
     pub fn client_data(&self) -> (u64, u64) {
         let databases = self.state.numbered().iter();
         let (key_count, bytes) = databases.fold(
-            (0, self.state.lent_bytes()),
+            (0, self.state.loans.lent_bytes()),
             |(key_count, bytes), database| {
                 let keys = database.keys();
                 (
@@ -101,7 +102,10 @@ impl Store {
                 )
             },
         );
-        (key_count, bytes.saturating_sub(self.state.borrowed_bytes()))
+        (
+            key_count,
+            bytes.saturating_sub(self.state.loans.borrowed_bytes()),
+        )
     }
 
     /// Returns the digest of the keys that are arriving or have departed.
@@ -133,7 +137,7 @@ impl Store {
         for (_, entry) in entries_of(self.state.database(0).keys(), range, Position::FIRST) {
             size.key_count += 1;
             size.bytes += entry_bytes_at_level(entry, self.feature_level());
-            size.is_pinned |= self.state.feeds().is_stream(0, entry.key);
+            size.is_pinned |= self.state.feeds.is_stream(0, entry.key);
             if size.bytes > bytes_max {
                 break;
             }
@@ -181,7 +185,7 @@ impl Store {
             Effect::Discard | Effect::Retire => chores.push(Chore::Discard),
             Effect::Patch(bytes) => self.apply_patch(&bytes),
             Effect::Depart(range) => {
-                self.state.shorten_recall();
+                shorten_recall(&mut self.state);
                 chores.push(Chore::Hide(range));
             }
             Effect::Open(range) => {

@@ -11,7 +11,7 @@ use shards::{Effect, SlotRange, SlotSet};
 
 use crate::data::key_slot;
 use crate::runtime::Effects;
-use crate::runtime::loans::{Item, Loan};
+use crate::runtime::loans::{self, Item, Loan};
 use crate::store::Store;
 use crate::system::Record;
 
@@ -53,10 +53,10 @@ impl Store {
         let [slot, other] = keys.map(key_slot);
         let [borrower, other_borrower] =
             keys.map(|it| state.loans.lent.get(it).map(Loan::borrower));
-        if keys.iter().all(|key| state.takes_elements(key)) {
+        if keys.iter().all(|key| loans::takes_elements(state, key)) {
             self.put_back(bytes, effects);
         } else if let Some(borrower) = borrower.filter(|_| borrower == other_borrower) {
-            state.tell(borrower, Item::Parcel(bytes.to_vec()));
+            loans::tell(state, borrower, Item::Parcel(bytes.to_vec()));
         } else if slot == other && !state.shards().slots().contains(slot) {
             state.change_shards(|shards| shards.keep_for_owner(slot, bytes.to_vec()));
         }

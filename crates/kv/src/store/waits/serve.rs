@@ -8,7 +8,7 @@ use crate::commands::by_id;
 use crate::data::Key;
 use crate::runtime::{
     CommandId, CommandSpec, Cursor, Effects, Estimate, Handler, PopId, Propagation, WaitEvent,
-    WaitingClient, WriteContext,
+    WaitingClient, WriteContext, feeds,
 };
 use crate::store::Store;
 use crate::system::{CONFIRM_BLOCKING_POPS, DATABASE_COUNT, Parcel, Record, WaitId, tables};
@@ -388,7 +388,7 @@ impl Store {
     pub(in crate::store) fn put_back(&mut self, record: &[u8], effects: &mut dyn Effects) {
         if let Some(record) = Record::decode(record)
             && record.database < DATABASE_COUNT
-            && !self.state.has_copied()
+            && !self.state.following.has_copied()
             && let Some(parcel) = record.parcel
         {
             let version = self.state.current_version();
@@ -401,7 +401,7 @@ impl Store {
                 Parcel::SortedSet(popped) => zset::return_members(popped, context),
             }
             self.state.end_changes();
-            self.state.append_to_feeds(effects, false);
+            feeds::append(&mut self.state, effects, false);
         }
     }
 

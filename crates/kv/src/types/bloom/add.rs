@@ -105,7 +105,7 @@ fn add_items(
     or_return!(context.update_in_parts(&mut task, key, 0..items.len(), event, out, add_part));
     // An error stops following. A source sends on an item that has found its filter full, but it has
     // added any item that is refused here.
-    let is_of_source = context.state().repeats_redis();
+    let is_of_source = context.state().following.repeats_redis();
     let results = &adding.results;
     task.once(|| match is_of_source {
         true if adding.has_refusal => out.error(TOO_LARGE),

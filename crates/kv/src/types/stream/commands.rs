@@ -117,7 +117,7 @@ fn add(
 
 /// Returns true if a Redis has accepted the command already, so that its forms for replicas hold.
 fn repeats_redis(context: &WriteContext<'_>) -> bool {
-    context.state().repeats_redis() && context.feature_level() >= REDIS_8_LEVEL
+    context.state().following.repeats_redis() && context.feature_level() >= REDIS_8_LEVEL
 }
 
 /// The id of a new entry: greater than the last one, whatever the time is.

@@ -7,7 +7,7 @@ use shards::{ShardId, SlotRange};
 
 use crate::data::{Entry, EntryRef, Key, entry_bytes};
 use crate::runtime::loans::{
-    Arrival, Head, Item, Loan, Passage, RESERVE_BYTES, Role, STUB_VERSION, Terms,
+    self, Arrival, Head, Item, Loan, Passage, RESERVE_BYTES, Role, STUB_VERSION, Terms,
 };
 use crate::runtime::routing::Reach;
 use crate::runtime::{Bound, CommandSpec, Effects};
@@ -67,7 +67,7 @@ impl Store {
             Arrival::Other(Item::Ask(lives)) => {
                 self.send_all_home(home, &[SlotRange::ALL], effects);
                 self.packer(home).push(Item::Done(lives));
-                self.state.agree(home, Role::Borrower, lives);
+                loans::agree(&mut self.state, home, Role::Borrower, lives);
             }
             Arrival::Other(_) | Arrival::Unfinished => {}
         }
@@ -76,7 +76,7 @@ impl Store {
     /// Returns true if this shard may keep the keys of a home. One without slots may be about to leave.
     pub(super) fn may_borrow_from(&self, home: ShardId) -> bool {
         let shards = self.shards();
-        self.state.is_agreed(home, Role::Borrower)
+        loans::is_agreed(&self.state, home, Role::Borrower)
             && (shards.is_first() || !shards.slots().is_empty())
     }
 
@@ -97,7 +97,7 @@ impl Store {
             version: 0,
             watched: head.watched,
             absent: head.absent,
-            bytes: self.state.loan_bytes(&head.key, view),
+            bytes: loans::loan_bytes(self.feature_level(), &head.key, view),
             needed_count: head.needed_count,
             terms: None,
         };
@@ -127,11 +127,11 @@ impl Store {
             return self.discard_entry(entry);
         };
         loan.terms.iter_mut().for_each(|it| it.access = access);
-        if entry.is_some() && self.state.has_stub(&head.key) {
+        if entry.is_some() && loans::has_stub(&self.state, &head.key) {
             return self.serve_borrowed(&head.key, loan, entry);
         }
         self.discard_entry(entry);
-        self.state.set_loan(&head.key, Some(loan));
+        loans::set_loan(&mut self.state, &head.key, Some(loan));
     }
 
     /// Serves a key, or its stub, as it has left its home.
@@ -146,7 +146,7 @@ impl Store {
         self.state.database_mut(0).restore(key, entry);
         self.state.note_write(0, key, loan.version != 0);
         self.state.record_loan(key);
-        self.state.set_loan(key, Some(loan));
+        loans::set_loan(&mut self.state, key, Some(loan));
     }
 
     /// Lets the keys of a write go on to the next backlog at once, even if it changes nothing, as a repeated SADD does.
@@ -174,7 +174,7 @@ impl Store {
                 && terms.held_until_ms > self.time_ms()
             {
                 terms.held_until_ms = self.time_ms();
-                self.state.set_loan(key, Some(loan));
+                loans::set_loan(&mut self.state, key, Some(loan));
             }
         }
     }
@@ -184,7 +184,10 @@ impl Store {
         let parcel = Record::decode(&record).and_then(|it| it.parcel);
         let keys = parcel.iter().flat_map(|it| it.keys());
         let state = &self.state;
-        let narrow = keys.filter(|key| state.has_stub(key) || state.must_stay_unchanged(key));
+        let narrow = keys.filter(|key| {
+            loans::has_stub(state, key)
+                || state.loans.must_stay_unchanged(state.feature_level(), key)
+        });
         let narrow = Vec::from_iter(narrow.map(Key::new));
         if narrow.is_empty() {
             return self.return_parcel(&record, effects);
@@ -209,7 +212,7 @@ impl Store {
         keys.retain(|key| self.state.loans.borrowed.get(key).is_some());
         self.drop_waits_for(&keys, effects);
         for key in &keys {
-            if let Some(loan) = self.state.set_loan(key, None) {
+            if let Some(loan) = loans::set_loan(&mut self.state, key, None) {
                 let is_unchanged = self.version(0, key) == loan.version;
                 let mut entry = self.take_away(key, effects);
                 let passage = self.passage_home(&loan, entry.as_ref());
@@ -234,7 +237,7 @@ impl Store {
         let is_copy_current = entry
             .is_some_and(|it| it.version == loan.version && it.value.next_expiry(0).is_none())
             && hash_of(entry) == terms.hash
-            && self.state.is_agreed(loan.home, Role::Borrower);
+            && loans::is_agreed(&self.state, loan.home, Role::Borrower);
         // An absent key may have existed during its loan, and a restore may have put that value at its home.
         match is_copy_current || entry.is_some_and(|it| it.view().is_stub()) {
             true => Passage::Kept,
@@ -277,7 +280,7 @@ impl Store {
             let entry = self.state.database(0).raw(key);
             let key_bytes = entry.map_or(0, entry_bytes);
             let (credit, growth_bytes) = (
-                self.state.credit(loan.home),
+                self.state.loans.credit(loan.home),
                 key_bytes.saturating_sub(loan.bytes),
             );
             // Its writes have paid for the journey of its growth.
@@ -291,7 +294,7 @@ impl Store {
                 None => {
                     (loan.bytes >= DRAINED_BYTES_MIN && key_bytes < loan.bytes / DRAINED_FACTOR)
                         || growth_bytes > GROWN_BYTES_MIN.max(credit.growth_bytes_max / 2)
-                        || self.state.outgrows_borrower(key, loan)
+                        || loans::outgrows_borrower(&self.state, key, loan)
                 }
             };
             if !(is_idle || is_spent) || growth_bytes > credit.bytes_max.max(RESERVE_BYTES) {

@@ -10,7 +10,7 @@ use shards::{Route, ShardId, SlotRange, SlotSet, Standing};
 
 use crate::data::{Key, entry_bytes, key_slot};
 use crate::runtime::Effects;
-use crate::runtime::loans::{Item, Loan, Misses, Role, STUB_BYTES};
+use crate::runtime::loans::{self, Item, Loan, Misses, Role, STUB_BYTES};
 use crate::store::Store;
 
 /// A home lends no more keys than this, beside those of one operation. Large operations have as many again, so that
@@ -169,12 +169,14 @@ impl Store {
             return Ok(true);
         }
         // An expired recall must not come into force again with the next loan.
-        if self.state.recalled_slots().is_none() {
-            (self.state).change_pair(ShardId::FIRST, |it, _| it.recall.slots = SlotSet::default());
+        if self.state.loans.recalled_slots(self.time_ms()).is_none() {
+            loans::change_pair(&mut self.state, ShardId::FIRST, |it, _| {
+                it.recall.slots = SlotSet::default()
+            });
         }
         let (borrower, needed_count) = (request.anchor.shard, request.needed_count);
         let sizes = keys.iter().map(|(key, it)| self.bytes_to_ship(key, *it));
-        if !self.state.check_credit(borrower, sizes.sum())? {
+        if !self.state.loans.check_credit(borrower, sizes.sum())? {
             self.free_credit(request);
             return Ok(false);
         }
@@ -186,9 +188,13 @@ impl Store {
                     true => it.large_count,
                     false => it.key_count - it.large_count,
                 });
-        Ok(self.state.seek_agreement(borrower)
+        Ok(loans::seek_agreement(&mut self.state, borrower)
             && !self.state.loans.is_in_doubt()
-            && !self.state.recalled_slots().is_some_and(is_recalled)
+            && !self
+                .state
+                .loans
+                .recalled_slots(self.time_ms())
+                .is_some_and(is_recalled)
             && like_count < LENT_KEYS_MAX.saturating_add(needed_count)
             && self.state.loans.unconfirmed_bytes(borrower) < UNCONFIRMED_BYTES_MAX)
     }
@@ -196,7 +202,7 @@ impl Store {
     /// Recalls the heavy keys that the anchor has had for a while, because their leases are long.
     fn free_credit(&mut self, request: &Request) {
         let (borrower, time_ms) = (request.anchor.shard, self.time_ms());
-        if self.state.credit(borrower).is_suspended() {
+        if self.state.loans.credit(borrower).is_suspended() {
             return;
         }
         let needed = BTreeSet::from_iter(request.keys.iter().map(|(key, _)| &key[..]));
@@ -210,7 +216,7 @@ impl Store {
         let slots = spare.map(|(key, ..)| key_slot(key));
         let slots = SlotSet::from_iter(slots.map(|it| SlotRange::new(it, it)));
         if !slots.is_empty() {
-            self.state.tell(borrower, Item::Recall(slots));
+            loans::tell(&mut self.state, borrower, Item::Recall(slots));
         }
     }
 
@@ -220,7 +226,7 @@ impl Store {
             Some(loan) if access.needs_value && !loan.access().needs_value => loan.bytes,
             Some(_) => 0,
             None if self.granted(key, access).needs_value => {
-                self.state.loan_bytes(key, self.state.database(0).raw(key))
+                loans::loan_bytes(self.feature_level(), key, self.state.database(0).raw(key))
             }
             None => key.len() as u64 + STUB_BYTES,
         }
@@ -230,7 +236,9 @@ impl Store {
     fn granted(&self, key: &[u8], mut access: Access) -> Access {
         access.needs_value |= match self.state.database(0).raw(key) {
             // A hash ends with the expiry of its last field.
-            Some(entry) => entry.value.next_expiry(0).is_some() || self.state.feeds_show(entry),
+            Some(entry) => {
+                entry.value.next_expiry(0).is_some() || self.state.feeds.show_value(entry)
+            }
             None => self.state.loans.lent.get(key).is_none(),
         };
         access
@@ -260,7 +268,8 @@ impl Store {
     }
 
     pub(super) fn is_stream_of_feed(&self, key: &[u8]) -> bool {
-        let is_merged = (self.state.merged_feed(key)).is_some_and(|it| it.place.database == 0);
-        is_merged || self.state.feeds().is_stream(0, key)
+        let is_merged =
+            (self.state.feeds.merged_feed(key)).is_some_and(|it| it.place.database == 0);
+        is_merged || self.state.feeds.is_stream(0, key)
     }
 }

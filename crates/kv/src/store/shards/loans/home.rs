@@ -1,11 +1,11 @@
 //! A home lends keys, and takes them back.
 
-use shards::loans::{self, Access, Anchor, Lives, Pair, Stored as _};
+use shards::loans::{Access, Anchor, Lives, Pair, Stored as _, takes_return};
 use shards::{ShardId, SlotRange, SlotSet, Step};
 
 use crate::data::{Entry, EntryRef, key_slot};
 use crate::runtime::Effects;
-use crate::runtime::loans::{Head, LONG_GRACE_MS, Loan, Misses, Passage, Role, Terms};
+use crate::runtime::loans::{self, Head, LONG_GRACE_MS, Loan, Misses, Passage, Role, Terms};
 use crate::store::Store;
 
 /// A home recalls no younger loan to free its credit.
@@ -33,7 +33,7 @@ impl Store {
             version: entry.map_or(0, |it| it.version),
             watched: self.watched_version(0, key),
             absent: self.absent_version(),
-            bytes: self.state.loan_bytes(key, entry),
+            bytes: loans::loan_bytes(self.feature_level(), key, entry),
             needed_count: u32::try_from(needed_count).unwrap_or(u32::MAX),
             terms: terms.map(|(anchor, access)| Terms {
                 anchor,
@@ -44,7 +44,7 @@ impl Store {
             }),
         };
         self.state.note_write(0, key, false);
-        self.state.set_loan(key, Some(loan));
+        loans::set_loan(&mut self.state, key, Some(loan));
         let (mut entry, mut passage) = (self.take_away(key, effects), Passage::Whole);
         if let Some((anchor, access)) = terms {
             let bytes = loan.bytes;
@@ -59,7 +59,7 @@ impl Store {
                     true => copy.clone(),
                     false => copy.view().to_stub(),
                 });
-                self.state.keep_copy(copy);
+                loans::keep_copy(&mut self.state, copy);
             }
         }
         (self.packer(borrower)).push_key(Head::of(key, &loan, passage), entry);
@@ -68,9 +68,11 @@ impl Store {
     /// Lets the borrower of a key do more with it.
     pub(super) fn widen(&mut self, key: &[u8], mut loan: Loan, access: Access) {
         let sends_value = access.needs_value && !loan.access().needs_value;
-        let entry = sends_value.then(|| self.state.copy_of(key)).flatten();
+        let entry = sends_value
+            .then(|| self.state.loans.copy_of(self.state.system(), key))
+            .flatten();
         (loan.terms.iter_mut()).for_each(|it| it.access = it.access.with(access));
-        self.state.set_loan(key, Some(loan));
+        loans::set_loan(&mut self.state, key, Some(loan));
         let head = Head::of(key, &loan, Passage::Widened(loan.access()));
         self.packer(loan.borrower()).push_key(head, entry);
     }
@@ -94,7 +96,7 @@ impl Store {
         let loan = mark.filter(|it| (it.borrower(), it.number) == (borrower, head.number));
         let is_kept = head.passage == Passage::Kept;
         let is_in_doubt = self.doubts(borrower) && !is_kept;
-        if !loans::takes_return(self.shards(), slot, is_in_doubt, loan.is_some())
+        if !takes_return(self.shards(), slot, is_in_doubt, loan.is_some())
             || mark.is_some_and(|it| it.has_returned_after(sent_ms))
         {
             // A restored shard has forgotten a later loan of the key.
@@ -103,23 +105,27 @@ impl Store {
         if is_kept {
             entry = self.kept_entry(key);
         }
-        if (self.state.recalled_slots()).is_some_and(|slots| slots.contains(slot)) {
-            (self.state).change_pair(ShardId::FIRST, |pair, _| pair.recall.since_ms = time_ms);
+        if (self.state.loans.recalled_slots(self.time_ms()))
+            .is_some_and(|slots| slots.contains(slot))
+        {
+            loans::change_pair(&mut self.state, ShardId::FIRST, |pair, _| {
+                pair.recall.since_ms = time_ms
+            });
         }
         let unchanged = loan.filter(|it| head.is_unchanged && it.version != 0);
         self.serve_again(key, entry, unchanged.map(|it| it.version));
         if is_in_doubt && self.feature_level() >= levels::DIRECTIVES {
             let home = self.shards().number().unwrap_or(ShardId::FIRST);
             let trace = Loan::returned(home, borrower, sent_ms);
-            self.state.set_loan(key, Some(trace));
+            loans::set_loan(&mut self.state, key, Some(trace));
         }
     }
 
     /// Takes a borrower's word that it has returned all keys.
     pub(super) fn take_end_of_returns(&mut self, borrower: ShardId, lives: Lives) {
         let is_current = Lives::of(self.shards(), borrower) == Some(lives);
-        if is_current && !self.state.is_agreed(borrower, Role::Home) {
-            self.state.agree(borrower, Role::Home, lives);
+        if is_current && !loans::is_agreed(&self.state, borrower, Role::Home) {
+            loans::agree(&mut self.state, borrower, Role::Home, lives);
             self.end_loans_to(borrower);
         }
     }
@@ -127,7 +133,9 @@ impl Store {
     /// Ends the loans that a borrower does not have. A home in doubt ends all, once no borrower is left to answer.
     pub(super) fn end_loans_to(&mut self, borrower: ShardId) {
         let was_in_doubt = self.state.loans.is_in_doubt();
-        (self.state).change_pair(borrower, |pair, _| pair.is_in_doubt = false);
+        loans::change_pair(&mut self.state, borrower, |pair, _| {
+            pair.is_in_doubt = false
+        });
         if self.state.loans.is_in_doubt() {
             return;
         }
@@ -139,14 +147,19 @@ impl Store {
             let is_here = self.state.database(0).raw(&key).is_some();
             lost_count += usize::from(!is_here && loan.access().changes);
             let is_own = self.shards().slots().contains(key_slot(&key));
-            match self.state.copy_of(&key).filter(|_| is_own && !is_here) {
+            match self
+                .state
+                .loans
+                .copy_of(self.state.system(), &key)
+                .filter(|_| is_own && !is_here)
+            {
                 Some(copy) => {
                     let version = (!loan.access().changes).then_some(copy.version);
                     self.serve_again(&key, Some(copy), version);
                 }
                 None => {
-                    self.state.drop_copy(&key);
-                    self.state.set_loan(&key, None);
+                    loans::drop_copy(&mut self.state, &key);
+                    loans::set_loan(&mut self.state, &key, None);
                 }
             }
         }
@@ -160,7 +173,10 @@ impl Store {
     /// Returns the value that this home has of a lent key. A restore may have put a newer one in place of the copy.
     fn kept_entry(&self, key: &[u8]) -> Option<Entry> {
         let restored = || self.state.database(0).raw(key).map(EntryRef::to_entry);
-        self.state.copy_of(key).or_else(restored)
+        self.state
+            .loans
+            .copy_of(self.state.system(), key)
+            .or_else(restored)
     }
 
     /// Ends the loan of a key, which gets this entry. It gets a new version unless one is given.
@@ -171,10 +187,10 @@ impl Store {
             Some(_) => self.state.note_return(key),
             None => self.state.forget_use(0, key),
         }
-        self.state.drop_copy(key);
+        loans::drop_copy(&mut self.state, key);
         self.state.database_mut(0).restore(key, entry);
         self.state.record_loan(key);
-        self.state.set_loan(key, None);
+        loans::set_loan(&mut self.state, key, None);
     }
 
     /// Returns true if a step must wait because it gives lent keys away. It recalls them.
@@ -184,7 +200,7 @@ impl Store {
         let slots = outgoing.map(|it| SlotSet::from(it.range));
         let slots = slots.filter(|it| self.has_lent(it));
         slots.is_some_and(|slots| {
-            self.state.recall(&slots, LONG_GRACE_MS);
+            loans::recall(&mut self.state, &slots, LONG_GRACE_MS);
             true
         })
     }
@@ -198,10 +214,10 @@ impl Store {
     pub(in crate::store) fn hold_flush(&mut self, is_relayed: bool) -> Option<String> {
         let slots = SlotSet::from(SlotRange::ALL);
         if self.feature_level() < levels::LOANS || !self.has_lent(&slots) {
-            self.state.end_recall();
+            loans::end_recall(&mut self.state);
             return None;
         }
-        self.state.recall(&slots, LONG_GRACE_MS);
+        loans::recall(&mut self.state, &slots, LONG_GRACE_MS);
         Some(match is_relayed {
             true => Misses::default().encode(),
             false => FLUSH_WAITS.to_owned(),

@@ -18,15 +18,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use resp::Encoder;
 use shards::loans::{
-    self, Access, Anchor, AnyEntry, Directive, Entry as LoanEntry, Lives, Request, Shipment,
-    Stored as _,
+    Access, Anchor, AnyEntry, Directive, Entry as LoanEntry, Lives, Request, Shipment, Stored as _,
 };
 use shards::{ShardId, Standing};
 
 use super::Chore;
 use crate::data::{Entry, Key};
-use crate::runtime::loans::{Arrival, Item, Packer, Passage, Role, Unpacker};
-use crate::runtime::{Effects, WriteOutcome};
+use crate::runtime::loans::{self, Arrival, Item, Packer, Passage, Role, Unpacker};
+use crate::runtime::{Effects, WriteOutcome, feeds};
 use crate::store::Store;
 use crate::work::steps;
 
@@ -71,7 +70,7 @@ impl Store {
         let mut error = None;
         match entry {
             AnyEntry::Credit(credit) => {
-                self.state.set_credit(credit);
+                loans::set_credit(&mut self.state, credit);
                 out.ok();
                 return WriteOutcome::Done;
             }
@@ -82,10 +81,12 @@ impl Store {
             AnyEntry::Directive(Directive::Insist(it)) => {
                 error = self.gather(&it, Mode::Insist, effects)
             }
-            AnyEntry::Directive(Directive::Begin) => self.state.let_any_borrow(),
+            AnyEntry::Directive(Directive::Begin) => loans::let_any_borrow(&mut self.state),
             AnyEntry::Directive(Directive::Trust(peer)) if self.doubts(peer) => {
                 // A release that is too old has ignored the question.
-                (self.state).change_pair(peer, |pair, _| pair.asked = Lives::default());
+                loans::change_pair(&mut self.state, peer, |pair, _| {
+                    pair.asked = Lives::default()
+                });
                 self.end_loans_to(peer);
             }
             AnyEntry::Directive(_) => {}
@@ -120,7 +121,7 @@ impl Store {
                 };
                 return self.gather(&request, Mode::Lend, effects);
             }
-            LoanEntry::Recall(slots) if is_home => self.state.recall_for_count(&slots),
+            LoanEntry::Recall(slots) if is_home => loans::recall_for_count(&mut self.state, &slots),
             LoanEntry::Return(keys) if self.has_role(Role::Borrower) => {
                 self.state.loans.counts.return_entries += 1;
                 self.send_home(keys.iter().map(|key| Key::new(key)).collect(), effects);
@@ -129,12 +130,12 @@ impl Store {
                 self.take_shipment(&it);
             }
             LoanEntry::Confirm(peer, receipt) if self.time_ms() >= receipt.time_ms => {
-                self.state.drop_pieces(peer, receipt.number);
+                loans::drop_pieces(&mut self.state, peer, receipt.number);
             }
             LoanEntry::Trust if is_home && self.doubts(ShardId::FIRST) => {
                 self.end_loans_to(ShardId::FIRST);
             }
-            LoanEntry::Begin => self.state.begin_loans(),
+            LoanEntry::Begin => loans::begin(&mut self.state),
             _ => {}
         }
         None
@@ -149,18 +150,18 @@ impl Store {
         let (own, is_open) = (shards.number(), shards.standing() == Standing::Open);
         let borrowers = shards.roster().shards().map(|(number, _)| number);
         let doubted = borrowers.filter(|it| {
-            loans::has_reopened(before, shards)
+            shards::loans::has_reopened(before, shards)
                 && Some(*it) != own
                 && (*it == ShardId::FIRST || level >= levels::DIRECTIVES)
         });
         for peer in Vec::from_iter(doubted) {
-            (self.state).change_pair(peer, |pair, _| pair.is_in_doubt = true);
+            loans::change_pair(&mut self.state, peer, |pair, _| pair.is_in_doubt = true);
         }
         // A new shard needs the level of the first, so a cluster that is sharded at this level has no older one.
         if before == Standing::Unsharded && self.shards().is_sharded() {
-            self.state.begin_loans();
+            loans::begin(&mut self.state);
             if level >= levels::DIRECTIVES && self.shards().is_first() {
-                self.state.let_any_borrow();
+                loans::let_any_borrow(&mut self.state);
             }
         }
         for peer in self.peers() {
@@ -173,9 +174,9 @@ impl Store {
                 // A shard leaves only after all its returns, so the other keys have never reached it.
                 self.end_loans_to(peer);
                 self.transit.bundles.leaving.remove(&peer);
-                self.state.drop_pair(peer);
-            } else if must_agree && is_open && !self.state.is_agreed(peer, Role::Home) {
-                self.state.seek_agreement(peer);
+                loans::drop_pair(&mut self.state, peer);
+            } else if must_agree && is_open && !loans::is_agreed(&self.state, peer, Role::Home) {
+                loans::seek_agreement(&mut self.state, peer);
             }
         }
     }
@@ -211,8 +212,9 @@ impl Store {
     fn take_shipment(&mut self, shipment: &Shipment) {
         let (peer, time_ms) = (shipment.from, self.time_ms());
         for piece in &shipment.pieces {
-            if (self.state).change_pair(peer, |pair, _| pair.take(shipment, piece, time_ms))
-                && let Some(bundle) = self.state.join_piece(peer, piece)
+            if loans::change_pair(&mut self.state, peer, |pair, _| {
+                pair.take(shipment, piece, time_ms)
+            }) && let Some(bundle) = loans::join_piece(&mut self.state, peer, piece)
             {
                 let arrived = &mut self.transit.bundles.arrived;
                 arrived.push_back((peer, piece.time_ms, Unpacker::new(bundle)));
@@ -232,7 +234,9 @@ impl Store {
         bundles.has_arrivals = true;
         match arrival {
             Ok(Arrival::Unfinished) => {}
-            Ok(Arrival::Other(Item::Feeds(handover))) => self.state.take_over_feeds(&handover),
+            Ok(Arrival::Other(Item::Feeds(handover))) => {
+                feeds::take_over(&mut self.state, &handover)
+            }
             Ok(Arrival::Key(head, entry)) if head.is_return(peer) => {
                 if head.passage != Passage::Kept {
                     self.outdate_copy(&head.key, effects);
@@ -254,7 +258,7 @@ impl Store {
         let mut first = self.transit.bundles.leaving.first_entry()?;
         let (peer, packer) = (*first.key(), first.get_mut());
         if !packer.has_begun && packer.bytes.is_empty() {
-            let handover = self.state.hand_feed_marks_over();
+            let handover = feeds::hand_marks_over(&self.state);
             if !handover.is_empty() {
                 packer.push_first(Item::Feeds(handover));
             }
@@ -264,7 +268,7 @@ impl Store {
             self.state.database_mut(0).discard_value(value);
         }
         let bytes = packer.bytes.len() - before;
-        self.state.store_pieces(peer, packer);
+        loans::store_pieces(&mut self.state, peer, packer);
         if packer.is_done() {
             first.remove();
         }

@@ -5,6 +5,7 @@ use shards::{ShardId, SlotRange, SlotSet};
 
 use super::gather::UNCONFIRMED_BYTES_MAX;
 use crate::data::key_slot;
+use crate::runtime::loans;
 use crate::store::Store;
 
 /// The loans of one shard. It counts both its lent and its borrowed keys.
@@ -41,7 +42,7 @@ impl Store {
         let unconfirmed = loans.pairs().keys().map(|it| loans.unconfirmed_bytes(*it));
         LoanFigures {
             key_count: loans.key_count(),
-            bytes: self.state.lent_bytes() + self.state.borrowed_bytes(),
+            bytes: self.state.loans.lent_bytes() + self.state.loans.borrowed_bytes(),
             unconfirmed_bytes: unconfirmed.sum::<usize>() as u64,
             begun_count: loans.counts.begun,
             is_crowded: self.is_crowded(),
@@ -146,7 +147,7 @@ impl Stored for Store {
 
     fn pieces(&self, peer: ShardId, after: u64) -> Box<dyn Iterator<Item = Piece> + '_> {
         let numbers = self.state.loans.numbers(peer, after);
-        Box::new(numbers.map_while(move |number| self.state.piece(peer, number)))
+        Box::new(numbers.map_while(move |number| loans::piece(self.state.system(), peer, number)))
     }
 
     fn oldest(&self, peer: ShardId) -> Option<u64> {
@@ -166,11 +167,11 @@ impl Stored for Store {
     }
 
     fn credit(&self, borrower: ShardId) -> Credit {
-        self.state.credit(borrower)
+        self.state.loans.credit(borrower)
     }
 
     fn borrowed_bytes(&self) -> u64 {
-        self.state.borrowed_bytes()
+        self.state.loans.borrowed_bytes()
     }
 
     fn room_for_growth(&self) -> u64 {

@@ -4,7 +4,7 @@ use shards::loans::{Access, Anchor};
 use shards::{ShardId, Status};
 
 use super::gather::Mode;
-use crate::runtime::loans::{Loan, OPTIONAL_BYTES_MAX};
+use crate::runtime::loans::{self, Loan, OPTIONAL_BYTES_MAX};
 use crate::store::Store;
 
 /// The bytes that one journey of a key costs in links and logs, beside the key itself.
@@ -30,16 +30,20 @@ impl Store {
 
     /// Returns the anchor for which a key that is at home is held, if that can take operations.
     pub(super) fn holder(&self, key: &[u8]) -> Option<Anchor> {
-        self.state.hold(key).filter(|it| {
+        loans::hold(&self.state, key).filter(|it| {
             self.state.loans.lent.get(key).is_none()
                 && self.stays(it.shard)
-                && !self.state.credit(it.shard).is_suspended()
+                && !self.state.loans.credit(it.shard).is_suspended()
         })
     }
 
     /// Returns the weight with which a borrowed key resists its return for another shard.
     pub(super) fn borrowed_weight(&self, key: &[u8]) -> u64 {
-        let size = heavy_only(self.state.loan_bytes(key, self.state.database(0).raw(key)));
+        let size = heavy_only(loans::loan_bytes(
+            self.feature_level(),
+            key,
+            self.state.database(0).raw(key),
+        ));
         let lent = self.state.loans.borrowed.get(key).map_or(0, Loan::weight);
         match self.keeps_light_keys() {
             true => size.max(lent).max(self.weight_of_waits(key)),
@@ -58,11 +62,11 @@ impl Store {
         if self.feature_level() < levels::SETTLING {
             return weight_at_level_7(anchor, bytes);
         }
-        let hold = self.state.hold(key);
+        let hold = loans::hold(&self.state, key);
         let held = hold.map_or(0, |it| it.weight);
         // A greater weight stays, in case the key returns before the next anchor has asked its home.
         if held == Anchor::IN_USE {
-            self.state.drop_hold(key);
+            loans::drop_hold(&mut self.state, key);
         }
         // A hold for this anchor has counted the journey already.
         let before = hold.filter(|it| it.shard != anchor.shard);
@@ -83,8 +87,8 @@ impl Store {
         }
         let weight = after_journey((weight, loan.shipped_bytes(key)), anchor, mode);
         let hold = Anchor { weight, ..anchor };
-        if self.state.hold(key).is_none_or(|it| !it.outweighs(hold)) {
-            self.state.set_hold(key, hold);
+        if loans::hold(&self.state, key).is_none_or(|it| !it.outweighs(hold)) {
+            loans::set_hold(&mut self.state, key, hold);
         }
     }
 
