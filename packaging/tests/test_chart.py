@@ -69,6 +69,25 @@ class Rendering(Case):
         self.assertIn("--max-entry-size=8388608", container["args"])
         self.assertIn({"name": "QUORATE_MAXMEMORY", "value": "6144MiB"}, container["env"])
 
+    def test_spilling_lifts_the_limit_of_the_data(self) -> None:
+        container = container_of(render(spill={"enabled": True}))
+        self.assertEqual(container["args"][2:], ["--spill=yes"])
+        self.assertIn({"name": "QUORATE_MAXMEMORY", "value": "0"}, container["env"])
+        self.assertNotIn("spill", str(render()))
+        self.assertEqual(render(spill=None), render())
+
+    def test_a_running_release_can_gain_a_spill_volume(self) -> None:
+        old = render(shards=2)
+        for volume in {"emptyDir": {}}, {"ephemeral": {"volumeClaimTemplate": {"spec": {"storageClassName": "ssd"}}}}:
+            new = render(shards=2, spill={"enabled": True, "volume": volume})
+            for name in "StatefulSet", "StatefulSet-s2":
+                pod = new[name]["template"]["spec"]
+                self.assertIn({"name": "spill"} | volume, pod["volumes"])
+                self.assertIn({"name": "spill", "mountPath": "/spill"}, pod["containers"][0]["volumeMounts"])
+                self.assertIn("--spill-dir=/spill", pod["containers"][0]["args"])
+                # Kubernetes refuses a change of the claims.
+                self.assertEqual(new[name] | {"template": None}, old[name] | {"template": None})
+
     def test_the_hook_cannot_replace_a_secret_and_names_later_shards(self):
         objects = render(**HOOK)
         self.assertEqual(objects["Role-secret"]["rules"][0]["verbs"], ["create"])
@@ -112,6 +131,7 @@ class Rendering(Case):
         for values, message in [({"auth": {}}, "auth.existingSecret"), ({"tls": {}}, "tls.issuerRef"),
                                 ({"replicas": 1}, "founders"), ({"memory": "1G"}, "memory"), ({"replica": 5}, "replica"),
                                 ({"archive": {"address": "/data/a"}}, "address"), ({"backup": {"keep": 0}}, "keep"),
+                                ({"spill": True}, "spill"), ({"spill": {"volume": {"size": "8Gi"}}}, "volume"),
                                 ({"shards": -1}, "shards"), ({"archive": {"emptyStart": "yes"}}, "emptyStart"),
                                 ({"archive": {"address": "s3://b", "emptyStart": "restore"}}, "single pod"),
                                 ({"archive": {"emptyStart": "restore"}, "replicas": 1, "founders": 1}, "archive.address"),

@@ -89,6 +89,16 @@ storage:
   # Empty: the default class. Choose one with volumeBindingMode WaitForFirstConsumer.
   className: ""
 
+# Backlogs and rarely used values go to disk when memory runs short.
+spill:
+  # `maxmemory` counts the data on disk too, so it becomes 0 instead of 60 % of `memory`. `storage.size`
+  # must hold the snapshots and the log of all data. Before you turn this off again, bring the data
+  # below those 60 %, and run `CONFIG SET spill no`.
+  enabled: false
+  # A volume for the spill files, such as {emptyDir: {}} or {ephemeral: {volumeClaimTemplate: ...}} on a
+  # local SSD. Each start deletes them, so it need not outlast its pod. Empty: the data volume.
+  volume: {}
+
 # Further settings of `quorate serve`, such as {redis-mode: plain, log-format: json, maxmemory-policy: volatile-ttl}.
 settings: {}
 # A stopping pod leaves the Service, and serves its clients for half of this time while they move.

@@ -84,8 +84,13 @@ labels:
 {{ mul (regexFind "[0-9]+" .) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (trunc -2 .)) }}
 {{- end }}
 
+{{- /* Spilling needs an explicit 0, because a running cluster keeps a limit that is merely omitted. */}}
 {{- define "quorate.maxmemory" -}}
+{{- if (.Values.spill).enabled -}}
+0
+{{- else -}}
 {{ div (mul (include "quorate.mebibytes" .Values.memory) 60) 100 }}MiB
+{{- end }}
 {{- end }}
 
 {{- define "quorate.tlsSecret" -}}

@@ -80,6 +80,12 @@ spec:
             {{- with include "quorate.emptyStart" . }}
             - --archive-empty-start={{ . }}
             {{- end }}
+            {{- if (.Values.spill).enabled }}
+            - --spill=yes
+            {{- end }}
+            {{- if (.Values.spill).volume }}
+            - --spill-dir=/spill
+            {{- end }}
             {{- /* Flags, because a mistyped variable would be ignored. toJson keeps 8388608 from becoming 8.388608e+06. */}}
             {{- range $key, $value := .Values.settings }}
             - {{ printf "--%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
@@ -157,7 +163,14 @@ spec:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs, readOnly: true}
             - {name: auth, mountPath: /auth, readOnly: true}
+            {{- if (.Values.spill).volume }}
+            - {name: spill, mountPath: /spill}
+            {{- end }}
       volumes:
+        {{- with (.Values.spill).volume }}
+        - name: spill
+          {{- toYaml . | nindent 10 }}
+        {{- end }}
         - name: certs
           secret:
             secretName: {{ include "quorate.tlsSecret" . | quote }}
