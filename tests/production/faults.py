@@ -8,7 +8,7 @@ from bed import Disk
 from clients import Client
 from jobs import Queues
 from nodes import Failure, request, wait_until
-from pressure import Pressure, save
+from pressure import Pressure, save_all
 from zones import MEMORY_BYTES, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
@@ -113,17 +113,17 @@ class Scene:
             load(pressure)
 
     def build_up_backlog(self) -> None:
-        # A node holds the queue, the parts that a snapshot still needs, and a copy that travels.
-        for node in self.zones.nodes:
+        # A node holds the queue, the parts that a snapshot still needs, and a copy that travels. One that spills gets no more memory.
+        for node in [] if self.zones.spills else self.zones.nodes:
             self.zones.bed.limit_memory(node.machine, MEMORY_BYTES + 4 * self.queues.backlog_bytes)
         pressure = Pressure(self.zones, self.members[0])
         with pressure.without_maxmemory():
             self.queues.fill(self.members[0])
             self.queues.drain(self.members[0])
             pressure.await_return()
+            self.zones.level_ballast()
             # A node keeps two snapshots, and the older may have the backlog.
-            for node in self.zones.nodes:
-                save(node)
+            save_all(self.zones)
 
     def own_key(self) -> str:
         return next(key for key in (f"own:{number}" for number in range(1000)) if self.zones.serves(self.leader, key))

@@ -26,12 +26,14 @@ class Sample:
     disk: int
 
     @classmethod
-    def of(cls, node: Node) -> "Sample":
-        """Raises KeyError if INFO lacks a field."""
+    def of(cls, node: Node, ballast_bytes: int) -> "Sample":
+        """Omits the ballast that is in memory, which varies. Raises KeyError if INFO lacks a field."""
         info = node.info("memory") | node.info("stats")
         accounts = {name: int(info[f"mem_{name}"]) for name in ACCOUNTS}
         command_count, live = int(info["total_commands_processed"]), int(info["allocator_allocated"])
-        return cls(command_count, node.memory_bytes(), live, accounts, node.disk_bytes())
+        ballast = ballast_bytes - node.saved_bytes(info)
+        accounts["data"] -= ballast
+        return cls(command_count, node.memory_bytes() - ballast, live - ballast, accounts, node.disk_bytes())
 
     def uncounted(self) -> int:
         return self.live - sum(self.accounts.values())

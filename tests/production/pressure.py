@@ -1,12 +1,13 @@
 """Loads that strain the memory of all shards, beside the applications. Only the real memory limits them."""
 
+import concurrent.futures
 import contextlib
 import time
 from collections.abc import Iterator
 
 from clients import Client
 from nodes import Failure, request, wait_until
-from zones import DATA_BYTES, MIB, Node, Zones
+from zones import MIB, Node, Zones
 
 # Scripts make the values, so the log and the links carry little. Each call covers one *block*: ARGV[1] keys with a common hash tag.
 # It spares each key whose number is a multiple of ARGV[2].
@@ -34,13 +35,13 @@ class Pressure:
             yield
         finally:
             self.for_blocks(DELETE, self.key_count)
-            self.client.config_set("maxmemory", DATA_BYTES)
+            self.zones.level_ballast()
+            self.client.config_set("maxmemory", self.zones.maxmemory())
             # The next fault relies on the owners of slots.
             if len(self.zones.shards) > 1:
                 self.node.tool("status", "--wait", "balanced")
             # After a snapshot of this load, the log could grow to the same size.
-            for node in self.zones.nodes:
-                save(node)
+            save_all(self.zones)
 
     def grow_values(self) -> None:
         self.for_blocks(WRITE, 120, 4000)
@@ -56,7 +57,7 @@ class Pressure:
         self.squeeze()
         self.for_blocks(WRITE, 80, 12_000)
         self.for_blocks(WRITE, 80, 20_000, spared=2)
-        if (kept := figure(self.node, "used_memory")) < FREE_BYTES // 8:
+        if (kept := figure(self.node, "used_memory") - self.zones.ballast_bytes) < FREE_BYTES // 8:
             raise Failure(f"the cache has kept only {kept // MIB} MiB, although {FREE_BYTES // MIB} were free")
 
     def reserve_large_filter(self) -> None:
@@ -82,7 +83,7 @@ class Pressure:
         """Takes memory from one node of each shard."""
         nodes = [it for it in self.zones.nodes if it.zone == self.node.zone]
         for node in nodes:
-            self.zones.bed.limit_memory(node.machine, node.memory_bytes() + FREE_BYTES)
+            self.zones.bed.limit_memory(node.machine, min(node.memory_bytes() + FREE_BYTES, self.zones.memory_bytes))
         wait_until("the room to follow the memory", lambda: [figure(it, "memory_room") for it in nodes],
                    lambda rooms: max(rooms) < FREE_BYTES // 2, seconds=30, pause_seconds=0.5)
 
@@ -100,7 +101,9 @@ class Pressure:
 
 
 def waste_mib(node: Node) -> int:
-    return (node.memory_bytes() - figure(node, "used_memory") * 5 // 4) // MIB
+    if not (info := node.info("memory")):
+        raise Failure(f"{node} does not report its memory")
+    return (node.memory_bytes() - (int(info["used_memory"]) - node.saved_bytes(info)) * 5 // 4) // MIB
 
 
 def figure(node: Node, name: str) -> int:
@@ -109,5 +112,12 @@ def figure(node: Node, name: str) -> int:
     return int(text)
 
 
+def save_all(zones: Zones) -> None:
+    # A paced snapshot of the ballast takes long, so those run side by side.
+    with concurrent.futures.ThreadPoolExecutor(len(zones.nodes) if zones.spills else 1) as pool:
+        list(pool.map(save, zones.nodes))
+
+
 def save(node: Node) -> None:
-    wait_until(f"a snapshot of {node}", lambda: request(node.port, "SAVE", seconds=30) == "+OK", seconds=60, pause_seconds=1)
+    seconds = 180 if node.spills else 30
+    wait_until(f"a snapshot of {node}", lambda: request(node.port, "SAVE", seconds=seconds) == "+OK", seconds=2 * seconds, pause_seconds=1)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 import growth
 import judges
 import uses
+from ballast import Ballast
 from clients import CALLS, Failed, Worker
 from faults import FAULTS, Harm, Scene
 from jobs import Queues
@@ -28,6 +29,7 @@ class Trial:
         self.zones, self.label, self.source = zones, label, source
         self.began, self.phase = time.monotonic(), "start"
         self.findings: list[str] = []
+        self.ballast: Ballast | None = None
         self.workers: list[Worker] = []
         self.samples: dict[Node, list[growth.Sample]] = {node: [] for node in zones.nodes if node.is_spared}
         # The shards that had no ready node at some moment of this fault.
@@ -38,7 +40,13 @@ class Trial:
         self.zones.start()
         nodes = self.zones.nodes
         queues = Queues(nodes, backlog_bytes, self.report)
-        applications = [queues, *uses.prepare(nodes)]
+        applications: list[uses.Application] = [queues]
+        if self.zones.spills:
+            self.ballast = Ballast(self.zones)
+            self.zones.level_ballast = self.ballast.level
+            applications.append(self.ballast)
+            self.say(f"each shard has {self.zones.ballast_bytes // MIB} MiB of ballast")
+        applications += uses.prepare(nodes)
         rest_seconds = len(nodes) / STEPS_PER_SECOND
         self.workers = [Worker(step, node, rest_seconds, self.report) for it in applications for step in it.steps for node in nodes]
         watchers = [Worker(self.watch_readiness, shard[0], 0.2, self.report) for shard in self.zones.shards]
@@ -85,13 +93,15 @@ class Trial:
         self.say(f"{self.judge_calls(harm)}; memory {memory // MIB} MiB, disk {disk // MIB} MiB")
         if disk > growth.DISK_BYTES_MAX:
             self.report(f"growth: a data directory takes {disk // MIB} MiB, and {growth.DISK_BYTES_MAX // MIB} suffice")
+        if self.ballast:
+            self.report(*(f"spill: {it}" for it in await_none(self.ballast.findings, SIGNAL_SECONDS)))
         for node in self.samples:
             self.measure(node)
         return is_whole
 
     def measure(self, node: Node) -> None:
         try:
-            self.samples[node].append(growth.Sample.of(node))
+            self.samples[node].append(growth.Sample.of(node, self.zones.ballast_bytes))
         except KeyError as field:
             return self.report(f"health: {node} does not report {field}")
         self.say(f"series of {node}: {self.samples[node][-1]}")

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import urllib.error
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,13 @@ SETTINGS = {
     "maxmemory": DATA_BYTES, "maxmemory-policy": "volatile-lru", "max-entry-size": "5MiB", "wal-segment-size": SEGMENT_BYTES,
     "snapshot-log-size-min": "4MiB", "log-tail-size": "2MiB", "scrub-bytes-per-second": "4MiB",
 }  # fmt: skip
+# With spilling, the memory of a node, the contents of a shard's ballast, and the added time of a read.
+SPILL_MEMORY_BYTES, BALLAST_BYTES, READ_MS = 288 * MIB, 320 * MIB, 1
+# The ballast sets `maxmemory` once its size is known. The log grows no more between two snapshots than without it.
+SPILL_SETTINGS = {
+    "spill": "yes", "maxmemory": 0, "snapshot-log-percent": 100 * DATA_BYTES // (DATA_BYTES + BALLAST_BYTES),
+    "snapshot-bytes-per-second": "256MiB",
+}  # fmt: skip
 
 
 def at(port: int) -> str:
@@ -31,8 +39,8 @@ def at(port: int) -> str:
 class Node(nodes.Node):
     """A member of a shard. Its id is the number of its zone."""
 
-    def __init__(self, bed: Bed, folder: Path, shard: int, zone: int) -> None:
-        self.shard, self.zone = shard, zone
+    def __init__(self, bed: Bed, folder: Path, shard: int, zone: int, spills: bool) -> None:
+        self.shard, self.zone, self.spills = shard, zone, spills
         self.data = folder / f"node-{shard}-{zone}"
         port, self.peer_port, self.admin_port, self.direct_port = (bed.free_port() for _ in range(4))
         self.proxy, self.machine = bed.proxy(self.peer_port), bed.machine(self.data)
@@ -73,11 +81,25 @@ class Node(nodes.Node):
         return (resident - shared) * os.sysconf("SC_PAGE_SIZE")
 
     def disk_bytes(self) -> int:
-        total = 0
+        """Returns the size of the data directory, without the spill files and the ballast of up to three snapshots."""
+        sizes = self.file_sizes()
+        snapshots = sorted(size for path, size in sizes.items() if self.spills and path.parent.name == "snapshots")
+        total = sum(size for path, size in sizes.items() if not (self.spills and path.suffix == ".spill"))
+        return total - sum(min(size, BALLAST_BYTES) for size in snapshots[-3:])
+
+    def spill_bytes(self) -> int:
+        return sum(size for path, size in self.file_sizes().items() if path.suffix == ".spill")
+
+    def saved_bytes(self, info: dict[str, str]) -> int:
+        """Returns the part of `used_memory` that takes no memory, because it is compressed or on disk."""
+        return int(info["spill_data_bytes"]) - int(info["spill_memory_bytes"]) if self.spills else 0
+
+    def file_sizes(self) -> dict[Path, int]:
+        sizes = {}
         for path in self.data.rglob("*"):
             with contextlib.suppress(FileNotFoundError):
-                total += path.stat().st_blocks * 512
-        return total
+                sizes[path] = path.stat().st_blocks * 512
+        return sizes
 
     def find_in_log(self, wanted: bytes) -> tuple[Path, int] | None:
         for path in sorted(self.data.glob("wal/*.wal"), reverse=True):
@@ -88,13 +110,20 @@ class Node(nodes.Node):
 
 
 class Zones:
-    def __init__(self, folder: Path, shard_count: int) -> None:
+    def __init__(self, folder: Path, shard_count: int, spills: bool) -> None:
+        self.spills, self.memory_bytes = spills, SPILL_MEMORY_BYTES if spills else MEMORY_BYTES
+        # The ballast's part of `used_memory` in each shard, and the action that restores it after slots have moved.
+        self.ballast_bytes = 0
+        self.level_ballast: Callable[[], None] = lambda: None
         self.bed = Bed()
-        self.shards = [[Node(self.bed, folder, shard + 1, zone) for zone in (1, 2, 3)] for shard in range(shard_count)]
+        self.shards = [[Node(self.bed, folder, shard + 1, zone, spills) for zone in (1, 2, 3)] for shard in range(shard_count)]
         self.nodes = [node for shard in self.shards for node in shard]
         for node in self.nodes:
             settings = SETTINGS | {"peer-bind": at(node.peer_port), "advertise-peer": at(node.proxy.port)}
             settings["admin-bind"] = at(node.admin_port)
+            if spills:
+                settings |= SPILL_SETTINGS
+                self.bed.set_reads(node.machine, ".spill", READ_MS)
             if shard_count > 1:
                 settings["direct-bind"] = at(node.direct_port)
             if node.shard > 1:
@@ -117,7 +146,7 @@ class Zones:
             self.bed.link([one.proxy], [other.proxy], round_trip_ms=0 if one.zone == other.zone else ROUND_TRIP_MS)
         for node in self.nodes:
             self.bed.set_disk(node.machine, SYNC_MS)
-            self.bed.limit_memory(node.machine, MEMORY_BYTES)
+            self.bed.limit_memory(node.machine, self.memory_bytes)
             if not node.process:
                 node.start()
 
@@ -128,6 +157,9 @@ class Zones:
 
     def cut_off(self, some: list[Node]) -> None:
         self.bed.link([node.proxy for node in some], [node.proxy for node in self.nodes if node not in some], is_silent=True)
+
+    def maxmemory(self) -> int:
+        return DATA_BYTES + self.ballast_bytes
 
     def serves(self, node: Node, key: str) -> bool:
         return len(self.shards) == 1 or not request(node.direct_port, "EXISTS", key).startswith("-MOVED")
