@@ -46,6 +46,7 @@ class Cluster:
             if has_sentinel_ports:
                 flags += ["--sentinel-bind", f"127.0.0.1:{sentinel_port(node)}"]
             command = serve_command(os.environ["QUORATE"], node_id(node), node, PEER_PORTS, folder / f"data-{node}", *flags)
+            command = [*self.launcher(node), *command]
             self.nodes[node] = Node(f"node {node}", command, folder / f"node-{node}.log", node, seconds=PATIENCE_SECONDS)
         self.kills = 0
         self.start(*NODES)
@@ -56,6 +57,10 @@ class Cluster:
             self.nodes[node].start()
         self.join()
         wait_until(f"the nodes {nodes} to serve", lambda: all(ask(node, "DBSIZE").startswith(":") for node in nodes))
+
+    def launcher(self, node: int) -> list[str]:
+        """Returns the words before a node's command."""
+        return []
 
     def flags(self, node: int) -> list[str]:
         return []
