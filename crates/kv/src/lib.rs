@@ -70,6 +70,7 @@ compile_error!(
 mod commands;
 mod data;
 mod runtime;
+mod spill;
 mod store;
 mod syntax;
 mod system;
@@ -101,6 +102,11 @@ pub use runtime::{
 };
 pub use runtime::{ChangePart, Flush, LargeChange};
 pub use runtime::{error_text, routing, users};
+#[doc(hidden)]
+pub use spill::{
+    FILE_BYTES as SPILL_FILE_BYTES, Fetch, FileRange, Lent, Spill, SpillDisk, SpillFigures,
+    SpillHealth, SpillState,
+};
 pub use store::{
     Allocations, BLOCK_BYTES_TARGET, Blocks, CoverNote, DecodedBlock, FeedFigures, Frozen,
     LoadError, LoanFigures, LoanView, OldKeys, PARTS_KEPT_MS, PendingWrites, Prefetch, RangeCopy,
@@ -113,7 +119,7 @@ pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
 #[doc(hidden)]
-pub use system::{CLOCK_LAG_MAX, PLAIN_MODE};
+pub use system::{CLOCK_LAG_MAX, PLAIN_MODE, SPILL};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,

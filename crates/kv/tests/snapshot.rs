@@ -324,9 +324,9 @@ fn what_cannot_be_is_refused() {
     never[10..18].fill(0);
     assert_eq!(refused(&never), LoadError::Version { version: 0 });
     let mut newer = good.clone();
-    newer[0] = 3;
+    newer[0] = 4;
     let error = refused(&newer);
-    let (version, known) = (3, 2);
+    let (version, known) = (4, 3);
     assert_eq!(error, LoadError::NewerVersion { version, known });
     assert!(error.is_newer() && !out_of_order.is_newer());
     let compressed = LoadError::UnknownCompression { compression: 9 };

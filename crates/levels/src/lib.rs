@@ -248,3 +248,7 @@ pub const SKEW: u32 = 8;
 /// keeps new scripts.
 #[doc(hidden)]
 pub const MOVES: u32 = 8;
+
+/// The setting `spill` exists. With it, writes pay for the reads of disks, and snapshots have encoding 3.
+#[doc(hidden)]
+pub const SPILL: u32 = 8;

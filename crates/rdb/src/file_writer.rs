@@ -141,6 +141,12 @@ impl<'a> FileWriter<'a> {
         items.for_each(|item| self.text(item));
     }
 
+    /// Adds an item that [`FileWriter::list`] has counted and not written.
+    #[doc(hidden)]
+    pub fn item(&mut self, item: &[u8]) {
+        self.text(item);
+    }
+
     pub fn set(
         &mut self,
         key: KeyHead<'_>,

@@ -161,12 +161,15 @@ impl<'a> Sort<'a> {
         };
         // A set has no order to keep. Redis sorts it as text where the order can show in the data, as in scripts.
         let keeps_order = self.keeps_order && !matches!(source, Value::Set(_));
+        if let Some(backlog) = source.backlog() {
+            backlog.read_ahead(task, 0..source.element_count(), false);
+        }
         let mut is_valid = true;
         task.repeat_until(0..source.element_count(), steps::LOOKUP, |part| {
             let mut add =
                 |element: &[u8]| self.add_row(element, keeps_order, lookup, rows).is_some();
             is_valid = match source {
-                Value::List(list) => list.range(part).all(add),
+                Value::List(list) => list.for_reader().range(part).all(add),
                 Value::SortedSet(zset) => zset.range(part).all(|(member, _)| add(member)),
                 Value::Set(set) => set
                     .iter_from(part.start)

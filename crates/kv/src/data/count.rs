@@ -46,6 +46,9 @@ pub(crate) struct Count {
     pub(crate) small_volatile_count: u64,
     /// The part of `bytes` that belongs to keys that are not small. No entry depends on it.
     pub(crate) whole_bytes: u64,
+    /// The part of those that this node has in bales, and the part that it could add to them. Replicas differ in both.
+    pub(crate) baled_bytes: u64,
+    pub(crate) loose_bytes: u64,
 }
 
 impl Count {
@@ -95,6 +98,8 @@ impl Count {
         };
         apply(&mut self.bytes, count.bytes);
         apply(&mut self.whole_bytes, count.bytes);
+        apply(&mut self.baled_bytes, count.baled_bytes);
+        apply(&mut self.loose_bytes, count.loose_bytes);
         apply(&mut self.overhead_bytes, count.overhead_bytes);
         apply(&mut self.loan_bytes, count.loan_bytes);
         apply(&mut self.reserve_bytes, count.reserve_bytes);
@@ -113,8 +118,11 @@ impl Count {
             }
             _ => (0, 0),
         };
+        let (baled_bytes, loose_bytes) = value.baled_and_loose_bytes();
         Count {
             bytes,
+            baled_bytes: baled_bytes as u64,
+            loose_bytes: loose_bytes as u64,
             overhead_bytes: overhead_bytes as u64,
             reserve_bytes,
             volatile_bytes: entry.expire_at.map_or(0, |_| bytes + overhead_bytes as u64),

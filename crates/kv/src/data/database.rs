@@ -3,16 +3,18 @@
 use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 
 use super::defrag::{Defrag, Mover};
 use super::events::KeyEvent;
 use super::expiries::{Due, Expiries, Schedule};
 use super::garbage::GarbageQueue;
-use super::keyspace::{Entry, EntryRef, Key, Keyspace, NewEntry, Place, Position};
+use super::keyspace::{Entry, EntryRef, Keeps, Key, Keyspace, NewEntry, Place, Position, Sweep};
 use super::noted::NotedKeys;
 use super::recent::RecentKeys;
 use super::tree::Garbage;
 use super::values::{DataType, HashValue, JsonValue, NewValue, Value, ValueRef};
+use crate::spill::Spill;
 
 /// The effect on a key's expiry when its value is set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +71,8 @@ pub(crate) struct Database {
     recent: RecentKeys,
     /// Not replicated.
     noted: NotedKeys,
+    /// Takes the middles of backlogs as they grow, if `spill` is on.
+    spill: Option<Arc<Spill>>,
 }
 
 impl Database {
@@ -82,6 +86,7 @@ impl Database {
             garbage: GarbageQueue::default(),
             recent: RecentKeys::default(),
             noted: NotedKeys::default(),
+            spill: None,
         }
     }
 
@@ -89,12 +94,15 @@ impl Database {
     pub(crate) fn set(
         &mut self,
         key: &[u8],
-        value: NewValue<'_>,
+        mut value: NewValue<'_>,
         expiry: Expiry,
         version: u64,
         time_ms: u64,
     ) -> bool {
         self.garbage.make_room(|| value.data_bytes());
+        if let NewValue::Value(value) = &mut value {
+            value.rebale(self.spill.as_ref());
+        }
         let mut entry = NewEntry {
             key,
             value,
@@ -115,7 +123,7 @@ impl Database {
         let (before, is_expired) = (Due::of(old), old.is_expired(time_ms));
         if is_expired {
             *self.expired_count.get_mut() += 1;
-            self.expired.push(old.to_entry());
+            self.expired.push(old.to_stored());
         } else if expiry == Expiry::Keep {
             entry.expire_at = old.expire_at;
         }
@@ -153,6 +161,7 @@ impl Database {
         let mut grown_bytes = 0;
         self.keys.entry(place).value.is::<T>().then_some(())?;
         let (result, event, is_removed) = self.change(place, |entry| {
+            entry.value.warm();
             let value = T::of_mut(&mut entry.value).expect("the type was checked");
             let before = cfg!(debug_assertions).then(|| value.rolling_hash());
             let bytes_before = value.data_bytes();
@@ -278,9 +287,10 @@ impl Database {
         if let Ok(place) = self.keys.find(key) {
             self.remove_at(place);
         }
-        if let Some(entry) = entry
+        if let Some(mut entry) = entry
             && let Err(place) = self.keys.find(key)
         {
+            entry.value.rebale(self.spill.as_ref());
             let entry = NewEntry {
                 key,
                 value: entry.value.into(),
@@ -343,6 +353,35 @@ impl Database {
         let garbage = &mut self.garbage;
         self.keys
             .settle_patches(position, |discarded| garbage.add(discarded))
+    }
+
+    pub(crate) fn set_spill(&mut self, spill: Option<Arc<Spill>>) {
+        self.spill = spill;
+    }
+
+    /// See [`Keyspace::sweep`]. Documents stay in memory if an index may share them.
+    pub(crate) fn sweep(
+        &mut self,
+        from: Position,
+        sweep: &mut Sweep<'_>,
+        keeps: &mut Keeps<'_>,
+    ) -> Option<Position> {
+        self.keys.sweep(from, sweep, &mut |key, value| {
+            (is_document(ValueRef::Whole(value)) && self.noted.covers(key)) || keeps(key, value)
+        })
+    }
+
+    /// Brings a key's cold value back into memory, unless that would wait for the disk.
+    pub(crate) fn warm_if_read(&mut self, key: &[u8]) {
+        if let Ok(place) = self.keys.find(key)
+            && let value = self.keys.entry(place).value
+            && let Some(slot) = value.cold().map(|it| it.bale().request(false))
+            && slot.is_ready()
+        {
+            // An index then drops its own copy.
+            self.noted.note(key, || is_document(value));
+            self.keys.change(place, |entry| entry.value.warm());
+        }
     }
 
     /// Frees some removed data: see [`GarbageQueue::free`].
@@ -446,6 +485,7 @@ impl Database {
             let before = Due::of(entry.view());
             // The budget may stop the change halfway. The undo must then find the key in order.
             let changed = catch_unwind(AssertUnwindSafe(|| change(entry)));
+            entry.value.rebale(self.spill.as_ref());
             (self.expiries).update(&entry.key, before, Due::of(entry.view()));
             changed
         });

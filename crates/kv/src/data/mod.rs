@@ -35,7 +35,7 @@ pub(crate) use self::digest::{Digest, state_hash};
 pub use self::events::KeyEvent;
 pub(crate) use self::expiries::{Due, Expiries, ExpiriesBuilder};
 pub(crate) use self::keyspace::{
-    Entry, EntryRef, FrozenKeyspace, FrozenSegment, Keyspace, Placement, Position,
+    Entry, EntryRef, FrozenKeyspace, FrozenSegment, Keyspace, Placement, Position, fetch_cold,
 };
 pub use self::keyspace::{Key, SLOT_COUNT, key_slot};
 pub(crate) use self::pool::Pool;

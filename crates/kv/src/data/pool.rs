@@ -20,6 +20,7 @@ use hashbrown::HashTable;
 use super::rolling;
 use super::values::Value;
 use super::values::json::KnownParts;
+use crate::spill::Spill;
 
 /// The smallest string or strip that values share.
 pub(crate) const SHARED_BYTES_MIN: usize = 512;
@@ -45,6 +46,8 @@ pub(crate) struct Pool {
     others: Table<dyn Any + Send + Sync>,
     /// `None` if the pool is closed.
     pub(crate) json: Option<KnownParts>,
+    /// Takes the middles of backlogs. Invariant: the pool is then closed, because it would keep their parts in memory.
+    pub(crate) spill: Option<Arc<Spill>>,
 }
 
 /// Parts with their keys. Only the first part with a key is kept, so collisions cost no time.

@@ -556,10 +556,11 @@ impl<'a> WriteContext<'a> {
     /// Removes a key and returns its entry.
     pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry> {
         let time_ms = self.expired_by_ms();
-        let taken = self.changing(key).take(key, time_ms);
+        let mut taken = self.changing(key).take(key, time_ms);
         self.note_use(key, false);
         self.changed(key, taken.is_some().then_some(Change::Value));
-        if taken.is_some() {
+        if let Some(entry) = &mut taken {
+            entry.value.warm();
             self.notify(event, key);
         }
         taken

@@ -87,7 +87,7 @@ impl Journal {
         }
         let entry = database.raw(key);
         old.keys
-            .insert(Key::new(key), entry.map(EntryRef::to_entry));
+            .insert(Key::new(key), entry.map(EntryRef::to_stored));
         self.bytes += KEY_BYTES + 2 * key.len() as u64;
         self.old_value_bytes += entry.map_or(0, |entry| entry.value.data_bytes() as u64);
         entry

@@ -8,6 +8,7 @@
 //! | `local` | this node's search workers and statistics, which no write can read |
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
 //! | `memory` | the memory limit, eviction, and the use of keys |
+//! | `gate` | the bales that a command will open |
 //! | `following` | the sources of a cluster that follows other servers |
 //! | `shard` | the slots and the moves of this shard |
 //! | `loans` | the keys that this shard has lent or borrowed |
@@ -33,6 +34,7 @@ mod context;
 mod extent;
 pub(crate) mod feeds;
 mod following;
+pub(crate) mod gate;
 pub(crate) mod indexes;
 mod journal;
 pub(crate) mod json_path;

@@ -10,6 +10,7 @@ use super::changes::Changes;
 use super::command::CommandTable;
 use super::feeds::{self, Feeds, Listed};
 use super::following::Following;
+use super::gate::BaleGate;
 use super::indexes::Indexes;
 use super::loans::{self, Loans};
 use super::local::Recorder;
@@ -23,9 +24,10 @@ use crate::data::{
     Allocator, Database, DefragPass, Expiries, Garbage, Key, KeyEvent, Keyspace, Mover, Placement,
     Position, Skew, entry_bytes,
 };
+use crate::spill::Spill;
 use crate::system::{
-    Catalogue, DATABASE_COUNT, SYSTEM_DATABASE, Scripts, Setting, SettingValues, Subscribers,
-    System, TRANSIT_DATABASE, counter_of, tables,
+    Catalogue, DATABASE_COUNT, SPILL, SYSTEM_DATABASE, Scripts, Setting, SettingValues,
+    Subscribers, System, TRANSIT_DATABASE, counter_of, tables,
 };
 use crate::work::{Work, meter};
 
@@ -93,6 +95,9 @@ pub(crate) struct State {
     /// Intermediate results of reads that are not freed yet.
     scratch: RefCell<Garbage>,
     pub(super) work: Work,
+    pub(crate) bale_gate: Option<Box<BaleGate>>,
+    /// Only passed on to the databases, so that no write can read it.
+    spill: Arc<Spill>,
     pub(super) unit: Unit,
     pub(super) memory: MemoryLimit,
     pub(crate) following: Following,
@@ -119,6 +124,7 @@ impl State {
         secret: [u8; 16],
         commands: &'static CommandTable,
         (applied, time_ms): (u64, u64),
+        spill: Arc<Spill>,
     ) -> Self {
         let system = System::of(&databases);
         let mut indexes = Indexes::default();
@@ -148,6 +154,8 @@ impl State {
             scripts: RefCell::default(),
             functions: RefCell::default(),
             work: Work::default(),
+            bale_gate: None,
+            spill,
             scratch: RefCell::default(),
             unit: Unit::default(),
             acting: Acting::default(),
@@ -158,6 +166,7 @@ impl State {
             trace: RefCell::default(),
         };
         state.follow_policy();
+        state.follow_spill();
         state
     }
 
@@ -260,7 +269,7 @@ impl State {
         pass: &mut DefragPass,
         work: usize,
     ) -> bool {
-        pass.has_met_snapshot |= Arc::strong_count(&self.views) > 1 || self.unsettled.is_some();
+        pass.has_met_snapshot |= self.has_views() || self.unsettled.is_some();
         let mut mover = Mover::new(allocator, pass, work);
         mover.each(&mut self.databases);
         mover.has_stopped()
@@ -268,7 +277,7 @@ impl State {
 
     /// Merges some patches, starting at [`State::unsettled`]. Returns true if none remain.
     fn settle_patches(&mut self) -> bool {
-        if Arc::strong_count(&self.views) > 1 {
+        if self.has_views() {
             self.unsettled = Some((0, Position::FIRST));
             return true;
         }
@@ -348,9 +357,25 @@ impl State {
     pub(crate) fn reload_settings(&mut self) {
         self.settings = SettingValues::of(self.system());
         self.follow_policy();
+        self.follow_spill();
         self.drop_unused_victims();
         self.drop_unused_heat();
         self.drop_unused_hand();
+    }
+
+    /// Lets the databases make bales if `spill` is on. The gate stays as long as any exist.
+    fn follow_spill(&mut self) {
+        let spill = (self.setting(&SPILL) != 0).then_some(&self.spill);
+        for (number, database) in (0..).zip(&mut self.databases) {
+            database.set_spill(spill.filter(|_| number != SYSTEM_DATABASE).cloned());
+            if spill.is_some() || database.keys().count().baled_bytes > 0 {
+                self.bale_gate.get_or_insert_default();
+            }
+        }
+    }
+
+    pub(crate) fn has_views(&self) -> bool {
+        Arc::strong_count(&self.views) > 1
     }
 
     /// Refills the caches of the system tables that a command can change.

@@ -1,7 +1,7 @@
-//! The small values that a command has unpacked.
+//! The values that a command has unpacked.
 //!
 //! Handlers borrow values from their context, but the keyspace holds small ones as
-//! [plain bytes](crate::data::values::Packed). So the context owns the unpacked copies. It unpacks
+//! [plain bytes](crate::data::values::Packed), and others in bales. So the context owns the unpacked copies. It unpacks
 //! each value once, however often a command names its key.
 
 use std::cell::OnceCell;
@@ -12,7 +12,7 @@ use elsa::FrozenBTreeMap;
 use super::state::State;
 use crate::data::{Value, ValueRef};
 
-/// Copies of packed values, by the addresses of their bytes. Invariant: the state has not changed
+/// Copies of values, by the addresses of their stored forms. Invariant: the state has not changed
 /// since the first was made.
 #[derive(Default)]
 pub(super) struct Unpacked {
@@ -24,17 +24,18 @@ pub(super) struct Unpacked {
 impl Unpacked {
     #[inline]
     pub(super) fn get<'a>(&'a self, value: ValueRef<'a>) -> &'a Value {
-        let packed = match value {
-            ValueRef::Whole(value) => return value,
-            ValueRef::Packed(packed) => packed,
+        let address = match value {
+            ValueRef::Whole(value) if !value.has_bales() => return value,
+            ValueRef::Whole(value) => std::ptr::from_ref(value).addr(),
+            ValueRef::Packed(packed) => packed.bytes.as_ptr().addr(),
         };
-        let address = packed.bytes.as_ptr().addr();
-        let (first_address, first) = self.first.get_or_init(|| (address, packed.unpack()));
+        let copy = || value.unpack().into_owned();
+        let (first_address, first) = self.first.get_or_init(|| (address, copy()));
         if *first_address == address {
             return first;
         }
         let others = self.others.get_or_init(Box::default);
-        (others.get(&address)).unwrap_or_else(|| others.insert(address, packed.unpack().into()))
+        (others.get(&address)).unwrap_or_else(|| others.insert(address, copy().into()))
     }
 }
 

@@ -9,16 +9,17 @@ use crate::commands::{SHARD_LOAN, SHARD_STEP};
 use crate::runtime::routing::{Need, need};
 use crate::runtime::{
     CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint, Handler, Trace, WriteOutcome,
-    error_text, loans,
+    error_text, gate, loans,
 };
 use crate::syntax::errors;
 use crate::system::{DATABASE_COUNT, MAXMEMORY_POLICY};
-use crate::work::PausedTask;
+use crate::work::{Held, PausedTask};
 
 /// A paused native command, set aside while independent reads run.
 #[derive(Debug)]
 #[must_use]
 pub struct Suspended {
+    held: Held,
     task: Option<PausedTask>,
     read: Option<Box<PausedRead>>,
     trace: Option<Trace>,
@@ -63,6 +64,9 @@ impl Store {
                 Ending::Serve => self.settle(effects),
                 Ending::Move => self.continue_shard_step(effects),
             };
+        }
+        if !gate::admits(&self.state, (spec, database, args)) {
+            return WriteOutcome::Paused;
         }
         let handler = match spec.handler {
             Handler::Write(handler) => Some(handler),
@@ -226,6 +230,7 @@ impl Store {
     /// [`Store::restore_paused`] before any other command.
     pub fn suspend_paused(&self) -> Suspended {
         Suspended {
+            held: self.state.work().take_held(),
             task: self.state.work().take_task(),
             read: self.paused_read.take(),
             trace: self.state.trace.take(),
@@ -238,6 +243,7 @@ impl Store {
         if let Some(task) = suspended.task {
             self.state.work().pause_task(task);
         }
+        self.state.work().put_held(suspended.held);
         self.paused_read.replace(suspended.read);
         self.state.trace.replace(suspended.trace);
     }
@@ -264,6 +270,6 @@ impl Store {
 
     /// Returns true if a command is paused: see [`WriteOutcome::Paused`].
     pub fn is_paused(&self) -> bool {
-        self.state.is_paused() || self.ending.is_some()
+        self.state.is_paused() || self.ending.is_some() || self.state.work().is_at_gate()
     }
 }

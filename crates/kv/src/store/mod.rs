@@ -24,6 +24,7 @@ mod scripts;
 mod search;
 mod shards;
 mod snapshot;
+mod spilling;
 mod stamps;
 mod subscribers;
 mod unit;
@@ -32,18 +33,21 @@ mod waits;
 
 use std::cell::{Cell, RefCell};
 use std::hash::Hasher;
+use std::sync::Arc;
 
 use buggify::Point;
 use siphasher::sip::SipHasher13;
 
 use self::read::PausedRead;
 use self::shards::Transit;
+use self::spilling::Sweeper;
 use self::unit::Ending;
 use self::waits::WaitIndex;
 use crate::commands::DATA_COMMANDS;
 use crate::data::{Allocator, Database, DefragPass, Key, KeyEvent, rolling, state_hash};
 use crate::runtime::{CommandTable, Local, State, empty_databases};
-use crate::system::TRANSIT_DATABASE;
+use crate::spill::Spill;
+use crate::system::{SPILL, TRANSIT_DATABASE};
 
 #[allow(deprecated)]
 pub use self::bulk::BulkWrite;
@@ -87,6 +91,8 @@ pub struct Store {
     paused_read: RefCell<Option<Box<PausedRead>>>,
     waits: WaitIndex,
     transit: Transit,
+    spill: Arc<Spill>,
+    sweeper: Sweeper,
     read_cells: RefCell<read_cells::ReadCells>,
     /// True if the last transaction that has begun has a write.
     has_transaction_write: bool,
@@ -95,12 +101,23 @@ pub struct Store {
 impl Store {
     /// Creates an empty data set, before the first entry.
     pub fn new() -> Self {
-        Store::from_parts(empty_databases([0; 16]), [0; 16], 0, 0)
+        Store::from_parts(empty_databases([0; 16]), [0; 16], (0, 0), Spill::current())
     }
 
-    fn from_parts(databases: Vec<Database>, secret: [u8; 16], applied: u64, time_ms: u64) -> Self {
+    fn from_parts(
+        databases: Vec<Database>,
+        secret: [u8; 16],
+        position: (u64, u64),
+        spill: Arc<Spill>,
+    ) -> Self {
         let mut store = Store {
-            state: State::new(databases, secret, &DATA_COMMANDS, (applied, time_ms)),
+            state: State::new(
+                databases,
+                secret,
+                &DATA_COMMANDS,
+                position,
+                Arc::clone(&spill),
+            ),
             local: Local::of_new_store(),
             expired: Vec::new(),
             ending: None,
@@ -108,6 +125,8 @@ impl Store {
             paused_read: RefCell::default(),
             waits: WaitIndex::default(),
             transit: Transit::default(),
+            spill,
+            sweeper: Sweeper::default(),
             read_cells: RefCell::default(),
             has_transaction_write: false,
         };
@@ -189,7 +208,7 @@ impl Store {
         Frozen::new(
             self.applied(),
             self.time_ms(),
-            level,
+            (level, self.setting(&SPILL) != 0 || self.baled_bytes() > 0),
             frozen.collect(),
             view,
         )

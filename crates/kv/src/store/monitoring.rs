@@ -46,7 +46,9 @@ impl Store {
         let key_bytes: u64 = meter::free(|| databases().map(|it| it.estimated_bytes()).sum());
         let (script_bytes, function_bytes) = self.state.engine_bytes();
         Allocations {
-            data_bytes: key_bytes + self.state.usage_bytes() as u64,
+            data_bytes: key_bytes
+                + self.spill.figures().memory_bytes
+                + self.state.usage_bytes() as u64,
             script_bytes: script_bytes as u64,
             function_bytes: function_bytes as u64,
             garbage_count: databases().map(|it| it.garbage_count() as u64).sum(),

@@ -9,7 +9,7 @@ use super::export::Payload;
 use crate::runtime::indexes::{Extent, QueryTicket};
 use crate::runtime::{
     Bound, Budget, CommandFlags, CommandSpec, Handler, LOADING, ReadContext, ReadEnv, ReadHandler,
-    ReadOutcome, ReadWait, Remainder, argument_steps,
+    ReadOutcome, ReadWait, Remainder, argument_steps, gate,
 };
 use crate::syntax::errors;
 use crate::system::DATABASE_COUNT;
@@ -135,6 +135,9 @@ impl Store {
         if let Some(error) = self.route_error_for(read.is_relayed, spec, database, read.args) {
             out.error(error);
             return (ReadOutcome::Done, None);
+        }
+        if !gate::admits(&self.state, (spec, database, read.args)) {
+            return (ReadOutcome::Paused, None);
         }
         let (env, is_script) = (read.env, matches!(spec.bound, Bound::Script));
         let kept = match self.paused_read.take() {

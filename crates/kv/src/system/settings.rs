@@ -247,6 +247,19 @@ pub const CLOCK_LAG_MAX: Setting = Setting {
     syntax: Syntax::Count { least: 1 },
 };
 
+/// Lets nodes compress backlogs, and move them and rarely used values to their disks.
+#[doc(hidden)]
+pub const SPILL: Setting = Setting {
+    name: "spill",
+    default: 0,
+    feature_level: levels::SPILL,
+    index: 18,
+    syntax: Syntax::Choice {
+        words: &["no", "yes"],
+        note: "",
+    },
+};
+
 /// A shorter lease would lapse between two ticks.
 const READ_LEASE_MS_MIN: u32 = 50;
 
@@ -273,6 +286,7 @@ pub const SETTINGS: &[Setting] = &[
     READ_LEASE,
     SEARCH_TIMEOUT,
     CLOCK_LAG_MAX,
+    SPILL,
 ];
 
 impl Setting {

@@ -28,11 +28,13 @@
 
 use std::any::Any;
 use std::ops::Range;
+use std::sync::Arc;
 
 use buggify::Point;
 
 use super::meter::{self, Meter};
 use super::turn::{PausedTask, Position, Work};
+use crate::spill::{self, Bale, Fetch};
 
 /// The least that one element of a loop is charged, in steps. The structures that it uses may charge more.
 pub(crate) mod steps {
@@ -58,6 +60,9 @@ const FIRST_PART_MAX: usize = 16;
 /// A part has at most this multiple of the elements of the part before it.
 const PART_GROWTH_MAX: usize = 8;
 
+/// The bytes of scattered bales that a loop requests together, unless one part needs more.
+const SCATTERED_BYTES: usize = 1 << 20;
+
 /// The loops of one command in one turn.
 #[derive(Debug)]
 pub(crate) struct Task {
@@ -71,21 +76,24 @@ pub(crate) struct Task {
     resumed: Option<Meter>,
     /// The meter at the pause in this turn.
     paused: Option<Meter>,
+    /// The bales of the current loop, and the number of its elements that need no others.
+    fetch: Option<Box<Fetch>>,
+    ready_count: usize,
 }
 
 impl Task {
     /// Continues the paused task with its state, or begins one with the default state.
     pub(crate) fn resume<S: Any + Default>(work: &Work, may_pause: bool) -> (Task, S) {
         let mut steps_max = work.task_steps();
-        let (position, resumed, state) = match work.take_task() {
-            None => (Position::default(), None, S::default()),
+        let (position, resumed, state, fetch) = match work.take_task() {
+            None => (Position::default(), None, S::default(), None),
             Some(paused) => {
                 // Each turn decodes the arguments and finds the keys again. That must not take
                 // longer than the work itself.
                 steps_max = steps_max.max(Meter::current().steps_since(Meter::UNLIMITED));
                 let state = paused.state.downcast::<S>();
                 let state = *state.expect("the paused command runs before any other");
-                (paused.position, Some(paused.meter), state)
+                (paused.position, Some(paused.meter), state, paused.fetch)
             }
         };
         let task = Task {
@@ -95,8 +103,60 @@ impl Task {
             steps_taken: 0,
             resumed,
             paused: None,
+            fetch,
+            ready_count: usize::MAX,
         };
         (task, state)
+    }
+
+    /// Makes the next loop, which has `count` elements, pause until its bales are read. `request` must add those of
+    /// the given part. It returns the number of the loop's first elements that then need no further bale.
+    pub(crate) fn read_ahead(
+        &mut self,
+        count: usize,
+        request: impl FnOnce(Range<usize>, &mut Fetch) -> usize,
+    ) {
+        let Position {
+            loops_done,
+            elements_done,
+            part_length,
+        } = self.position;
+        if self.has_paused() || self.steps_max.is_none() || self.loops_reached < loops_done {
+            return;
+        }
+        let end = count.min(
+            elements_done
+                + if part_length == 0 {
+                    FIRST_PART_MAX
+                } else {
+                    part_length
+                },
+        );
+        let mut fetch = Box::<Fetch>::default();
+        let ready_count = meter::free(|| request(elements_done..end, &mut fetch));
+        fetch.count_wait();
+        self.ready_count = if fetch.is_ready() { ready_count } else { 0 };
+        self.fetch = Some(fetch);
+    }
+
+    /// Like [`Task::read_ahead`], for a loop in which each element needs at most one bale.
+    pub(crate) fn read_each_ahead(
+        &mut self,
+        count: usize,
+        bale_of: impl Fn(usize) -> Option<Arc<Bale>>,
+    ) {
+        self.read_ahead(count, |part, fetch| {
+            let end = count.min(part.start + part.len().max(PART_STEPS as usize));
+            let is_beyond = |at: &usize| {
+                bale_of(*at).is_some_and(|bale| {
+                    (*at >= part.end && fetch.bytes() > SCATTERED_BYTES) || !fetch.add(&bale)
+                })
+            };
+            (part.start..end)
+                .find(is_beyond)
+                .unwrap_or(end)
+                .max(part.end)
+        });
     }
 
     /// Runs `action` exactly once, after the loops before it.
@@ -131,16 +191,18 @@ impl Task {
             return;
         }
         while self.position.elements_done < range.len() {
-            if self.steps_max.is_some_and(|max| self.steps_taken >= max) {
-                self.paused = Some(Meter::current());
-                return Meter::UNLIMITED.install();
-            }
             let length = match self.position.part_length {
                 0 => part_length(FIRST_PART_MAX, steps_each),
                 length => length,
             };
             let start = range.start + self.position.elements_done;
             let count = length.min(range.end - start);
+            if self.steps_max.is_some_and(|max| self.steps_taken >= max)
+                || self.position.elements_done + count > self.ready_count
+            {
+                self.paused = Some(Meter::current());
+                return Meter::UNLIMITED.install();
+            }
             let before = Meter::current();
             let is_done = body(start..start + count);
             let charged = Meter::current().steps_since(before);
@@ -153,6 +215,7 @@ impl Task {
             self.steps_taken += steps;
             self.position.elements_done += count;
             if self.position.elements_done < range.len() {
+                self.steps_taken += spill::take_uncharged_steps();
                 self.position.part_length =
                     part_length(PART_GROWTH_MAX * length, steps / count as u64);
             }
@@ -226,6 +289,7 @@ impl Task {
             position: self.position,
             meter,
             state: Box::new(state),
+            fetch: self.fetch,
         });
         None
     }
@@ -246,6 +310,7 @@ impl Task {
     }
 
     fn end_loop(&mut self) {
+        self.ready_count = usize::MAX;
         self.position = Position {
             loops_done: self.loops_reached,
             ..Position::default()

@@ -12,6 +12,7 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 
 use super::meter::Meter;
+use crate::spill::{self, Fetch};
 
 /// A native command may always take this fraction of a turn, so short commands never pause.
 const TASK_SHARE_MIN: u64 = 16;
@@ -36,6 +37,15 @@ pub(crate) struct PausedTask {
     pub(crate) position: Position,
     pub(crate) meter: Meter,
     pub(crate) state: Box<dyn Any + Send>,
+    /// The bales of its next part.
+    pub(crate) fetch: Option<Box<Fetch>>,
+}
+
+/// The bales for which the current command has asked before its handler runs.
+#[derive(Debug, Default)]
+pub(crate) struct Held {
+    pub(crate) fetch: Fetch,
+    is_at_gate: bool,
 }
 
 /// The steps that the current turn has left, and the task that has paused.
@@ -45,6 +55,11 @@ pub(crate) struct Work {
     steps_left: Cell<i64>,
     steps_per_turn: Cell<i64>,
     task: RefCell<Option<PausedTask>>,
+    /// The fields of [`Held`]. A command is at the gate while it has paused for those bales.
+    fetch: RefCell<Fetch>,
+    is_at_gate: Cell<bool>,
+    /// The time for which writes have waited there, in steps.
+    waited_steps: Cell<u64>,
     /// The steps of all writes since the store was created. A replay of the log would repeat them.
     applied_steps: Cell<u64>,
     /// The bytes that were charged to all writes with a budget.
@@ -58,6 +73,7 @@ pub(crate) struct Work {
 impl Work {
     /// Begins a turn with a budget of `steps`.
     pub(crate) fn begin_turn(&self, steps: u64) {
+        spill::take_uncharged_steps();
         let steps = steps.min(i64::MAX as u64 / 8) as i64;
         self.steps_left.set(steps);
         self.steps_per_turn.set(steps);
@@ -144,7 +160,51 @@ impl Work {
         self.task.replace(Some(task));
     }
 
+    /// Keeps the bales of the current command. Returns false if it must pause for them.
+    pub(crate) fn hold(&self, fetch: Fetch, is_applied: bool) -> bool {
+        self.spend(spill::take_uncharged_steps());
+        let is_at_gate = !fetch.is_ready();
+        if is_at_gate && fetch.count_wait() && is_applied {
+            self.waited_steps.update(|sum| sum + spill::READ_STEPS);
+        }
+        self.put_held(Held { fetch, is_at_gate });
+        !is_at_gate
+    }
+
+    pub(crate) fn take_held(&self) -> Held {
+        Held {
+            fetch: self.fetch.take(),
+            is_at_gate: self.is_at_gate.take(),
+        }
+    }
+
+    pub(crate) fn put_held(&self, held: Held) {
+        self.fetch.replace(held.fetch);
+        self.is_at_gate.set(held.is_at_gate);
+    }
+
+    #[inline]
+    pub(crate) fn is_at_gate(&self) -> bool {
+        self.is_at_gate.get()
+    }
+
+    /// Returns true if the paused command lacks a bale.
+    pub(crate) fn awaits_bales(&self) -> bool {
+        let task = self.task.borrow();
+        (self.is_at_gate() && !self.fetch.borrow().is_ready())
+            || task
+                .iter()
+                .flat_map(|it| &it.fetch)
+                .any(|it| !it.is_ready())
+    }
+
+    pub(crate) fn waited_steps(&self) -> u64 {
+        self.waited_steps.get()
+    }
+
+    /// Ends the pause of the current command.
     pub(crate) fn take_task(&self) -> Option<PausedTask> {
+        self.is_at_gate.set(false);
         self.task.take()
     }
 
@@ -160,6 +220,9 @@ impl Default for Work {
             steps_left: Cell::new(i64::MAX / 8),
             steps_per_turn: Cell::new(i64::MAX / 8),
             task: RefCell::default(),
+            fetch: RefCell::default(),
+            is_at_gate: Cell::new(false),
+            waited_steps: Cell::new(0),
             applied_steps: Cell::new(0),
             charged_bytes: Cell::new(0),
             is_stopped: Cell::new(false),

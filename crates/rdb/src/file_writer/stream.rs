@@ -3,6 +3,8 @@
 //! Entries are stored in *nodes*, which Redis keeps in memory as they are. So nodes have Redis's
 //! default size, and an entry with the same field names as its node's first entry omits them.
 
+use std::ops::Deref;
+
 use super::{FileWriter, KeyHead, encoding};
 use crate::element::{ProducerState, StreamId, StreamState};
 use crate::packed::{ListpackBuilder, Packed};
@@ -12,6 +14,9 @@ const NODE_ENTRIES_MAX: usize = 100;
 
 /// The flag of an entry that has the field names of its node.
 const HAS_NODES_NAMES: i64 = 2;
+
+/// An id with names and values.
+type Entry<T> = (StreamId, Vec<(T, T)>);
 
 /// The names and values of an entry.
 type Fields<'e> = Vec<(&'e [u8], &'e [u8])>;
@@ -55,12 +60,7 @@ impl FileWriter<'_> {
         state: StreamState,
         group_count: usize,
     ) {
-        // A payload has the layout that most releases read.
-        let encoding = match self.target.has_active_times() && self.payload_version.is_none() {
-            true => encoding::STREAM_WITH_ACTIVE_TIMES,
-            false => encoding::STREAM,
-        };
-        self.entries((key, encoding), entries, state, group_count);
+        self.stream_of((key, false), entries, state, group_count);
     }
 
     /// Like [`FileWriter::stream`], in the layout of Redis 8.8, which no [`Target`](crate::Target) loads.
@@ -72,16 +72,24 @@ impl FileWriter<'_> {
         state: StreamState,
         group_count: usize,
     ) {
-        self.entries((key, encoding::WHOLE_STREAM), entries, state, group_count);
+        self.stream_of((key, true), entries, state, group_count);
     }
 
-    fn entries<'e, I: Iterator<Item = (StreamId, Fields<'e>)>>(
+    /// Does [`FileWriter::stream`] or [`FileWriter::whole_stream`], with names and values that may be owned.
+    #[doc(hidden)]
+    pub fn stream_of<T: Deref<Target = [u8]>, I: Iterator<Item = Entry<T>>>(
         &mut self,
-        (key, encoding): (KeyHead<'_>, u8),
+        (key, is_whole): (KeyHead<'_>, bool),
         entries: impl Fn() -> I,
         state: StreamState,
         group_count: usize,
     ) {
+        // A payload has the layout that most releases read.
+        let encoding = match self.target.has_active_times() && self.payload_version.is_none() {
+            _ if is_whole => encoding::WHOLE_STREAM,
+            true => encoding::STREAM_WITH_ACTIVE_TIMES,
+            false => encoding::STREAM,
+        };
         self.key(key, encoding, nodes(entries()).count());
         let (mut length, mut first_id) = (0, None);
         for node in nodes(entries()) {
@@ -168,10 +176,10 @@ impl FileWriter<'_> {
 }
 
 /// Groups entries into nodes. No node is empty.
-fn nodes<'e>(
-    entries: impl Iterator<Item = (StreamId, Fields<'e>)>,
-) -> impl Iterator<Item = Vec<(StreamId, Fields<'e>)>> {
-    let size = |fields: &Fields<'_>| -> usize {
+fn nodes<T: Deref<Target = [u8]>>(
+    entries: impl Iterator<Item = Entry<T>>,
+) -> impl Iterator<Item = Vec<Entry<T>>> {
+    let size = |fields: &[(T, T)]| -> usize {
         let sizes = fields.iter().map(|(name, value)| name.len() + value.len());
         sizes.sum()
     };
@@ -194,9 +202,9 @@ fn nodes<'e>(
 }
 
 /// Encodes a node as a listpack.
-fn pack(node: &[(StreamId, Fields<'_>)]) -> Vec<u8> {
+fn pack<T: Deref<Target = [u8]>>(node: &[Entry<T>]) -> Vec<u8> {
     let (first_id, first_fields) = &node[0];
-    let names = || first_fields.iter().map(|(name, _)| *name);
+    let names = || first_fields.iter().map(|(name, _)| &**name);
     let mut out = ListpackBuilder::default();
     // The counts of live entries, deleted entries and shared names, then the names and a zero.
     for count in [node.len(), 0, first_fields.len()] {
@@ -205,7 +213,7 @@ fn pack(node: &[(StreamId, Fields<'_>)]) -> Vec<u8> {
     names().for_each(|name| out.push(Packed::Bytes(name)));
     out.push(Packed::Integer(0));
     for (id, fields) in node {
-        let shares_names = fields.iter().map(|(name, _)| *name).eq(names());
+        let shares_names = fields.iter().map(|(name, _)| &**name).eq(names());
         let count = fields.len() as i64;
         let head = [
             if shares_names { HAS_NODES_NAMES } else { 0 },

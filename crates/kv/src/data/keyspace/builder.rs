@@ -3,13 +3,13 @@
 //! Each entry is appended to the last segment. This avoids the searching, shifting and splitting of
 //! ordinary insertion.
 
-use super::Keyspace;
 use super::directory::Directory;
 use super::entry::Entry;
 use super::position::{Placement, Position};
 use super::segment::{SEGMENT_KEYS_LIMIT, SEGMENT_KEYS_MAX, Segment, Stored};
+use super::{Keyspace, Sweep};
 use crate::data::RecordCounter;
-use crate::data::values::Buffer;
+use crate::data::values::{Buffer, Value};
 
 /// Keys per built segment. Completely full segments would all split at the first insertions.
 const FILL_KEYS: usize = SEGMENT_KEYS_MAX / 4 * 3;
@@ -72,6 +72,18 @@ impl Builder {
         }
         self.keyspace.key_count += 1;
         Ok(())
+    }
+
+    /// Continues a sweep over the entries so far. Returns the position of its next step.
+    pub(crate) fn sweep(&mut self, from: Position, sweep: &mut Sweep<'_>) -> Position {
+        let keeps = &mut |_: &[u8], _: &Value| false;
+        let in_closed = (from < self.start).then(|| self.keyspace.sweep(from, sweep, keeps));
+        let open =
+            (self.keyspace.packs()).then_some((&mut self.filling, &mut self.keyspace.totals));
+        (in_closed
+            .flatten()
+            .or_else(|| sweep.pass(open?, from, keeps)))
+        .unwrap_or(self.start)
     }
 
     pub(crate) fn finish(mut self) -> Keyspace {

@@ -62,11 +62,21 @@ pub(crate) struct EntryRef<'a> {
 }
 
 impl EntryRef<'_> {
-    /// Returns a copy that shares a large value.
+    /// Returns a copy that shares a large value, and is not cold.
     pub(crate) fn to_entry(self) -> Entry {
+        let mut entry = self.to_stored();
+        entry.value.warm();
+        entry
+    }
+
+    /// Like [`EntryRef::to_entry`], but leaves a cold value in its bale.
+    pub(crate) fn to_stored(self) -> Entry {
         Entry {
             key: Key::new(self.key),
-            value: self.value.unpack().into_owned(),
+            value: match self.value {
+                ValueRef::Packed(packed) => packed.unpack(),
+                ValueRef::Whole(value) => value.clone(),
+            },
             version: self.version,
             expire_at: self.expire_at,
         }

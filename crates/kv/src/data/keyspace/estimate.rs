@@ -25,13 +25,17 @@ impl Keyspace {
             for rank in (0..segment.len()).step_by(segment.len() / entries_max + 1) {
                 let entry = segment.entry(rank);
                 if let ValueRef::Whole(value) = entry.value {
-                    values.add(whole_bytes(entry.key, value), entry_bytes(entry));
+                    let (baled_bytes, _) = value.baled_and_loose_bytes();
+                    values.add(
+                        whole_bytes(entry.key, value),
+                        entry_bytes(entry) - baled_bytes as u64,
+                    );
                 }
             }
         }
         self.directory.allocated_bytes() as u64
             + arrays.scale(self.key_count as u64)
-            + values.scale(self.count().whole_bytes)
+            + values.scale(self.count().whole_bytes - self.count().baled_bytes)
             // The system database has parsed forms beside its records.
             + u64::from(!self.packs()) * self.count().overhead_bytes
     }

@@ -30,6 +30,7 @@ mod position;
 mod prefetch;
 mod record;
 mod segment;
+mod sweep;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub(crate) use position::{Placement, Position};
 pub use position::{SLOT_COUNT, key_slot};
 pub(crate) use prefetch::{GROUP_KEYS, Probe, prefetch};
 use segment::{SEGMENT_KEYS_MAX, Segment, Stored};
+pub(crate) use sweep::{Keeps, Sweep, fetch_cold};
 
 /// A segment with fewer keys merges with a neighbour if both fit into one.
 const SEGMENT_KEYS_MIN: usize = SEGMENT_KEYS_MAX / 8;

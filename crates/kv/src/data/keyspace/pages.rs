@@ -128,6 +128,14 @@ impl Pages {
         self.pages[index / PAGE_ENTRIES].get(index % PAGE_ENTRIES)
     }
 
+    /// Returns an entry, unless a clone shares it.
+    pub(super) fn unshared(&self, index: usize) -> Option<&Entry> {
+        let (page, slot) = (&self.pages[index / PAGE_ENTRIES], index % PAGE_ENTRIES);
+        let is_own =
+            Arc::strong_count(&page.entries) == 1 || page.patches().any(|it| it.slot == slot);
+        is_own.then(|| page.get(slot))
+    }
+
     /// Prefetches the reference to an entry's page.
     #[inline]
     pub(super) fn prefetch_page(&self, index: usize) {

@@ -152,13 +152,24 @@ impl Segment {
         }
     }
 
-    /// Returns the bytes that an entry uses in the segment and in its own allocations.
+    /// Returns a whole entry, unless a frozen view shares it.
+    pub(super) fn unshared(&self, rank: usize) -> Option<&Entry> {
+        match self.target(rank) {
+            Target::Record(_) => None,
+            Target::Whole(index) => self.entries.unshared(index),
+        }
+    }
+
+    /// Returns the bytes that an entry uses in the segment, in its own allocations and in bales.
     pub(super) fn used_bytes(&self, rank: usize) -> usize {
         let entry_bytes = match self.target(rank) {
             Target::Record(address) => self.records.bytes(address).len(),
             Target::Whole(index) => {
                 let entry = self.entries.get(index);
-                size_of::<Entry>() + entry.key.heap_bytes() + entry.value.heap_bytes()
+                size_of::<Entry>()
+                    + entry.key.heap_bytes()
+                    + entry.value.heap_bytes()
+                    + entry.value.baled_and_loose_bytes().0
             }
         };
         size_of::<Place>() + entry_bytes

@@ -116,6 +116,8 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
 fn replace_leaf<L: Layout>(subtree: &mut Child<L>, key: L::Key<'_>, leaf: Strip<L>) {
     match &mut subtree.node {
         Node::Leaf(old) => *old = leaf,
+        Node::Baled(_) => unreachable!("no set is a backlog"),
+
         Node::Inner(inner) => {
             let inner = Arc::make_mut(inner);
             inner.change_child(inner.child_of(key), |child| replace_leaf(child, key, leaf));
@@ -139,6 +141,7 @@ impl<'a, L: Layout> Walk<'a, L> {
                         end,
                     };
                 }
+                Node::Baled(_) => unreachable!("no set is a backlog"),
                 Node::Inner(inner) => {
                     let index = inner.child_of(key);
                     end = inner.mark_at(index + 1).or(end);

@@ -2,10 +2,11 @@
 
 use std::fmt;
 
+use super::baled::bale_levels;
 use super::inner::{CHILDREN_MAX, Inner};
 use super::layout::Layout;
 use super::leaf::LEAF_RECORDS_MAX;
-use super::node::Child;
+use super::node::{Child, Node};
 use super::share::Sharer;
 use super::strip::Strip;
 use super::sum::{ByKey, ByPlace, Sum};
@@ -77,9 +78,12 @@ impl<L: Layout> Builder<L> {
         }
     }
 
-    /// Shares the finished leaves, so that a copy never exists in full. The caller must then end
+    /// Shares or bales the finished leaves, so that a copy or a backlog never exists in full. The caller must then end
     /// with [`Builder::finish_shared`].
     pub(crate) fn share(&mut self, pool: &mut Pool) {
+        if let Some(spill) = pool.spill.as_ref().filter(|_| L::HAS_BALES) {
+            bale_levels(&mut self.levels, spill);
+        }
         if !pool.is_open() {
             return;
         }
@@ -108,7 +112,10 @@ impl<L: Layout> Builder<L> {
         while height < self.levels.len() {
             let mut children = std::mem::take(&mut self.levels[height]);
             height += 1;
-            if height == self.levels.len() && children.len() == 1 {
+            if height == self.levels.len()
+                && children.len() == 1
+                && !matches!(children[0].node, Node::Baled(_))
+            {
                 return Tree::of_root(children.remove(0));
             }
             if !children.is_empty() {

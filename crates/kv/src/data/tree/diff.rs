@@ -11,9 +11,13 @@ use smallvec::SmallVec;
 
 use super::layout::{Items, Layout};
 use super::node::{Child, Node};
-use super::strip::Strip;
+
 use super::sum::ByKey;
 use super::{Tree, record};
+use crate::spill::Fetch;
+
+/// The bytes that a step reports while it waits for a bale. They use up any caller's work.
+const WAITING_BYTES: usize = usize::MAX / 2;
 
 /// A comparison of two trees that are ordered by key.
 #[derive(Debug, Default)]
@@ -21,12 +25,15 @@ pub(crate) struct KeyDiff {
     /// The number of elements that are done, in each tree.
     old: usize,
     new: usize,
+    fetch: Fetch,
 }
 
 impl KeyDiff {
-    /// Leaves out the first `count` elements of the old tree.
-    pub(crate) fn skip_old(&mut self, count: usize) {
-        self.old = self.old.max(count);
+    /// Before the first step, leaves out the first `count` elements of the old tree.
+    pub(crate) fn skip_old(&mut self, count: impl FnOnce() -> usize) {
+        if (self.old, self.new) == (0, 0) {
+            self.old = count();
+        }
     }
 
     /// Passes the old and the new element of some keys that differ to `visit`. Returns the bytes that it has
@@ -41,6 +48,12 @@ impl KeyDiff {
         if let count @ 1.. = old.shared_count(&new) {
             (self.old, self.new) = (self.old + count, self.new + count);
             return Some(0);
+        }
+        if !are_read(
+            [(old.tree, self.old), (new.tree, self.new)],
+            &mut self.fetch,
+        ) {
+            return Some(WAITING_BYTES);
         }
         let (mut olds, mut news) = (old.records(), new.records());
         let (old_bytes, new_bytes) = (olds.len(), news.len());
@@ -92,6 +105,7 @@ pub(crate) struct PlaceDiff {
     old: usize,
     new: usize,
     stage: Stage,
+    fetch: Fetch,
 }
 
 /// Each pair has the old tree first.
@@ -154,6 +168,9 @@ impl PlaceDiff {
         ends: [usize; 2],
         mut visit: impl FnMut(Splice<'a>),
     ) -> usize {
+        if !are_read([(old, self.old), (new, self.new)], &mut self.fetch) {
+            return WAITING_BYTES;
+        }
         let mut olds = record::each(Rest::of(old, self.old).records()).peekable();
         let mut news = record::each(Rest::of(new, self.new).records());
         let mut bytes = 0;
@@ -198,14 +215,13 @@ fn search(
     seen: &mut [BTreeMap<usize, usize>; 2],
 ) -> Option<[usize; 2]> {
     for (own, other) in [(0, 1), (1, 0)] {
-        if next[own] < trees[own].len() {
-            let (leaf, _) = trees[own].leaf_at(next[own]);
-            if let Some(index) = seen[other].get(&leaf.address()) {
+        if let Some(leaf) = Rest::of(trees[own], next[own]).leaf {
+            if let Some(index) = seen[other].get(&address(&leaf.node)) {
                 next[other] = *index;
                 return Some(*next);
             }
-            seen[own].entry(leaf.address()).or_insert(next[own]);
-            next[own] += leaf.len();
+            seen[own].entry(address(&leaf.node)).or_insert(next[own]);
+            next[own] += leaf.sum.count;
         }
     }
     Some(*next).filter(|next| *next == trees.map(Tree::len))
@@ -215,13 +231,15 @@ fn search(
 struct Rest<'a, L: Layout> {
     /// Each subtree that begins at the index, with its later siblings. The highest is first.
     runs: SmallVec<[&'a [Child<L>]; 8]>,
-    /// The leaf of the index, and the index in it. `None` at the end of the tree.
-    leaf: Option<(&'a Strip<L>, usize)>,
+    /// The leaf or the bale of the index. `None` at the end of the tree.
+    leaf: Option<&'a Child<L>>,
+    tree: &'a Tree<L>,
+    start: usize,
 }
 
 impl<'a, L: Layout> Rest<'a, L> {
-    fn of(tree: &'a Tree<L>, mut index: usize) -> Self {
-        let (mut runs, mut leaf) = (SmallVec::new(), None);
+    fn of(tree: &'a Tree<L>, start: usize) -> Self {
+        let (mut runs, mut leaf, mut index) = (SmallVec::new(), None, start);
         let mut siblings = std::slice::from_ref(&tree.root);
         while let [child, later @ ..] = siblings {
             if index >= child.sum.count {
@@ -233,13 +251,18 @@ impl<'a, L: Layout> Rest<'a, L> {
             }
             match &child.node {
                 Node::Inner(inner) => siblings = inner.children(),
-                Node::Leaf(strip) => {
-                    leaf = Some((strip, index));
+                Node::Leaf(_) | Node::Baled(_) => {
+                    leaf = Some(child);
                     break;
                 }
             }
         }
-        Rest { runs, leaf }
+        Rest {
+            runs,
+            leaf,
+            tree,
+            start,
+        }
     }
 
     /// Counts the elements of some shared subtrees with which both begin.
@@ -247,7 +270,8 @@ impl<'a, L: Layout> Rest<'a, L> {
         let heights = self.runs.iter().rev().zip(other.runs.iter().rev());
         let counts = heights.map(|(own, other)| {
             let pairs = own.iter().zip(other.iter());
-            let shared = pairs.take_while(|(own, other)| is_shared(&own.node, &other.node));
+            let shared =
+                pairs.take_while(|(own, other)| address(&own.node) == address(&other.node));
             shared.map(|(child, _)| child.sum.count).sum::<usize>()
         });
         counts.max().unwrap_or(0)
@@ -255,17 +279,29 @@ impl<'a, L: Layout> Rest<'a, L> {
 
     /// Returns the records up to the end of the leaf.
     fn records(&self) -> &'a [u8] {
-        match self.leaf {
+        match self.leaf.map(|_| self.tree.leaf_at(self.start)) {
             Some((leaf, index)) => &leaf.records()[leaf.spot(index).offset..],
             None => &[],
         }
     }
 }
 
-fn is_shared<L: Layout>(own: &Node<L>, other: &Node<L>) -> bool {
-    match (own, other) {
-        (Node::Leaf(own), Node::Leaf(other)) => own.address() == other.address(),
-        (Node::Inner(own), Node::Inner(other)) => Arc::ptr_eq(own, other),
-        _ => false,
+fn address<L: Layout>(node: &Node<L>) -> usize {
+    match node {
+        Node::Leaf(leaf) => leaf.address(),
+        Node::Inner(inner) => Arc::as_ptr(inner).addr(),
+        Node::Baled(baled) => Arc::as_ptr(baled).addr(),
     }
+}
+
+/// Requests the bales at an index of each tree. Returns true if they can be opened without the disk.
+fn are_read<L: Layout>(places: [(&Tree<L>, usize); 2], held: &mut Fetch) -> bool {
+    let mut fetch = Fetch::default();
+    for (tree, index) in places {
+        if let Some(backlog) = tree.backlog() {
+            backlog.fetch_next(index..index + 1, false, &mut fetch);
+        }
+    }
+    *held = fetch;
+    held.is_ready()
 }

@@ -1,5 +1,6 @@
 //! Inner nodes: the children and their marks.
 
+use super::baled::Opened;
 use super::layout::Layout;
 use super::node::{Child, End};
 use crate::data::defrag::{Defrag, Mover};
@@ -14,6 +15,10 @@ pub(super) struct Inner<L: Layout> {
     marks: [L::Mark; CHILDREN_MAX],
     /// An allocation of their own, so that a tree of few leaves stays small.
     children: Vec<Child<L>>,
+    /// The sum of the children's bytes in bales.
+    baled_bytes: usize,
+    /// Empty, except in a root.
+    pub(super) opened: Opened,
 }
 
 impl<L: Layout> Inner<L> {
@@ -23,7 +28,16 @@ impl<L: Layout> Inner<L> {
             marks[index] = child.mark();
         }
         children.shrink_to_fit();
-        Inner { marks, children }
+        Inner {
+            marks,
+            baled_bytes: children.iter().map(Child::baled_bytes).sum(),
+            children,
+            opened: Opened::default(),
+        }
+    }
+
+    pub(super) fn baled_bytes(&self) -> usize {
+        self.baled_bytes
     }
 
     pub(super) fn children(&self) -> &[Child<L>] {
@@ -58,7 +72,7 @@ impl<L: Layout> Inner<L> {
         }
         let group = &marks[start..marks.len().min(start + STRIDE)];
         let mut behind = start + group.partition_point(|found| *found <= mark);
-        if behind > 0 && marks[behind - 1] == mark {
+        if !L::HAS_BALES && behind > 0 && marks[behind - 1] == mark {
             // The marks do not tell: the keys themselves are compared.
             let first = marks.partition_point(|found| *found < mark);
             let alike = &self.children[first..behind];
@@ -74,7 +88,9 @@ impl<L: Layout> Inner<L> {
         index: usize,
         change: impl FnOnce(&mut Child<L>) -> T,
     ) -> T {
+        self.baled_bytes -= self.children[index].baled_bytes();
         let changed = change(&mut self.children[index]);
+        self.baled_bytes += self.children[index].baled_bytes();
         self.marks[index] = self.children[index].mark();
         changed
     }
@@ -82,6 +98,7 @@ impl<L: Layout> Inner<L> {
     pub(super) fn remove(&mut self, index: usize) -> Child<L> {
         self.marks.copy_within(index + 1.., index);
         let removed = self.children.remove(index);
+        self.baled_bytes -= removed.baled_bytes();
         self.children.shrink_to_fit();
         removed
     }
@@ -92,6 +109,7 @@ impl<L: Layout> Inner<L> {
         self.marks[self.children.len()..][..count].copy_from_slice(&next.marks[..count]);
         self.children.reserve_exact(count);
         self.children.extend(next.children);
+        self.baled_bytes += next.baled_bytes;
     }
 
     /// Inserts a few children. If there is no room, a part of all children is returned in a node that follows.
@@ -107,6 +125,7 @@ impl<L: Layout> Inner<L> {
             for (index, child) in (index..).zip(new) {
                 self.marks.copy_within(index..CHILDREN_MAX - 1, index + 1);
                 self.marks[index] = child.mark();
+                self.baled_bytes += child.baled_bytes();
                 self.children.insert(index, child);
             }
             return None;
@@ -118,6 +137,7 @@ impl<L: Layout> Inner<L> {
             None => count / 2,
         };
         let mut behind = Inner::new(self.children.split_off(kept));
+        self.baled_bytes -= behind.baled_bytes;
         self.children.shrink_to_fit();
         let rest = if index < kept {
             self.insert(index, new, None)
@@ -137,6 +157,8 @@ impl<L: Layout> Clone for Inner<L> {
         Inner {
             marks: self.marks,
             children: self.children.clone(),
+            baled_bytes: self.baled_bytes,
+            opened: Opened::default(),
         }
     }
 }
@@ -153,6 +175,12 @@ impl<L: Layout> Inner<L> {
     pub(super) fn check(&self) {
         assert!((1..=CHILDREN_MAX).contains(&self.children.len()));
         for (mark, child) in self.marks.iter().zip(&self.children) {
+            let mut child = child;
+            while let super::node::Node::Inner(inner) = &child.node {
+                child = &inner.children[0];
+            }
+            let mut child = child.clone();
+            child.loosen();
             let first = L::mark(L::key(L::read(child.first_record())));
             assert!(*mark == first, "a mark is not that of the first element");
         }

@@ -26,6 +26,10 @@ pub trait Layout: 'static {
     /// Reads a record's *weight*, if the layout has a second order. Each subtree knows its least weight.
     const WEIGHT: Option<fn(&[u8]) -> u64> = None;
 
+    /// True if a long tree may keep its middle compressed. The marks must then be whole keys.
+    #[doc(hidden)]
+    const HAS_BALES: bool = false;
+
     /// Writes an element. Called twice: for the length, then for the bytes.
     fn write(element: Self::Element<'_>, record: &mut impl Write);
 
@@ -57,6 +61,8 @@ impl Layout for Items {
     type Element<'a> = &'a [u8];
     type Key<'a> = ();
     type Mark = ();
+
+    const HAS_BALES: bool = true;
 
     fn write(element: &[u8], record: &mut impl Write) {
         record.put(element);

@@ -74,6 +74,8 @@
 //! tree's history, so it survives a snapshot.
 
 mod ascending;
+mod backlog;
+mod baled;
 mod builder;
 mod diff;
 mod garbage;
@@ -96,6 +98,8 @@ use std::ops::Range;
 use crate::data::defrag::{Defrag, Mover};
 use crate::work::meter;
 
+pub(crate) use backlog::{AHEAD_BYTES, Backlog};
+pub(crate) use baled::BACKLOG_BYTES_MIN;
 pub use builder::{Builder, OutOfOrder};
 pub(crate) use diff::{KeyDiff, PlaceDiff, Splice};
 pub use garbage::Garbage;
@@ -236,6 +240,8 @@ impl<L: Layout> Tree<L> {
         loop {
             match node {
                 Node::Leaf(strip) => return (strip, index),
+                Node::Baled(baled) => node = self.open(baled),
+
                 Node::Inner(inner) => {
                     let mut children = inner.children().iter();
                     let child = children.find(|child| {
@@ -273,6 +279,7 @@ impl<L: Layout> Tree<L> {
                     };
                     return path;
                 }
+                Node::Baled(baled) => node = self.open(baled),
                 Node::Inner(inner) if path.end == Some(End::Back) => {
                     let last = inner.children().len() - 1;
                     path.children.push(last as u8);
@@ -299,11 +306,12 @@ impl<L: Layout> Tree<L> {
                 Node::Leaf(strip) => {
                     return strip.element_at(path.spot).expect("the path is valid");
                 }
+                Node::Baled(baled) => node = self.open(baled),
                 Node::Inner(inner) => {
-                    node = &inner.children()[usize::from(path.children[level])].node
+                    node = &inner.children()[usize::from(path.children[level])].node;
+                    level += 1;
                 }
             }
-            level += 1;
         }
     }
 
@@ -318,6 +326,7 @@ impl<L: Layout> Tree<L> {
 
     fn splice_leaf(&mut self, path: &Path, removed_count: usize, element: Option<L::Element<'_>>) {
         let (_, behind) = self.root.splice(path, 0, removed_count, element);
+        self.close_bales();
         if !behind.is_empty() || self.root.is_overfull() {
             let root = std::mem::replace(&mut self.root, Child::empty());
             let mut children = match &root.node {
@@ -340,6 +349,7 @@ impl<L: Layout> Tree<L> {
         }
         while let Node::Inner(inner) = &self.root.node
             && let [child] = inner.children()
+            && !matches!(child.node, Node::Baled(_))
         {
             self.root = child.clone();
             self.root.shrink_ends();
@@ -465,6 +475,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
                         .get(key)
                         .inspect(|it| meter::charge_read(record::length::<L>(*it)));
                 }
+                Node::Baled(baled) => node = self.open(baled),
                 Node::Inner(inner) => node = &inner.children()[inner.child_of(key)].node,
             }
         }
@@ -481,6 +492,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
                     let rank = before + spot.index;
                     return if found { Ok(rank) } else { Err(rank) };
                 }
+                Node::Baled(baled) => node = self.open(baled),
                 Node::Inner(inner) => {
                     let position = inner.child_of(key);
                     let skipped = inner.children()[..position].iter();
@@ -518,6 +530,7 @@ impl<L: Layout<Order = ByKey>> Tree<L> {
                     };
                     return (path, found);
                 }
+                Node::Baled(baled) => node = self.open(baled),
                 Node::Inner(inner) => {
                     let position = inner.child_of(key);
                     is_first &= position == 0;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::baled::Baled;
 use super::inner::{CHILDREN_MAX, Inner};
 use super::layout::Layout;
 use super::leaf::{self, LEAF_BYTES_MAX, LEAF_RECORDS_MAX};
@@ -35,6 +36,8 @@ pub(super) enum Node<L: Layout> {
     /// Some elements. Invariant: one, or at most [`LEAF_RECORDS_MAX`] bytes; none only in an empty tree.
     Leaf(Strip<L>),
     Inner(Arc<Inner<L>>),
+    /// A leaf or a parent of leaves, compressed. It has the height of that node.
+    Baled(Arc<Baled<L>>),
 }
 
 /// The path from the root to a position in a leaf.
@@ -99,6 +102,7 @@ impl<L: Layout> Child<L> {
         removed_count: usize,
         element: Option<L::Element<'_>>,
     ) -> (Change, Vec<Child<L>>) {
+        self.loosen();
         let inner = match &mut self.node {
             Node::Leaf(strip) => {
                 let removed = strip.weight_at(path.spot, removed_count);
@@ -119,6 +123,7 @@ impl<L: Layout> Child<L> {
                 return (change, behind);
             }
             Node::Inner(inner) => Arc::make_mut(inner),
+            Node::Baled(_) => unreachable!("the node is loose"),
         };
         let index = usize::from(path.children[level]);
         let before = &inner.children()[index];
@@ -152,7 +157,9 @@ impl<L: Layout> Child<L> {
 
     /// Removes a range of elements, not all. Subtrees that are removed whole go to `removed`.
     pub(super) fn remove_range(&mut self, range: Range<usize>, removed: &mut Vec<Node<L>>) {
+        self.loosen();
         match &mut self.node {
+            Node::Baled(_) => unreachable!("the node is loose"),
             Node::Leaf(strip) => strip.remove_range(range),
             Node::Inner(inner) => {
                 let inner = Arc::make_mut(inner);
@@ -184,6 +191,7 @@ impl<L: Layout> Child<L> {
     pub(super) fn shrink_ends(&mut self) {
         match &mut self.node {
             Node::Leaf(strip) => strip.shrink(),
+            Node::Baled(_) => {}
             Node::Inner(inner) => {
                 let inner = Arc::make_mut(inner);
                 for index in [0, inner.children().len() - 1] {
@@ -200,6 +208,7 @@ impl<L: Layout> Child<L> {
         loop {
             match node {
                 Node::Inner(inner) => node = &inner.children()[0].node,
+                Node::Baled(_) => unreachable!("the marks of a backlog are whole keys"),
                 Node::Leaf(strip) => {
                     let first = record::split_first(strip.records());
                     return first.expect("no subtree is empty").0;
@@ -216,6 +225,7 @@ impl<L: Layout> Child<L> {
                 first.map_or_else(L::Mark::default, |first| L::mark(L::key(first)))
             }
             Node::Inner(inner) => inner.mark(),
+            Node::Baled(baled) => baled.mark,
         }
     }
 
@@ -223,7 +233,7 @@ impl<L: Layout> Child<L> {
     pub(super) fn is_overfull(&self) -> bool {
         match &self.node {
             Node::Leaf(strip) => strip.packed_bytes() > LEAF_RECORDS_MAX && strip.len() > 1,
-            Node::Inner(_) => false,
+            Node::Inner(_) | Node::Baled(_) => false,
         }
     }
 
@@ -235,6 +245,7 @@ impl<L: Layout> Child<L> {
                 self.heap_bytes = strip.heap_bytes();
                 self.weight_min = strip.weight_min(0);
             }
+            Node::Baled(_) => {}
             Node::Inner(inner) => {
                 self.weight_min = inner.weight_min();
                 self.sum = Sum::default();
@@ -253,6 +264,8 @@ impl<L: Layout> Child<L> {
         match &self.node {
             Node::Leaf(_) => self.sum.bytes,
             Node::Inner(inner) => inner.children().len(),
+            // A bale is full at either height, so it merges with nothing.
+            Node::Baled(_) => LEAF_RECORDS_MAX,
         }
     }
 
@@ -261,7 +274,7 @@ impl<L: Layout> Child<L> {
     fn fits_with(&self, next: &Child<L>) -> bool {
         let width_max = match self.node {
             Node::Leaf(_) => LEAF_RECORDS_MAX,
-            Node::Inner(_) => CHILDREN_MAX,
+            Node::Inner(_) | Node::Baled(_) => CHILDREN_MAX,
         };
         self.width() + next.width() <= width_max / 4 * 3
     }
@@ -298,6 +311,7 @@ impl<L: Layout> Clone for Node<L> {
         match self {
             Node::Leaf(strip) => Node::Leaf(strip.clone()),
             Node::Inner(inner) => Node::Inner(Arc::clone(inner)),
+            Node::Baled(baled) => Node::Baled(Arc::clone(baled)),
         }
     }
 }
@@ -388,7 +402,7 @@ fn spread<L: Layout>(inner: &mut Inner<L>, index: usize) -> (usize, Vec<Child<L>
     let neighbours = [index.wrapping_sub(1), index + 1].into_iter();
     let neighbours = neighbours.filter(|neighbour| {
         let neighbour = children.get(*neighbour);
-        neighbour.is_some_and(|neighbour| neighbour.heap_bytes <= LEAF_BYTES_MAX)
+        neighbour.is_some_and(|it| it.heap_bytes <= LEAF_BYTES_MAX && it.baled_bytes() == 0)
     });
     let neighbour = neighbours.min_by_key(|neighbour| children[*neighbour].heap_bytes);
     let (first, last) = match neighbour {
@@ -399,7 +413,7 @@ fn spread<L: Layout>(inner: &mut Inner<L>, index: usize) -> (usize, Vec<Child<L>
         .iter()
         .map(|child| match &child.node {
             Node::Leaf(strip) => strip,
-            Node::Inner(_) => unreachable!("neighbours have the same height"),
+            _ => unreachable!("neighbours have the same height"),
         });
     let mut leaves = leaf::divide(leaves).into_iter().map(Child::of_leaf);
     for index in first..=last {
@@ -433,6 +447,7 @@ impl<L: Layout> Defrag for Child<L> {
         match &mut self.node {
             Node::Leaf(leaf) => leaf.defrag(mover),
             Node::Inner(inner) => inner.defrag(mover),
+            Node::Baled(_) => {}
         }
     }
 }

@@ -65,6 +65,7 @@ impl<L: Layout> Sharer<L> {
                 self.waiting.push_back(leaf);
                 self.share_leaves(LOOKAHEAD_BYTES, pool);
             }
+            Node::Baled(_) => unreachable!("an open pool makes no bales"),
             Node::Inner(inner) => {
                 let children = Arc::unwrap_or_clone(inner).into_children();
                 children.for_each(|child| self.push(child, pool));
@@ -203,7 +204,7 @@ impl<L: Layout> Tree<L> {
             }
             // A root with another owner is in the pool already.
             Node::Inner(inner) if !pool.is_open() || Arc::strong_count(inner) > 1 => {}
-            Node::Inner(_) => {
+            Node::Inner(_) | Node::Baled(_) => {
                 let mut sharer = Sharer::new();
                 sharer.push(std::mem::take(self).root, pool);
                 *self = sharer.finish(pool);

@@ -18,7 +18,7 @@ impl<L: Layout> Tree<L> {
         }
         if let Node::Inner(inner) = &self.root.node {
             assert!(
-                inner.children().len() > 1,
+                inner.children().len() > 1 || self.baled_bytes() > 0,
                 "the tree is higher than necessary"
             );
         }
@@ -39,6 +39,12 @@ impl<L: Layout> Child<L> {
                 assert_eq!(self.weight_min, strip.weight_min(0));
                 0
             }
+            Node::Baled(_) => {
+                let mut loose = self.clone();
+                loose.loosen();
+                assert_eq!(self.sum, loose.sum);
+                loose.check()
+            }
             Node::Inner(inner) => {
                 inner.check();
                 let heights: Vec<usize> = inner.children().iter().map(Child::check).collect();
@@ -46,6 +52,7 @@ impl<L: Layout> Child<L> {
                 let again = Child::of_inner(Inner::new(inner.children().to_vec()));
                 assert_eq!(self.sum, again.sum);
                 assert_eq!(self.heap_bytes, again.heap_bytes);
+                assert_eq!(self.baled_bytes(), again.baled_bytes());
                 assert_eq!(self.weight_min, again.weight_min);
                 heights[0] + 1
             }

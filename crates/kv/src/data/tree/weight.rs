@@ -32,6 +32,7 @@ impl<L: Layout> Child<L> {
     fn lightest(&self, mut start: usize, range: &Range<usize>) -> Option<(u64, usize)> {
         let inner = match &self.node {
             Node::Inner(inner) => inner,
+            Node::Baled(_) => unreachable!("a backlog has no weights"),
             Node::Leaf(strip) => {
                 let weigh = L::WEIGHT?;
                 let records = record::each(strip.records()).zip(start..range.end);

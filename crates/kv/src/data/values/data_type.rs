@@ -151,13 +151,16 @@ macro_rules! data_types {
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub(crate) enum Value {
             $($(#[$doc])* $variant($data_type),)*
+            /// A value of one of those types that is in a bale.
+            Cold(ColdValue),
         }
 
-        /// Evaluates an expression on the contents of a value, whatever their type.
+        /// Evaluates an expression on the contents of a value, whatever their type, or else the last arm.
         macro_rules! each_type {
-            ($value:expr, $it:ident => $call:expr) => {
+            ($value:expr, $it:ident => $call:expr, $cold:pat => $of_cold:expr) => {
                 match $value {
                     $(Value::$variant($it) => $call,)*
+                    Value::Cold($cold) => $of_cold,
                 }
             };
         }
@@ -177,12 +180,14 @@ macro_rules! data_types {
             pub(crate) fn type_name(&self) -> &'static str {
                 match self {
                     $(Value::$variant(_) => <$data_type>::NAME,)*
+                    Value::Cold(cold) => cold.type_name(),
                 }
             }
 
             fn type_number(&self) -> u8 {
                 match self {
                     $(Value::$variant(_) => <$data_type>::NUMBER,)*
+                    Value::Cold(cold) => cold.type_number(),
                 }
             }
         }
@@ -242,6 +247,7 @@ macro_rules! data_types {
 
             impl Variant for $data_type {
                 fn of(value: &Value) -> Option<&Self> {
+                    debug_assert!(!value.is_cold::<Self>(), "a reader has not opened a cold value");
                     match value {
                         Value::$variant(value) => Some(value),
                         _ => None,

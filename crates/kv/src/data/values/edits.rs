@@ -9,7 +9,7 @@
 use super::data_type::FORM_BITS;
 use super::{
     BloomValue, DataType, HashValue, List, MalformedPiece, SetValue, Stream, StringValue, Value,
-    Variant, ZSetValue, piece,
+    ValueRef, Variant, ZSetValue, piece,
 };
 use crate::data::Garbage;
 use crate::data::tree::{KeyDiff, PlaceDiff};
@@ -111,7 +111,7 @@ macro_rules! if_editable {
             Value::SortedSet($it) => $call,
             Value::Stream($it) => $call,
             Value::Bloom($it) => $call,
-            Value::Json(_) => $other,
+            Value::Json(_) | Value::Cold(_) => $other,
         }
     };
 }
@@ -134,6 +134,7 @@ impl Value {
 
     /// Applies edits up to the first malformed one. Returns their number.
     pub(crate) fn apply_edits(&mut self, mut bytes: &[u8], garbage: &mut Garbage) -> u64 {
+        self.warm();
         let mut count = 0;
         while self.apply_first(&mut bytes, garbage).is_ok() {
             count += 1;
@@ -146,9 +147,10 @@ impl Value {
     }
 
     pub(crate) fn compare(&self, old: &Value, cursor: &mut Cursor, edits: &mut Edits) -> Compared {
+        let [new, old] = [self, old].map(|it| ValueRef::Whole(it).unpack());
         let compared = if_editable!(
-            self,
-            it => Variant::of(old).map(|old| it.compare(old, cursor, edits)),
+            &*new,
+            it => Variant::of(&old).map(|old| it.compare(old, cursor, edits)),
             None
         );
         compared.unwrap_or(Compared::Unrelated)

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use resp::Encoder;
 use smallvec::SmallVec;
 
-use super::{DataType, HashValue, List, SetValue, StringValue, Value, ZSetValue};
+use super::{ColdValue, DataType, HashValue, List, SetValue, StringValue, Value, ZSetValue};
 use crate::data::count::{COLLECTION_BYTES, SMALL_BYTES_MAX};
 use crate::data::tree::{Layout, Strip};
 use crate::data::{cache, rolling};
@@ -104,7 +104,7 @@ impl<'a> Packed<'a> {
             },
             Value::List(list) => pack_strip(Packing::List, &list.to_strip(), buffer),
             Value::SortedSet(zset) => pack_strip(Packing::SortedSet, zset.strip()?, buffer),
-            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => return None,
+            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) | Value::Cold(_) => return None,
         };
         let bytes = buffer;
         Some(Packed { packing, bytes })
@@ -156,6 +156,11 @@ impl<'a> Packed<'a> {
     }
 }
 
+#[cold]
+fn reply_cold(string: &Value, out: &mut Encoder<'_>) {
+    ValueRef::Whole(&string.for_reader()).reply_string(out);
+}
+
 fn pack_strip<L: Layout>(packing: Packing, strip: &Strip<L>, buffer: &mut Buffer) -> Packing {
     pack_head(strip.len(), strip.hash(), buffer);
     buffer.extend_from_slice(strip.records());
@@ -179,7 +184,7 @@ impl Value {
             Value::Set(set) => set.tree().is_none(),
             Value::List(_) => true,
             Value::SortedSet(zset) => !zset.is_large(),
-            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => false,
+            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) | Value::Cold(_) => false,
         };
         has_packing && self.data_bytes() <= SMALL_BYTES_MAX
     }
@@ -194,25 +199,36 @@ pub(crate) enum ValueRef<'a> {
 
 /// Methods without a comment return the same as those of [`Value`], and unpack nothing.
 impl<'a> ValueRef<'a> {
-    /// Returns the value, as a copy if it is packed.
+    /// Returns the value, as a copy if it is packed or has bales.
     #[inline]
     pub(crate) fn unpack(self) -> Cow<'a, Value> {
         match self {
             ValueRef::Packed(packed) => Cow::Owned(packed.unpack()),
+            ValueRef::Whole(value) if value.has_bales() => Cow::Owned(value.for_reader()),
             ValueRef::Whole(value) => Cow::Borrowed(value),
+        }
+    }
+
+    /// Returns the form that is in memory, if the value is cold.
+    #[inline]
+    pub(crate) fn cold(self) -> Option<&'a ColdValue> {
+        match self {
+            ValueRef::Whole(Value::Cold(cold)) => Some(cold),
+            _ => None,
         }
     }
 
     /// Like [`ValueRef::unpack`], but returns `None` for another type.
     pub(crate) fn of<T: DataType>(self) -> Option<Cow<'a, T>> {
         match self {
-            ValueRef::Packed(_) if !self.is::<T>() => None,
+            _ if !self.is::<T>() => None,
+            ValueRef::Whole(Value::Cold(cold)) => T::take(cold.open()).map(Cow::Owned),
             ValueRef::Packed(packed) => T::take(packed.unpack()).map(Cow::Owned),
             ValueRef::Whole(value) => T::of(value).map(Cow::Borrowed),
         }
     }
 
-    /// Returns a value that is not packed. Streams, JSON, Bloom filters and the system database's
+    /// Returns a value that is neither packed nor cold. Streams, Bloom filters and the system database's
     /// records never are.
     #[inline]
     pub(crate) fn whole<T: DataType>(self) -> Option<&'a T> {
@@ -227,7 +243,7 @@ impl<'a> ValueRef<'a> {
     pub(crate) fn is<T: DataType>(self) -> bool {
         match self {
             ValueRef::Packed(packed) => packed.packing.data_type().0 == T::NUMBER,
-            ValueRef::Whole(value) => T::of(value).is_some(),
+            ValueRef::Whole(value) => value.is_cold::<T>() || T::of(value).is_some(),
         }
     }
 
@@ -240,6 +256,7 @@ impl<'a> ValueRef<'a> {
                 out.bulk(bytes);
             }
             ValueRef::Whole(Value::String(string)) => string.reply(out),
+            ValueRef::Whole(value) if value.is_cold::<StringValue>() => reply_cold(value, out),
             _ => return false,
         }
         true

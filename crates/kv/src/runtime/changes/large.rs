@@ -7,6 +7,7 @@ use resp::{encode_request, format_double};
 
 use crate::data::values::stream::Counters;
 use crate::data::{BloomValue, HashValue, Skew, Stream, StringValue, Value};
+use crate::spill::Fetch;
 use crate::work::meter;
 
 /// The size above which a value is sent in pieces.
@@ -114,7 +115,11 @@ impl LargeChange {
     /// Encodes the elements from `first` on. Returns the next place, or `None` at the end.
     fn piece(&self, first: usize, out: &mut Vec<u8>) -> Option<usize> {
         let key = &self.key[..];
-        let count = match &self.value {
+        let value = self.value.for_reader();
+        if let Some(backlog) = value.backlog() {
+            backlog.fetch_next(first..first + 1, false, &mut Fetch::default());
+        }
+        let count = match &value {
             Value::String(string) => return string_piece(key, string, first, out),
             Value::Bloom(filter) => return bloom_piece(key, filter, first, out),
             Value::Stream(stream) => return stream_piece(key, stream, first, out),
@@ -139,7 +144,7 @@ impl LargeChange {
                 command(out, &[b"ZADD", key], words);
                 pairs.len()
             }
-            Value::Json(_) => unreachable!("a document is sent whole"),
+            Value::Json(_) | Value::Cold(_) => unreachable!("such a value is sent whole"),
         };
         Some(first + count).filter(|next| *next < self.value.element_count())
     }

@@ -14,6 +14,7 @@ use super::run::Limits;
 use crate::data::{Position, SLOT_COUNT};
 use crate::runtime::budget::Limit;
 use crate::runtime::error_text;
+use crate::runtime::gate::{self, DiskCharges};
 use crate::runtime::loans::{self, Attempt};
 use crate::runtime::routing::{Misses, Refusal};
 use crate::runtime::{
@@ -83,6 +84,7 @@ pub(super) struct Progress {
     pub(super) attempt: Option<Box<Attempt>>,
     /// The bytes that its commands have written, by their [`Cost`].
     written_bytes: u64,
+    disk: DiskCharges,
 }
 
 /// The start of a command.
@@ -107,6 +109,7 @@ impl Progress {
             misses: Misses::default(),
             attempt,
             written_bytes: 0,
+            disk: DiskCharges::default(),
         }
     }
 
@@ -197,11 +200,15 @@ impl<T: Target> Commands<'_, T> {
         };
         let unfinished = self.progress.unfinished.take();
         let begun = unfinished.map_or_else(|| self.begin(spec, args), Ok)?;
+        let (state, database) = (self.target.state(), self.progress.database);
+        if may_pause && !gate::admits(state, (spec, database, args)) {
+            self.progress.unfinished = Some(begun);
+            return Ok(None);
+        }
         let start = match begun {
-            Begun::Metered(start) if unfinished.is_none() => start,
+            Begun::Metered(start) if !state.work().has_task() => start,
             _ => Meter::UNLIMITED,
         };
-        let database = self.progress.database;
         self.is_executing = true;
         self.swap_attempt();
         let ended = guard::without_catch(|| {
@@ -224,6 +231,7 @@ impl<T: Target> Commands<'_, T> {
             self.progress.unfinished = Some(begun);
             return Ok(None);
         }
+        self.progress.disk.charge_reply(spec, reply);
         if let Some(need) = self
             .limits
             .need
@@ -257,6 +265,14 @@ impl<T: Target> Commands<'_, T> {
             )
         {
             self.progress.refusal = Some(refusal);
+            return Err(Stop::Writes);
+        }
+        if !self
+            .progress
+            .disk
+            .charge_call(state, (spec, database, args))
+        {
+            self.progress.exceeded = Some(self.limits.steps);
             return Err(Stop::Writes);
         }
         let begun = match self.target.budget() {

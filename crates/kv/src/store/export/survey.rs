@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rdb::{SearchIndex, Target};
 
 use super::{Contents, CutError, InFlight, LoanRecords};
-use crate::data::{EntryRef, Skew, Stream, Value, ValueRef};
+use crate::data::{EntryRef, JsonValue, Skew, Stream, Value, ValueRef};
 use crate::store::snapshot::{BlockKeys, Frozen};
 use crate::syntax::glob;
 use crate::system::scripts::source_in;
@@ -333,7 +333,7 @@ impl Survey {
                 &mut self.field_expiries
             }
             Value::Stream(stream) if has_active_times(stream) => &mut self.active_times,
-            Value::Json(_) => &mut self.json_documents,
+            _ if entry.value.is::<JsonValue>() => &mut self.json_documents,
             Value::Bloom(_) => &mut self.bloom_filters,
             _ => return,
         };

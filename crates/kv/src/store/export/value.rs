@@ -2,6 +2,7 @@
 
 use rdb::{ConsumerHead, FileWriter, GroupHead, KeyHead, PendingEntry, ProducerState, StreamState};
 
+use crate::data::values::list::End;
 use crate::data::values::stream::{Group, Groups, Producers, StreamId};
 use crate::data::{Skew, Stream, Value};
 
@@ -19,7 +20,14 @@ pub(super) fn write(
             file.string(key, string.length());
             string.for_each_slice(0..string.length(), |_, slice| file.extend(slice));
         }
-        Value::List(list) => file.list(key, list.len(), list.range(0..list.len())),
+        Value::Cold(cold) => write(file, key, &cold.open(), time_ms, skew),
+        Value::List(list) => {
+            file.list(key, list.len(), std::iter::empty());
+            list.position(End::Left, |element| {
+                file.item(element);
+                file.status().is_break()
+            });
+        }
         Value::Set(set) => file.set(key, set.len(), set.iter()),
         Value::SortedSet(zset) => file.sorted_set(key, zset.len(), zset.iter().rev()),
         Value::Hash(hash) => {
@@ -73,9 +81,24 @@ fn write_stream(
         max_deleted_id: counters.last_deleted.to_rdb(),
         entries_added: counters.entries_added,
     };
-    match is_whole {
-        true => file.whole_stream(key, entries, state, groups.len()),
-        false => file.stream(key, entries, state, groups.len()),
+    // A backlog lends only a few entries at a time.
+    let copy_part = |places| {
+        let reader = stream.for_reader();
+        Vec::from_iter(reader.range(places).map(|(id, fields)| {
+            let copies = fields
+                .iter()
+                .map(|(name, value)| (name.to_vec(), value.to_vec()));
+            (id.to_rdb(), copies.collect())
+        }))
+    };
+    match stream.backlog() {
+        Some(backlog) => file.stream_of(
+            (key, is_whole),
+            || backlog.parts(false).flat_map(copy_part),
+            state,
+            groups.len(),
+        ),
+        None => file.stream_of((key, is_whole), entries, state, groups.len()),
     }
     for (name, group) in groups.iter_from(0) {
         write_group(file, groups, name, group, skew);

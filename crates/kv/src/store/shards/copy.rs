@@ -15,9 +15,10 @@ use super::entries_of;
 use super::held::{Bin, Held};
 use super::patch::{ARRIVING_VERSION, push_deletion, push_edits, push_key, push_piece};
 use crate::data::values::{Compared, Cursor, Edits};
-use crate::data::{EntryRef, Key, Keyspace, Position, Value};
+use crate::data::{EntryRef, Key, Keyspace, Position, Value, fetch_cold};
+use crate::spill::Fetch;
 use crate::store::Store;
-use crate::system::TRANSIT_DATABASE;
+use crate::system::{SPILL, TRANSIT_DATABASE};
 
 /// The work of one call, in keys that are compared. That is half a millisecond for small keys, and a few
 /// milliseconds inside a value.
@@ -80,6 +81,8 @@ pub struct RangeCopy {
     returned: usize,
     /// The number of edits in `encoded`.
     edit_count: usize,
+    /// The bales of the next cold values.
+    fetch: Fetch,
 }
 
 /// The means of one call.
@@ -88,6 +91,8 @@ struct Call<'a> {
     full_bytes: usize,
     work_left: usize,
     bin: &'a Bin,
+    /// True if values can become cold. A clone would keep them in memory, so they are sent whole.
+    spills: bool,
 }
 
 impl Store {
@@ -101,6 +106,7 @@ impl Store {
             // The margin takes the last item of ordinary size.
             full_bytes: (bytes_max - bytes_max / 8).max(1),
             work_left: WORK_MAX,
+            spills: self.setting(&SPILL) != 0,
             bin: self.transit.bin.get_or_init(Bin::default),
         };
         let is_at_end = copy.encode(keys.keys(), range, &mut call);
@@ -159,11 +165,32 @@ impl RangeCopy {
                 push_deletion(&gone.key, &mut self.encoded);
                 self.ahead.pop_front();
             } else if let Some((position, entry)) = entries.next() {
+                if !self.is_read(entry, || entries_of(keys, range, position).map(|it| it.1)) {
+                    break;
+                }
                 self.compare(position, entry, call);
             } else {
                 return true;
             }
         }
+        false
+    }
+
+    /// Returns false if an entry must wait for the disk. A first round also requests the values after it.
+    fn is_read<'a, I: Iterator<Item = EntryRef<'a>>>(
+        &mut self,
+        entry: EntryRef<'a>,
+        rest: impl FnOnce() -> I,
+    ) -> bool {
+        let is_sent = |it: &Sent| *it.key == *entry.key && it.version == entry.version;
+        let Some(cold) = entry.value.cold() else {
+            return true;
+        };
+        if self.ahead.front().is_some_and(is_sent) || cold.bale().request(true).is_ready() {
+            return true;
+        }
+        self.fetch = fetch_cold(rest().take(if self.ahead.is_empty() { WORK_MAX } else { 1 }));
+        self.fetch.add(cold.bale());
         false
     }
 
@@ -179,7 +206,8 @@ impl RangeCopy {
         let (hold, bytes) = (|| call.bin.hold(Value::clone(&value)), value.data_bytes());
         let is_large = bytes >= call.full_bytes / LARGE_VALUES_PER_CHUNK
             && entry.key.len() <= EDITED_KEY_BYTES_MAX
-            && value.is_editable();
+            && value.is_editable()
+            && !(call.spills && value.is_eligible());
         if is_large {
             let old = known.and_then(|it| it.value);
             let old = match old.filter(|old| old.data_bytes() / SHRUNK_FACTOR <= bytes) {

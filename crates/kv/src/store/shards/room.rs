@@ -7,7 +7,11 @@ use shards::Space;
 
 use crate::runtime::Effects;
 use crate::store::Store;
+use crate::system::SPILL;
 use crate::work::steps;
+
+/// Arriving keys may take this part of the free spill disk, which the log and two snapshots may share.
+const DISK_PARTS: u64 = 4;
 
 /// The eviction at the end of a step.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +24,18 @@ pub(super) struct Eviction {
 impl Store {
     /// See [`shards::Host::space`].
     pub fn space_for_slots(&self) -> Space {
-        self.state.space()
+        let mut space = self.state.space();
+        space.memory_room_bytes += self.disk_room_for_slots();
+        space
+    }
+
+    /// Returns the part of the room for slots that spilling adds.
+    #[doc(hidden)]
+    pub fn disk_room_for_slots(&self) -> u64 {
+        match self.setting(&SPILL) != 0 && self.memory_room().is_some_and(|it| it > 0) {
+            true => self.spill.health().free_bytes / DISK_PARTS,
+            false => 0,
+        }
     }
 
     /// Returns the bytes that can arrive before writes are refused. Keys that the policy may evict count as room.

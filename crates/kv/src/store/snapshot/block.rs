@@ -39,16 +39,19 @@ pub(crate) enum Encoding {
     One = 1,
     /// An entry may continue in the next block.
     Two = 2,
+    /// The data may exceed the memory.
+    Three = 3,
 }
 
 impl Encoding {
     /// The newest encoding that this release reads.
-    pub(super) const NEWEST: Encoding = Encoding::Two;
+    pub(super) const NEWEST: Encoding = Encoding::Three;
 
     /// The encoding that all members of a cluster at this feature level can read.
-    pub(crate) fn of_level(feature_level: u32) -> Self {
+    pub(crate) fn of_level(feature_level: u32, spills: bool) -> Self {
         match feature_level {
             ..2 => Encoding::One,
+            levels::SPILL.. if spills => Encoding::Three,
             _ => Encoding::Two,
         }
     }
@@ -79,6 +82,11 @@ impl BlockWriter {
 
     /// Adds an entry, or the rest of it from `mark` on. Returns the mark of what is left for the next block.
     pub(super) fn push(&mut self, entry: EntryRef<'_>, mark: Option<u64>) -> Option<u64> {
+        if let (Some(cold), None) = (entry.value.cold(), mark)
+            && cold.with_piece(|piece| self.push_whole(entry, cold.kind(), piece))
+        {
+            return None;
+        }
         let value = entry.value.unpack();
         if mark.is_none() {
             self.begin_entry(entry, value.kind());
@@ -87,13 +95,26 @@ impl BlockWriter {
         loop {
             let bytes_max = match self.encoding {
                 Encoding::One => usize::MAX,
-                Encoding::Two => BLOCK_BYTES_TARGET.saturating_sub(self.bytes.len()).max(1),
+                _ => BLOCK_BYTES_TARGET.saturating_sub(self.bytes.len()).max(1),
             };
             mark = self.push_piece(&value, mark, bytes_max)?;
             if self.is_full() {
                 return Some(mark);
             }
         }
+    }
+
+    /// Adds an entry whose value is encoded already. Returns false if [`BlockWriter::push`] might cut it.
+    fn push_whole(&mut self, entry: EntryRef<'_>, kind: u8, piece: &[u8]) -> bool {
+        const HEADS_BYTES_MAX: usize = 32;
+        let fits =
+            self.bytes.len() + HEADS_BYTES_MAX + entry.key.len() + piece.len() < BLOCK_BYTES_TARGET;
+        if fits {
+            self.begin_entry(entry, kind);
+            self.bytes.extend((piece.len() as u32).to_le_bytes());
+            self.bytes.extend_from_slice(piece);
+        }
+        fits
     }
 
     fn begin_entry(&mut self, entry: EntryRef<'_>, kind: u8) {
@@ -154,6 +175,7 @@ pub(super) fn compress(block: &mut Vec<u8>, compressor: &mut Compressor) {
 #[derive(Debug)]
 pub struct DecodedBlock {
     pub(super) database: u8,
+    pub(super) spills: bool,
     /// The encoded pieces that continue the previous block's last entry.
     pub(super) continuation: Option<Vec<u8>>,
     /// The entries that begin and end in this block.
@@ -207,6 +229,7 @@ impl DecodedBlock {
         }
         Ok(DecodedBlock {
             database,
+            spills: version == Encoding::Three as u8,
             continuation,
             entries,
             open: reader.open,

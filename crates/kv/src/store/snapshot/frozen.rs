@@ -5,7 +5,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::block::{BlockWriter, Encoding, compress};
-use crate::data::{Compressor, EntryRef, FrozenKeyspace, FrozenSegment, state_hash};
+use crate::data::tree::AHEAD_BYTES;
+use crate::data::{
+    Compressor, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, fetch_cold, state_hash,
+};
+use crate::spill::Fetch;
 
 /// An immutable view of all keys at one log position. See [`Store::freeze`](crate::Store::freeze).
 ///
@@ -16,6 +20,7 @@ pub struct Frozen {
     applied: u64,
     time_ms: u64,
     feature_level: u32,
+    spills: bool,
     databases: VecDeque<FrozenKeyspace>,
     /// Tells the store that there is a view.
     view: Arc<()>,
@@ -25,7 +30,7 @@ impl Frozen {
     pub(crate) fn new(
         applied: u64,
         time_ms: u64,
-        feature_level: u32,
+        (feature_level, spills): (u32, bool),
         databases: VecDeque<FrozenKeyspace>,
         view: Arc<()>,
     ) -> Self {
@@ -33,6 +38,7 @@ impl Frozen {
             applied,
             time_ms,
             feature_level,
+            spills,
             databases,
             view,
         }
@@ -84,7 +90,7 @@ impl Frozen {
     /// Returns uncompressed blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for
     /// [`SnapshotLoader::block`](crate::SnapshotLoader::block) in the same order. At least one.
     pub fn blocks(self) -> Blocks {
-        let encoding = Encoding::of_level(self.feature_level);
+        let encoding = Encoding::of_level(self.feature_level, self.spills);
         Blocks {
             block: Some(BlockWriter::new(encoding, 0, false)),
             encoding,
@@ -94,6 +100,7 @@ impl Frozen {
             rank: 0,
             mark: None,
             keys_left: self.key_count(),
+            ahead: Fetch::default(),
             segments: VecDeque::new(),
             databases: self.databases,
             _view: self.view,
@@ -127,6 +134,8 @@ pub struct Blocks {
     /// The position within that entry, if it is partly encoded.
     mark: Option<u64>,
     keys_left: usize,
+    /// The bales of the next blocks.
+    ahead: Fetch,
     databases: VecDeque<FrozenKeyspace>,
     _view: Arc<()>,
 }
@@ -150,8 +159,37 @@ impl Blocks {
         self.segments.front()
     }
 
+    fn read_ahead(&self) -> Fetch {
+        // The mark of a stream also counts its head and its lists of names.
+        const MARKS_BEFORE_ENTRIES_MAX: usize = 16;
+        let segments = self.segments.iter().zip([self.rank, 0]);
+        let mut entries = segments
+            .flat_map(|(it, first)| (first..it.len()).map(|rank| it.entry(rank)))
+            .peekable();
+        let backlog = entries.peek().and_then(|entry| match entry.value {
+            ValueRef::Whole(value) => value.backlog(),
+            ValueRef::Packed(_) => None,
+        });
+        let Some(backlog) = backlog else {
+            return fetch_cold(entries);
+        };
+        let (mut fetch, mut bytes, mark) = (Fetch::for_scan(), 0, self.mark.unwrap_or(0) as usize);
+        backlog.visit_bales(
+            mark.saturating_sub(MARKS_BEFORE_ENTRIES_MAX)..backlog.len(),
+            false,
+            &mut |bale, indexes| {
+                bytes += usize::from(indexes.start >= mark) * bale.bytes();
+                fetch.add(bale) && bytes < AHEAD_BYTES
+            },
+        );
+        fetch
+    }
+
     fn encode_next(&mut self) -> Option<Vec<u8>> {
         let mut block = self.block.take()?;
+        if self.encoding == Encoding::Three {
+            self.ahead = self.read_ahead();
+        }
         while !self.databases.is_empty() {
             let (mut rank, mut mark) = (self.rank, self.mark);
             while let Some(segment) = self.segment() {

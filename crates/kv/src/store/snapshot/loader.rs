@@ -1,13 +1,22 @@
 //! Builds a store from snapshot blocks.
 
+use std::sync::Arc;
+
 use thiserror::Error;
 
 use super::block::{DecodedBlock, OpenEntry};
-use crate::data::keyspace::{Builder, PushError};
-use crate::data::{Database, Due, Entry, ExpiriesBuilder, Placement, Pool};
+use crate::data::keyspace::{Builder, PushError, Sweep};
+use crate::data::{Database, Due, Entry, ExpiriesBuilder, Placement, Pool, Position};
 use crate::runtime::VERSION_OPERATION_BITS;
+use crate::spill::Spill;
 use crate::store::Store;
 use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE, counter_of, is_bookkeeping};
+
+/// The loaded bytes between two measurements of the memory.
+const MEASURED_BYTES: usize = 1 << 20;
+
+/// While memory is short, a loader bales this multiple of those bytes. So it overtakes the new data.
+const SWEPT_FACTOR: usize = 4;
 
 /// A failure to load a block. The loader must not be used afterwards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -83,6 +92,11 @@ pub struct SnapshotLoader {
     open: Option<OpenEntry>,
     key_count: usize,
     pool: Pool,
+    spill: Arc<Spill>,
+    /// The bytes since the last measurement of the memory.
+    unmeasured_bytes: usize,
+    /// The database and the position of the first key that no sweep has passed.
+    swept: (usize, Position),
 }
 
 impl SnapshotLoader {
@@ -100,6 +114,9 @@ impl SnapshotLoader {
             open: None,
             key_count: 0,
             pool: Pool::open(secret),
+            spill: Spill::current(),
+            unmeasured_bytes: 0,
+            swept: (0, Position::FIRST),
             placement,
         }
     }
@@ -127,6 +144,11 @@ impl SnapshotLoader {
         while self.databases.len() < usize::from(database) {
             self.close_database();
         }
+        if block.spills {
+            self.pool = Pool::default();
+            self.pool.spill = (database != SYSTEM_DATABASE).then(|| Arc::clone(&self.spill));
+            self.make_room(block.uncompressed_bytes());
+        }
         if let Some((open, pieces)) = self.open.take().zip(block.continuation) {
             match open.resume(&pieces, &mut self.open, &mut self.pool)? {
                 Some(entry) => self.add(database, entry)?,
@@ -151,7 +173,12 @@ impl SnapshotLoader {
         while self.databases.len() <= usize::from(TRANSIT_DATABASE) {
             self.close_database();
         }
-        Store::from_parts(self.databases, self.secret, self.applied, self.time_ms)
+        Store::from_parts(
+            self.databases,
+            self.secret,
+            (self.applied, self.time_ms),
+            self.spill,
+        )
     }
 
     fn add(&mut self, database: u8, mut entry: Entry) -> Result<(), LoadError> {
@@ -170,6 +197,33 @@ impl SnapshotLoader {
             self.expiries.push(due, key);
         }
         Ok(())
+    }
+
+    /// Moves loaded data to the disk if memory is short.
+    fn make_room(&mut self, added_bytes: usize) {
+        self.unmeasured_bytes += added_bytes;
+        if self.unmeasured_bytes < MEASURED_BYTES.min(4 * self.spill.end_bytes) {
+            return;
+        }
+        let work_bytes =
+            SWEPT_FACTOR * std::mem::take(&mut self.unmeasured_bytes).max(MEASURED_BYTES);
+        if !self.spill.is_memory_short() {
+            return;
+        }
+        let (mut sweep, (number, from)) =
+            (Sweep::new(Some(&self.spill), work_bytes), &mut self.swept);
+        while !sweep.is_over()
+            && let Some(database) = self.databases.get_mut(*number)
+        {
+            match database.sweep(*from, &mut sweep, &mut |_, _| false) {
+                Some(next) => *from = next,
+                None => (*number, *from) = (*number + 1, Position::FIRST),
+            }
+        }
+        if !sweep.is_over() {
+            *from = self.keys.sweep(*from, &mut sweep);
+        }
+        self.spill.write_all();
     }
 
     fn close_database(&mut self) {

@@ -14,7 +14,7 @@
 //!
 //! | bytes | field |
 //! | ---: | --- |
-//! | 1 | version of the encoding, 1 or 2 |
+//! | 1 | version of the encoding, 1 to 3 |
 //! | 1 | number of the database |
 //! | 1 | compression of the entries: 0 none, 1 [LZ4](crate::data::compression) |
 //! | 1 | flags: 1 when the block begins with the rest of the last entry of the block before |
@@ -39,6 +39,9 @@
 //! An entry can continue in the next block after any piece, so neither side needs to copy a large
 //! value. A string has one of three forms: 1 is an 8-byte integer, 2 is text, and 3 is text with
 //! spare capacity.
+//!
+//! Encoding 3 is encoding 2 of a store that spills. It tells a loader to make bales, long before that reaches the
+//! settings in the system database. After `spill no`, a node writes it until its last bale is gone.
 //!
 //! Encoding 1 is used below feature level 2. It has only strings, each in one piece, and no
 //! compression or block flags. An integer's piece has no length. Blocks are compressed only from

@@ -124,12 +124,7 @@ pub(super) fn reply_popped(
     out: &mut Encoder<'_>,
 ) {
     task.once(|| out.array(range.len()));
-    task.walk(
-        range,
-        end == End::Right,
-        |part| list.range(part),
-        |element| out.bulk(element),
-    );
+    list.walk(task, range, end == End::Right, |element| out.bulk(element));
 }
 
 /// Removes elements from an existing list. An empty range changes nothing.

@@ -47,14 +47,7 @@ pub(crate) fn move_back(moved: &Moved, context: &mut WriteContext<'_>) {
         return;
     }
     let list = context.get(destination).and_then(List::of);
-    let found = list.and_then(|list| {
-        let mut elements = list.range(0..list.len());
-        let is_ours = |element: &[u8]| element == moved.element;
-        match to {
-            End::Left => elements.position(is_ours),
-            End::Right => elements.rposition(is_ours),
-        }
-    });
+    let found = list.and_then(|list| list.position(*to, |element| element == moved.element));
     let Some(index) = found else { return };
     remove(
         context,

@@ -4,9 +4,12 @@ use std::ops::Range;
 
 use resp::Encoder;
 
-use crate::data::{Garbage, KeyEvent, List};
-use crate::runtime::{ReadContext, WriteContext};
+use crate::data::tree::BACKLOG_BYTES_MIN;
+use crate::data::{DataType as _, Garbage, KeyEvent, List};
+use crate::runtime::{ReadContext, State, WriteContext};
+use crate::spill::READ_BYTES_PER_STEP;
 use crate::syntax::{errors, existing, or_reply, or_return, parse_integer};
+use crate::system::SPILL;
 use crate::work::{Task, meter, mirror, steps};
 
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the \
@@ -21,7 +24,7 @@ pub(super) fn linsert(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut 
     }
     let list = existing!(context.lookup::<List>(args[1], out), out.integer(0));
     let (mut task, mut matches) = context.task::<Matches>();
-    PositionOptions::FIRST.find(&mut task, list, pivot, &mut matches);
+    PositionOptions::FIRST.find(context.state(), &mut task, list, pivot, &mut matches);
     let Some(matches) = task.finish(context.work(), matches) else {
         return;
     };
@@ -50,13 +53,18 @@ pub(super) fn lrem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         length_max: 0,
     };
     let (mut task, mut matches) = context.task::<Matches>();
-    options.find(&mut task, list, args[3], &mut matches);
+    options.find(context.state(), &mut task, list, args[3], &mut matches);
     task.once(|| {
         if count < 0 {
             matches.indexes.reverse();
         }
     });
     let all = 0..matches.indexes.len();
+    if let Some(backlog) = list.backlog() {
+        task.read_each_ahead(all.end, |at| {
+            backlog.bale_at(matches.indexes[all.end - 1 - at])
+        });
+    }
     let mut garbage = Garbage::default();
     // The last matches go first, so the indexes of the others stay valid.
     let remove = |list: &mut List, part: Range<usize>| {
@@ -127,7 +135,14 @@ impl PositionOptions {
     }
 
     /// Searches the list, as a loop of a task.
-    fn find(&self, task: &mut Task, list: &List, wanted: &[u8], matches: &mut Matches) {
+    fn find(
+        &self,
+        state: &State,
+        task: &mut Task,
+        list: &List,
+        wanted: &[u8],
+        matches: &mut Matches,
+    ) {
         let unless_zero = |limit: i64| match limit {
             0 => usize::MAX,
             limit => limit.unsigned_abs() as usize,
@@ -136,7 +151,12 @@ impl PositionOptions {
         // The least integer has no opposite: Redis skips nothing then.
         let skipped = self.rank.checked_abs().map_or(0, |rank| rank as usize - 1);
         let count_max = unless_zero(self.count.unwrap_or(1));
+        // Some replica may have to read these elements from its disk.
+        let may_read = state.setting(&SPILL) != 0 && list.data_bytes() > BACKLOG_BYTES_MIN;
         let mut is_last = |(index, element): (usize, &[u8])| {
+            if may_read {
+                meter::charge(element.len() / READ_BYTES_PER_STEP);
+            }
             if element == wanted {
                 matches.seen += 1;
                 if matches.seen > skipped {
@@ -146,7 +166,16 @@ impl PositionOptions {
             }
             matches.indexes.len() == count_max
         };
+        if let Some(backlog) = list.backlog() {
+            let start = if self.rank > 0 {
+                0
+            } else {
+                list.len() - length
+            };
+            backlog.read_ahead(task, start..start + length, self.rank < 0);
+        }
         task.repeat_until(0..length, steps::VISIT, |part| {
+            let list = list.for_reader();
             if self.rank > 0 {
                 return part.clone().zip(list.range(part)).any(&mut is_last);
             }
@@ -166,7 +195,7 @@ pub(super) fn lpos(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
     let list = or_return!(context.lookup::<List>(args[1], out));
     let (mut task, mut matches) = context.task::<Matches>();
     if let Some(list) = list {
-        options.find(&mut task, list, args[2], &mut matches);
+        options.find(context.state(), &mut task, list, args[2], &mut matches);
     }
     let found = &matches.indexes;
     task.once(|| match options.count {

@@ -246,6 +246,9 @@ pub(super) fn reply_by_id(
     out: &mut Encoder<'_>,
 ) {
     task.once(|| out.array(ids.len()));
+    if stream.backlog().is_some() {
+        task.read_each_ahead(ids.len(), |at| stream.bale_of(ids[at]).cloned());
+    }
     task.repeat(0..ids.len(), steps::LOOKUP, |part| {
         for id in &ids[part] {
             match stream.get(*id) {

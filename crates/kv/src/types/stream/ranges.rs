@@ -61,12 +61,9 @@ pub(super) fn reply_in_parts(
         places.start
     };
     task.once(|| out.array(count));
-    task.walk(
-        start..start + count,
-        is_reversed,
-        |part| stream.range(part),
-        |(id, fields)| reply_entry(id, fields, out),
-    );
+    stream.walk(task, start..start + count, is_reversed, |(id, fields)| {
+        reply_entry(id, fields, out)
+    });
 }
 
 /// The first id, the last one, and the greatest number of entries.

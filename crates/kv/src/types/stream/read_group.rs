@@ -100,12 +100,9 @@ impl Share {
         task.once(|| out.array(self.idle.len() + places.len()));
         self.idle.reply(task, stream, now_ms, out);
         // A new entry has no idle time and no earlier delivery.
-        task.walk(
-            places,
-            false,
-            |part| stream.range(part),
-            |(id, fields)| reply_entry_with(id, fields, &[0, 0], out),
-        );
+        stream.walk(task, places, false, |(id, fields)| {
+            reply_entry_with(id, fields, &[0, 0], out)
+        });
     }
 }
 

@@ -5,8 +5,8 @@ use resp::Encoder;
 use super::digest::holds;
 use super::ranges::{UNPAUSED_BYTES_MAX, reply_range};
 use super::set_options::{Condition, ExpiryOption, SetOptions, TimeUnit, parse_getex_options};
-use crate::data::{EntryRef, Expiry, KeyEvent, StringValue, Value, Variant};
-use crate::runtime::{ReadContext, Replied, WriteContext, typed};
+use crate::data::{EntryRef, Expiry, KeyEvent, StringValue, Value, ValueRef, Variant};
+use crate::runtime::{ReadContext, Replied, WriteContext, gate, typed};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::steps;
 
@@ -15,8 +15,8 @@ pub(crate) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
     let Some(EntryRef { value, .. }) = context.entry(args[1]) else {
         return out.null();
     };
-    match value.whole::<StringValue>() {
-        Some(string) if string.is_longer_than(UNPAUSED_BYTES_MAX) => {
+    match value {
+        ValueRef::Whole(Value::String(string)) if string.is_longer_than(UNPAUSED_BYTES_MAX) => {
             reply_range(context, string, 0..string.length(), out);
         }
         _ if value.reply_string(out) => {}
@@ -28,6 +28,7 @@ pub(crate) fn get(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'
 pub(crate) fn mget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (mut task, ()) = context.task();
     task.once(|| out.array(args.len() - 1));
+    gate::read_values_ahead(&mut task, context.database(), &args[1..]);
     task.repeat(1..args.len(), steps::LOOKUP, |part| {
         for key in &args[part] {
             if !(context.entry(key)).is_some_and(|entry| entry.value.reply_string(out)) {
@@ -84,16 +85,17 @@ fn examine_old(
     options: SetOptions<'_>,
     out: &mut Encoder<'_>,
 ) -> Option<bool> {
+    match (options.condition, options.replies_old) {
+        (Condition::Absent, false) => return Some(!context.exists(key)),
+        (Condition::Present, false) => return Some(context.exists(key)),
+        _ => {}
+    }
     let old = context.get(key);
-    let sets = match (options.condition, options.replies_old) {
-        (Condition::Absent, false) => old.is_none(),
-        (Condition::Present, false) => old.is_some(),
-        (condition, _) => match typed::<StringValue>(old, out).ok()? {
-            None => condition.holds_for_absent_key(),
-            Some(string) => holds(context, condition, string)
-                .map_err(|error| out.error(error))
-                .ok()??,
-        },
+    let sets = match typed::<StringValue>(old, out).ok()? {
+        None => options.condition.holds_for_absent_key(),
+        Some(string) => holds(context, options.condition, string)
+            .map_err(|error| out.error(error))
+            .ok()??,
     };
     if options.replies_old {
         reply_string(old, out);

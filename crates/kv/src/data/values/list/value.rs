@@ -14,10 +14,11 @@ use super::encoding::{self, ListDecoder};
 use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::defrag::{Defrag, Mover};
-use crate::data::tree::{Builder, Items, Strip, StripRange, Tree, TreeIter};
+use crate::data::tree::{Backlog, Builder, Items, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::{Garbage, KeyEvent, Pool, Skew};
-use crate::work::{Task, meter};
+use crate::spill::Spill;
+use crate::work::{Task, meter, mirror, steps};
 
 /// The size above which a list of several elements becomes a tree. It bounds the bytes that a
 /// change copies.
@@ -196,6 +197,72 @@ impl List {
         })
     }
 
+    /// Calls `visit` for the elements in a range, from either end, as a loop of a task.
+    pub(crate) fn walk(
+        &self,
+        task: &mut Task,
+        range: Range<usize>,
+        is_reverse: bool,
+        mut visit: impl FnMut(&[u8]),
+    ) {
+        if let Some(backlog) = self.backlog() {
+            backlog.read_ahead(task, range.clone(), is_reverse);
+        }
+        task.repeat(range.clone(), steps::REPLY, |part| match is_reverse {
+            false => self.for_reader().range(part).for_each(&mut visit),
+            true => (self.for_reader().range(mirror(part, &range)).rev()).for_each(&mut visit),
+        });
+    }
+
+    /// Returns the index of the first wanted element from one end, without a pause.
+    pub(crate) fn position(
+        &self,
+        from: End,
+        is_wanted: impl FnMut(&[u8]) -> bool,
+    ) -> Option<usize> {
+        match (self, from) {
+            (List::Large(tree), _) => tree.position(from == End::Right, is_wanted),
+            (_, End::Left) => self.range(0..self.len()).position(is_wanted),
+            (_, End::Right) => self.range(0..self.len()).rposition(is_wanted),
+        }
+    }
+
+    /// See [`Tree::for_reader`].
+    #[inline]
+    pub(crate) fn for_reader(&self) -> Cow<'_, List> {
+        match self {
+            List::Large(tree) if tree.baled_bytes() > 0 => {
+                Cow::Owned(List::Large(Arc::new(tree.for_reader())))
+            }
+            _ => Cow::Borrowed(self),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn backlog(&self) -> Option<&(dyn Backlog + 'static)> {
+        match self {
+            List::Small(_) => None,
+            List::Large(tree) => tree.backlog(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn baled_bytes(&self) -> usize {
+        match self {
+            List::Small(_) => 0,
+            List::Large(tree) => tree.baled_bytes(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn rebale(&mut self, spill: Option<&Arc<Spill>>) {
+        if let List::Large(tree) = self
+            && tree.may_rebale(spill)
+        {
+            Arc::make_mut(tree).rebale(spill);
+        }
+    }
+
     /// The number of elements.
     pub(crate) fn len(&self) -> usize {
         match self {
@@ -258,7 +325,7 @@ impl DataType for List {
     fn length(&self) -> usize {
         match self {
             List::Small(strip) => strip.packed_bytes(),
-            List::Large(tree) => tree.heap_bytes(),
+            List::Large(tree) => tree.heap_bytes() + tree.baled_bytes(),
         }
     }
 
@@ -298,10 +365,11 @@ impl DataType for List {
 
     fn digest(&self, hasher: &mut impl Hasher) {
         hasher.write_u64(self.len() as u64);
-        for element in self.range(0..self.len()) {
+        self.position(End::Left, |element| {
             hasher.write_u64(element.len() as u64);
             hasher.write(element);
-        }
+            false
+        });
     }
 
     fn share(&mut self, pool: &mut Pool) {
@@ -328,7 +396,7 @@ impl DataType for List {
     }
 
     fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
-        encoding::encode(self, mark, bytes_max, out)
+        encoding::encode(&self.for_reader(), mark, bytes_max, out)
     }
 
     fn element_count(&self) -> usize {
@@ -337,12 +405,9 @@ impl DataType for List {
 
     fn dump(&self, task: &mut Task, _: Skew, writer: &mut Writer) {
         task.once(|| *writer = Writer::new(Kind::List));
-        task.walk(
-            0..self.len(),
-            false,
-            |part| self.range(part),
-            |element| writer.push(Element::Item(element)),
-        );
+        self.walk(task, 0..self.len(), false, |element| {
+            writer.push(Element::Item(element))
+        });
     }
 
     fn restore(&mut self, element: Element<'_>) -> bool {

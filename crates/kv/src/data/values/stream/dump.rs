@@ -18,8 +18,11 @@ pub(super) fn dump(stream: &Stream, task: &mut Task, skew: Skew, writer: &mut Wr
             false => Writer::new(Kind::Stream),
         };
     });
+    if let Some(backlog) = stream.backlog() {
+        backlog.read_ahead(task, 0..stream.len(), false);
+    }
     task.repeat(0..stream.len(), steps::LOOKUP, |part| {
-        for (id, fields) in stream.range(part) {
+        for (id, fields) in stream.for_reader().range(part) {
             let fields: Vec<&[u8]> = fields
                 .iter()
                 .flat_map(|(name, value)| [name, value])

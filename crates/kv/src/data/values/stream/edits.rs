@@ -201,7 +201,7 @@ fn compare_entries(
     edits: &mut Edits,
 ) -> Option<usize> {
     let numbers = |id: u128| [StreamId(id).time_ms(), StreamId(id).sequence()];
-    keys.skip_old(trimmed_count(old, new));
+    keys.skip_old(|| trimmed_count(old, new));
     keys.step(old.entries(), new.entries(), |old, new| match (old, new) {
         (_, Some((id, fields))) => edits.push(SET_ENTRY, &numbers(id), &[fields]),
         (Some((id, _)), None) => edits.push(REMOVE_ENTRY, &numbers(id), &[]),

@@ -27,6 +27,8 @@ impl Layout for Entries {
     type Key<'a> = u128;
     type Mark = (u64, u64);
 
+    const HAS_BALES: bool = true;
+
     fn write((id, fields): (u128, &[u8]), record: &mut impl Write) {
         put_words([(id >> 64) as u64, id as u64], record);
         record.put(fields);

@@ -1,5 +1,6 @@
 //! The value of a stream.
 
+use std::borrow::Cow;
 use std::hash::Hasher;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
@@ -14,10 +15,11 @@ use super::producers::{Limits, Producers};
 use crate::data::cache::prefetch_shared;
 use crate::data::count::COLLECTION_BYTES;
 use crate::data::defrag::defrag_fields;
-use crate::data::tree::{Tree, TreeIter};
+use crate::data::tree::{Backlog, Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::{Garbage, Pool, Skew, rolling};
-use crate::work::Task;
+use crate::spill::{Bale, Spill};
+use crate::work::{Task, mirror, steps};
 
 /// Entries in the order of their ids. A stream stays when its last entry goes.
 #[derive(Clone, Default, Debug)]
@@ -203,6 +205,55 @@ impl Stream {
         }
     }
 
+    /// Calls `visit` for the entries at some places, from either end, as a loop of a task.
+    pub(crate) fn walk(
+        &self,
+        task: &mut Task,
+        places: Range<usize>,
+        is_reverse: bool,
+        mut visit: impl FnMut((StreamId, Fields<'_>)),
+    ) {
+        if let Some(backlog) = self.backlog() {
+            backlog.read_ahead(task, places.clone(), is_reverse);
+        }
+        task.repeat(places.clone(), steps::REPLY, |part| match is_reverse {
+            false => self.for_reader().range(part).for_each(&mut visit),
+            true => (self.for_reader().range(mirror(part, &places)).rev()).for_each(&mut visit),
+        });
+    }
+
+    /// See [`Tree::for_reader`].
+    #[inline]
+    pub(crate) fn for_reader(&self) -> Cow<'_, Stream> {
+        let mut stream = Cow::Borrowed(self);
+        if self.backlog().is_some() {
+            stream.to_mut().parts_mut().entries = self.entries().for_reader();
+        }
+        stream
+    }
+
+    #[inline]
+    pub(crate) fn backlog(&self) -> Option<&(dyn Backlog + 'static)> {
+        self.0.as_ref()?.entries.backlog()
+    }
+
+    /// Returns the bale that a search for an id opens.
+    pub(crate) fn bale_of(&self, id: StreamId) -> Option<&Arc<Bale>> {
+        self.entries().bale_of(id.0)
+    }
+
+    /// Returns the bytes of the entries in bales, and those of all entries.
+    pub(crate) fn baled_and_entry_bytes(&self) -> (usize, usize) {
+        (self.entries().baled_bytes(), self.entries().packed_bytes())
+    }
+
+    #[inline]
+    pub(crate) fn rebale(&mut self, spill: Option<&Arc<Spill>>) {
+        if self.entries().may_rebale(spill) {
+            self.parts_mut().entries.rebale(spill);
+        }
+    }
+
     /// The id of the first entry.
     pub(crate) fn first_id(&self) -> Option<StreamId> {
         self.range(0..1).next().map(|(id, _)| id)
@@ -250,7 +301,7 @@ impl DataType for Stream {
     }
 
     fn length(&self) -> usize {
-        self.heap_bytes()
+        self.heap_bytes() + self.entries().baled_bytes()
     }
 
     fn steps(&self) -> usize {
@@ -294,14 +345,17 @@ impl DataType for Stream {
             hasher.write_u64(word);
         }
         hasher.write_u64(self.len() as u64);
-        for (id, fields) in self.range(0..self.len()) {
-            hasher.write_u128(id.0);
+        let lists = self.names();
+        self.entries().position(false, |(id, packed)| {
+            let fields = Fields { lists, packed };
+            hasher.write_u128(id);
             for text in fields.iter().flat_map(|(name, value)| [name, value]) {
                 hasher.write_u64(text.len() as u64);
                 hasher.write(text);
             }
             hasher.write_u64(u64::MAX);
-        }
+            false
+        });
         self.groups().digest(hasher);
         if let Some(producers) = self.producers() {
             producers.digest(hasher);
@@ -344,7 +398,7 @@ impl DataType for Stream {
     }
 
     fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
-        encoding::encode(self, mark, bytes_max, out)
+        encoding::encode(&self.for_reader(), mark, bytes_max, out)
     }
 
     fn element_count(&self) -> usize {

@@ -1,0 +1,120 @@
+//! Requests the bales of a tree before a reader reaches them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::spill::{Bale, Fetch};
+use crate::work::{Task, mirror};
+
+/// The bytes that are read ahead of a consumer.
+pub(crate) const AHEAD_BYTES: usize = 512 << 10;
+
+/// The most loose elements of one part of a scan.
+const PART_ELEMENTS_MAX: usize = 1_024;
+
+/// Takes a bale with the indexes of its elements. Returns true to go on.
+pub(super) type Visit<'a> = dyn FnMut(&Arc<Bale>, Range<usize>) -> bool + 'a;
+
+/// A tree with bales, of any layout.
+pub(crate) trait Backlog {
+    fn len(&self) -> usize;
+
+    /// Visits the bales that hold any of some indexes.
+    fn visit_bales(&self, range: Range<usize>, is_reverse: bool, visit: &mut Visit<'_>);
+}
+
+impl dyn Backlog {
+    /// Adds the bales of some elements, as far as the fetch has room.
+    pub(crate) fn fetch(&self, range: Range<usize>, is_reverse: bool, fetch: &mut Fetch) {
+        self.visit_bales(range, is_reverse, &mut |bale, _| fetch.add(bale));
+    }
+
+    pub(crate) fn bale_at(&self, index: usize) -> Option<Arc<Bale>> {
+        let mut found = None;
+        self.visit_bales(index..index + 1, false, &mut |bale, _| {
+            found = Some(Arc::clone(bale));
+            false
+        });
+        found
+    }
+
+    pub(crate) fn fetch_at(&self, index: usize, fetch: &mut Fetch) {
+        self.fetch(index..index.saturating_add(1), false, fetch);
+    }
+
+    /// Like `fetch`, for a consumer that will come back for the next elements.
+    pub(crate) fn fetch_next(&self, range: Range<usize>, is_reverse: bool, fetch: &mut Fetch) {
+        let mut entered = None;
+        self.visit_bales(range, is_reverse, &mut |bale, indexes| {
+            let is_added = fetch.add(bale);
+            entered = (is_added && bale.request(true).enter()).then_some(indexes);
+            is_added
+        });
+        if let Some(indexes) = entered {
+            self.request_beyond(indexes, is_reverse);
+        }
+    }
+
+    /// Makes the task's next loop wait for its bales. That loop reads `range` from one end.
+    pub(crate) fn read_ahead(&self, task: &mut Task, range: Range<usize>, is_reverse: bool) {
+        task.read_ahead(range.len(), |part, fetch| {
+            let rest = range.start + part.start..range.end;
+            let rest = if is_reverse {
+                mirror(rest, &range)
+            } else {
+                rest
+            };
+            let (mut ready_count, mut ahead_bytes) = (range.len(), 0);
+            self.visit_bales(rest, is_reverse, &mut |bale, indexes| {
+                let count_before = match is_reverse {
+                    true => range.end.saturating_sub(indexes.end),
+                    false => indexes.start.saturating_sub(range.start),
+                };
+                if count_before < part.end {
+                    fetch.add(bale);
+                    return true;
+                }
+                // A search that ends among the loose elements reads nothing.
+                let goes_on = fetch.bytes() > 0 && ahead_bytes < 2 * AHEAD_BYTES;
+                ahead_bytes += bale.bytes();
+                if !(goes_on && bale.request(true).is_ready() && fetch.add(bale)) {
+                    ready_count = ready_count.min(count_before);
+                }
+                goes_on
+            });
+            ready_count
+        });
+    }
+
+    /// Cuts all indexes into ranges with at most one bale each, and reads ahead of their reader.
+    pub(crate) fn parts(&self, is_reverse: bool) -> impl Iterator<Item = Range<usize>> {
+        let (all, mut done) = (0..self.len(), 0);
+        std::iter::from_fn(move || {
+            let next = done..all.end.min(done + PART_ELEMENTS_MAX);
+            let mut part = if is_reverse { mirror(next, &all) } else { next };
+            self.visit_bales(part.clone(), is_reverse, &mut |_, indexes| {
+                match is_reverse {
+                    true => part.start = indexes.start,
+                    false => part.end = indexes.end,
+                }
+                self.request_beyond(indexes, is_reverse);
+                false
+            });
+            done += part.len();
+            (!part.is_empty()).then_some(part)
+        })
+    }
+
+    /// Reads the bales after some elements into the cache.
+    pub(super) fn request_beyond(&self, passed: Range<usize>, is_reverse: bool) {
+        let (mut bytes, rest) = match is_reverse {
+            true => (0, 0..passed.start),
+            false => (0, passed.end..self.len()),
+        };
+        self.visit_bales(rest, is_reverse, &mut |bale, _| {
+            bale.request(true);
+            bytes += bale.bytes();
+            bytes < AHEAD_BYTES
+        });
+    }
+}

@@ -1,0 +1,225 @@
+//! A *cold* value: a string, hash or document that lies in a bale, in its snapshot encoding.
+//!
+//! Its type, its counts and its hash stay in memory, so that scans, expiry and deletion read nothing. Handlers
+//! never see it, because their contexts open it.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use super::data_type::FORM_BITS;
+use super::{DataType, HashValue, JsonValue, StringValue, Value, ValueDecoder};
+use crate::data::Pool;
+use crate::data::tree::{BACKLOG_BYTES_MIN, Backlog};
+use crate::spill::{Bale, Spill};
+use crate::work::meter;
+
+/// A smaller value would free little, and a larger one would take long to open.
+const ELIGIBLE_BYTES: RangeInclusive<usize> = 128..=1 << 20;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ColdValue {
+    batch: Arc<Batch>,
+    index: usize,
+}
+
+/// The values that share a bale.
+#[derive(Debug)]
+struct Batch {
+    bale: Arc<Bale>,
+    heads: Box<[Head]>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Head {
+    hash: u64,
+    /// The end of the value's bytes in the bale.
+    end: u32,
+    data_bytes: u32,
+    element_count: u32,
+    kind: u8,
+}
+
+impl ColdValue {
+    /// Puts [eligible](Value::is_eligible) values into one bale, and returns their cold forms in order.
+    pub(crate) fn of_all<'a>(
+        values: impl Iterator<Item = &'a Value>,
+        spill: &Arc<Spill>,
+    ) -> Vec<ColdValue> {
+        let mut bytes = Vec::new();
+        let heads = Box::from_iter(values.map(|value| {
+            let rest = value.encode(0, Bale::BYTES_MAX, &mut bytes);
+            assert!(rest.is_none(), "an eligible value is one piece");
+            Head {
+                hash: value.rolling_hash(),
+                end: bytes.len() as u32,
+                data_bytes: value.data_bytes() as u32,
+                element_count: value.element_count() as u32,
+                kind: value.kind(),
+            }
+        }));
+        let bale = Bale::new(spill, &bytes, |bytes| Box::new(bytes));
+        let batch = Arc::new(Batch { bale, heads });
+        let cold = |index| ColdValue {
+            batch: Arc::clone(&batch),
+            index,
+        };
+        (0..batch.heads.len()).map(cold).collect()
+    }
+
+    /// Builds the value again. This charges nothing, and may wait for the disk.
+    #[cold]
+    pub(crate) fn open(&self) -> Value {
+        let decoder = ValueDecoder::new(self.head().kind).expect("a value has a known kind");
+        let value =
+            self.with_piece(|piece| meter::free(|| decoder.finish(piece, &mut Pool::default())));
+        value.expect("the piece is as it was encoded")
+    }
+
+    pub(crate) fn kind(&self) -> u8 {
+        self.head().kind
+    }
+
+    pub(crate) fn bale(&self) -> &Arc<Bale> {
+        &self.batch.bale
+    }
+
+    /// Returns true if most values of the bale are gone.
+    pub(crate) fn is_in_sparse_bale(&self) -> bool {
+        2 * Arc::strong_count(&self.batch) < self.batch.heads.len()
+    }
+
+    /// Passes the value's encoding, which is one piece, to `read`.
+    pub(crate) fn with_piece<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
+        let start = self.batch.heads[..self.index].last().map_or(0, |it| it.end);
+        let slot = self.bale().open();
+        read(&slot.contents::<Vec<u8>>()[start as usize..self.head().end as usize])
+    }
+
+    fn head(&self) -> Head {
+        self.batch.heads[self.index]
+    }
+}
+
+/// These methods stand in for those of [`DataType`].
+impl ColdValue {
+    pub(super) fn type_number(&self) -> u8 {
+        self.head().kind >> FORM_BITS
+    }
+
+    pub(super) fn type_name(&self) -> &'static str {
+        match self.type_number() {
+            StringValue::NUMBER => StringValue::NAME,
+            HashValue::NUMBER => HashValue::NAME,
+            _ => JsonValue::NAME,
+        }
+    }
+
+    pub(super) fn form(&self) -> u8 {
+        self.head().kind % (1 << FORM_BITS)
+    }
+
+    pub(super) fn data_bytes(&self) -> usize {
+        self.head().data_bytes as usize
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        size_of::<Head>() + size_of::<([usize; 4], Batch, Bale)>() / self.batch.heads.len()
+    }
+
+    pub(super) fn element_count(&self) -> usize {
+        self.head().element_count as usize
+    }
+
+    pub(super) fn rolling_hash(&self) -> u64 {
+        self.head().hash
+    }
+}
+
+impl PartialEq for ColdValue {
+    fn eq(&self, other: &Self) -> bool {
+        self.open() == other.open()
+    }
+}
+
+impl Eq for ColdValue {}
+
+impl Value {
+    /// Returns true if the value is or can become cold. That is equal on all replicas.
+    #[inline]
+    pub(crate) fn is_eligible(&self) -> bool {
+        let bytes = match self {
+            Value::Cold(_) => return true,
+            Value::String(string) => string.data_bytes(),
+            Value::Hash(hash) if !hash.has_times() => hash.data_bytes(),
+            Value::Json(json) => json.data_bytes(),
+            _ => return false,
+        };
+        ELIGIBLE_BYTES.contains(&bytes) && !self.is_small()
+    }
+
+    /// Returns true for a cold value of this type.
+    #[inline]
+    pub(super) fn is_cold<T: DataType>(&self) -> bool {
+        matches!(self, Value::Cold(cold) if cold.type_number() == T::NUMBER)
+    }
+
+    /// Returns the counted bytes that are in bales, and those that could be.
+    #[inline]
+    pub(crate) fn baled_and_loose_bytes(&self) -> (usize, usize) {
+        let (baled_bytes, bytes) = match self {
+            Value::Cold(cold) => return (cold.data_bytes(), 0),
+            Value::List(list) => (list.baled_bytes(), list.data_bytes()),
+            Value::Stream(stream) => stream.baled_and_entry_bytes(),
+            _ if self.is_eligible() => return (0, self.data_bytes()),
+            _ => return (0, 0),
+        };
+        (
+            baled_bytes,
+            bytes.saturating_sub(baled_bytes + BACKLOG_BYTES_MIN),
+        )
+    }
+
+    /// Returns the elements of a list or stream that has bales.
+    #[inline]
+    pub(crate) fn backlog(&self) -> Option<&(dyn Backlog + 'static)> {
+        match self {
+            Value::List(list) => list.backlog(),
+            Value::Stream(stream) => stream.backlog(),
+            _ => None,
+        }
+    }
+
+    /// Returns true if a reader needs [`Value::for_reader`].
+    #[inline]
+    pub(crate) fn has_bales(&self) -> bool {
+        matches!(self, Value::Cold(_)) || self.backlog().is_some()
+    }
+
+    /// Returns a copy that is not cold, and that keeps the bales that it opens to itself.
+    pub(crate) fn for_reader(&self) -> Value {
+        match self {
+            Value::Cold(cold) => cold.open(),
+            Value::List(list) => list.for_reader().into_owned().into(),
+            Value::Stream(stream) => stream.for_reader().into_owned().into(),
+            _ => self.clone(),
+        }
+    }
+
+    /// Brings a cold value back into memory.
+    #[inline]
+    pub(crate) fn warm(&mut self) {
+        if let Value::Cold(cold) = self {
+            *self = cold.open();
+        }
+    }
+
+    /// See [`Tree::rebale`](crate::tree::Tree::rebale).
+    #[inline]
+    pub(crate) fn rebale(&mut self, spill: Option<&Arc<Spill>>) {
+        match self {
+            Value::List(list) => list.rebale(spill),
+            Value::Stream(stream) => stream.rebale(spill),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Bounds the time for which one script can keep the cluster waiting for disks.
+//!
+//! Replicas differ in their reads, so a script pays for all that any replica might read. These steps have an
+//! account of their own, because most take no time and must not shorten a turn.
+
+use std::collections::BTreeSet;
+
+use super::{Call, opens_value, visit_keys};
+use crate::data::tree::BACKLOG_BYTES_MIN;
+use crate::data::{Value, ValueRef, rolling};
+use crate::runtime::{CommandSpec, Group, State};
+use crate::spill::{READ_BYTES_PER_STEP, READ_STEPS};
+use crate::system::{SCRIPT_STEPS_MAX, SPILL};
+
+/// The reads of one script.
+#[derive(Debug, Default)]
+pub(crate) struct DiskCharges {
+    steps: u64,
+    /// The hashes of the keys whose values it has paid for.
+    paid: BTreeSet<u64>,
+}
+
+impl DiskCharges {
+    /// Charges for a command that is about to run. Returns false if the script must stop.
+    pub(crate) fn charge_call(&mut self, state: &State, (spec, database, args): Call<'_>) -> bool {
+        if state.setting(&SPILL) == 0 {
+            return true;
+        }
+        visit_keys(spec, args, |key, flags| {
+            let reads = match state.database(database).raw(key).map(|it| it.value) {
+                Some(ValueRef::Whole(value @ (Value::List(_) | Value::Stream(_)))) => {
+                    seeks(spec) && value.data_bytes() > BACKLOG_BYTES_MIN
+                }
+                Some(ValueRef::Whole(value)) => {
+                    value.is_eligible()
+                        && opens_value(spec, flags, args)
+                        && self.paid.insert(rolling::of_bytes(database.into(), key))
+                }
+                _ => false,
+            };
+            self.steps += u64::from(reads) * READ_STEPS;
+        });
+        self.steps
+            <= state
+                .setting(&SCRIPT_STEPS_MAX)
+                .max(SCRIPT_STEPS_MAX.default)
+    }
+
+    /// Charges for the elements that a command has replied.
+    pub(crate) fn charge_reply(&mut self, spec: &CommandSpec, reply: &[u8]) {
+        if matches!(spec.group, Group::List | Group::Stream) {
+            self.steps += (reply.len() / READ_BYTES_PER_STEP) as u64;
+        }
+    }
+}
+
+/// Returns true if a command's arguments can name any place of a backlog.
+fn seeks(spec: &CommandSpec) -> bool {
+    matches!(spec.name, "lindex" | "lset" | "lrange")
+        || (spec.group == Group::Stream && !matches!(spec.name, "xadd" | "xlen" | "xack" | "xtrim"))
+}

@@ -1,0 +1,117 @@
+//! The *gate*, at which a command pauses until the bales that it will open have been read.
+//!
+//! The gate only saves time, so no result depends on it. A command that opens another bale stalls the reactor for
+//! that read. Loops that read more than one fetch holds use [`Task::read_ahead`].
+
+mod backlogs;
+mod charges;
+mod uses;
+
+use std::cell::RefCell;
+
+pub(super) use self::charges::DiskCharges;
+use self::uses::Uses;
+use super::command::{CommandSpec, Group, actual_flags};
+use super::state::State;
+use crate::data::{Database, Value, ValueRef};
+use crate::spill::Fetch;
+use crate::syntax::KeyFlags;
+use crate::work::{Task, meter};
+
+/// A command with its database and its arguments.
+pub(crate) type Call<'a> = (&'a CommandSpec, u8, &'a [&'a [u8]]);
+
+/// This node's part of the gate. It exists while the node has or makes bales.
+#[derive(Debug, Default)]
+pub(crate) struct BaleGate(RefCell<Uses>);
+
+impl BaleGate {
+    pub(crate) fn uses(&mut self) -> &mut Uses {
+        self.0.get_mut()
+    }
+}
+
+/// Returns false if the command must pause. It has done nothing then, and must come back in the next turn.
+#[inline]
+pub(crate) fn admits(state: &State, call: Call<'_>) -> bool {
+    (state.bale_gate.as_ref()).is_none_or(|gate| check(gate, state, call))
+}
+
+#[inline(never)]
+fn check(gate: &BaleGate, state: &State, call @ (spec, database, args): Call<'_>) -> bool {
+    // Each command of a script passes the gate by itself, and keeps its bales through a pause.
+    if spec.group == Group::Scripting {
+        return true;
+    }
+    let fetch = request(state, call);
+    let is_cold_read = fetch.bytes() > 0 && !spec.is_write();
+    if !state
+        .work()
+        .hold(fetch, spec.is_write() || state.is_in_script())
+    {
+        return false;
+    }
+    if !state.work().has_task() {
+        let mut uses = gate.0.borrow_mut();
+        visit_keys(spec, args, |key, _| uses.note(database, key, is_cold_read));
+    }
+    true
+}
+
+/// Requests the bales that a command would open now. Its database and its arguments need not be valid.
+pub(crate) fn request(state: &State, (spec, number, args): Call<'_>) -> Fetch {
+    let mut fetch = Fetch::default();
+    let database = state.numbered().get(usize::from(number));
+    let Some(database) = database.filter(|it| it.keys().count().baled_bytes > 0) else {
+        return fetch;
+    };
+    visit_keys(spec, args, |key, flags| {
+        match database.raw(key).map(|entry| entry.value) {
+            Some(ValueRef::Whole(Value::Cold(cold))) => {
+                // Feeds and indexes read the values of changed keys.
+                let is_followed = || !state.feeds.is_empty() || database.noted().covers(key);
+                if opens_value(spec, flags, args) || (spec.is_write() && is_followed()) {
+                    fetch.add(cold.bale());
+                }
+            }
+            Some(ValueRef::Whole(value)) if value.has_bales() => {
+                meter::free(|| backlogs::request(value, (spec, key, args), &mut fetch));
+            }
+            _ => {}
+        }
+    });
+    fetch
+}
+
+/// Makes the task's next loop wait for the cold values of its keys.
+#[inline]
+pub(crate) fn read_values_ahead(task: &mut Task, database: &Database, keys: &[&[u8]]) {
+    if database.keys().count().baled_bytes > 0 {
+        task.read_each_ahead(keys.len(), |at| {
+            Some(database.raw(keys[at])?.value.cold()?.bale().clone())
+        });
+    }
+}
+
+fn visit_keys(spec: &CommandSpec, args: &[&[u8]], mut visit: impl FnMut(&[u8], KeyFlags)) {
+    if spec.accepts_argument_count(args.len()) {
+        for key_spec in spec.key_specs {
+            let places = key_spec.places(args).into_iter().flatten();
+            (places.filter_map(|at| args.get(at))).for_each(|key| visit(key, key_spec.flags));
+        }
+    }
+}
+
+/// Returns false if a command needs no more of a value than its cold form has.
+fn opens_value(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> bool {
+    match spec.name {
+        "exists" | "type" | "touch" | "persist" | "usage" | "idletime" | "freq" => false,
+        "ttl" | "pttl" | "expiretime" | "pexpiretime" => false,
+        "expire" | "pexpire" | "expireat" | "pexpireat" => false,
+        _ if matches!(spec.group, Group::Generic | Group::String) => {
+            let flags = actual_flags(spec, flags, args);
+            flags.contains(KeyFlags::ACCESS) || !flags.intersects(KeyFlags::OW | KeyFlags::RM)
+        }
+        _ => true,
+    }
+}

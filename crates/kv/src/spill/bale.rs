@@ -1,0 +1,223 @@
+//! A compressed block, and its contents while it is open.
+
+use std::any::Any;
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::pages::FileRange;
+use super::{READ_STEPS, Spill, count_uncharged, lock};
+
+/// The bytes that one step compresses. Opening is twice as fast.
+const PACKED_BYTES_PER_STEP: usize = 16;
+
+/// The form in which a bale's owner reads it.
+pub(crate) type Contents = Box<dyn Any + Send + Sync>;
+
+/// See the [module](super).
+pub(crate) struct Bale {
+    spill: Arc<Spill>,
+    /// The size before compression.
+    bytes: usize,
+    /// The checksum of the compressed block.
+    checksum: u64,
+    decode: fn(Vec<u8>) -> Contents,
+    /// The place changes at most once. The slot exists while a reader or the cache holds it.
+    state: Mutex<(Place, Weak<Slot>)>,
+}
+
+#[derive(Clone)]
+enum Place {
+    Memory(Arc<[u8]>),
+    File(FileRange),
+}
+
+/// The room for a bale's contents. Whoever holds a ready slot can open its bale without the disk.
+pub(crate) struct Slot {
+    /// The bale's place when the slot was made.
+    source: Place,
+    /// Contents never change, so no panic can leave them broken.
+    contents: OnceLock<AssertUnwindSafe<Contents>>,
+    pub(super) bytes: usize,
+    open_bytes: Arc<AtomicU64>,
+    is_requested: AtomicBool,
+    is_awaited: AtomicBool,
+    is_entered: AtomicBool,
+}
+
+impl Bale {
+    /// The most bytes of a bale. Even if compression enlarges them, they fit into a file.
+    pub(crate) const BYTES_MAX: usize = super::FILE_BYTES / 2;
+
+    /// Compresses bytes. `decode` gets them back whenever the bale is opened.
+    pub(crate) fn new(
+        spill: &Arc<Spill>,
+        bytes: &[u8],
+        decode: fn(Vec<u8>) -> Contents,
+    ) -> Arc<Bale> {
+        count_uncharged((bytes.len() / PACKED_BYTES_PER_STEP) as u64);
+        let block = lz4_flex::block::compress(bytes);
+        let bale = Arc::new(Bale {
+            spill: Arc::clone(spill),
+            bytes: bytes.len(),
+            checksum: xxh3_64(&block),
+            decode,
+            state: Mutex::new((Place::Memory(block[..].into()), Weak::new())),
+        });
+        spill.add(&bale, block.len());
+        bale
+    }
+
+    /// Returns the contents. This waits for the disk unless the bale's slot is ready.
+    pub(crate) fn open(&self) -> Arc<Slot> {
+        let slot = self.slot(true);
+        self.fill(&slot);
+        slot
+    }
+
+    /// Has another thread read the bale, if that is needed. Without the cache, the caller must hold the slot.
+    pub(crate) fn request(self: &Arc<Self>, uses_cache: bool) -> Arc<Slot> {
+        let slot = self.slot(uses_cache);
+        if !slot.is_ready() && !slot.is_requested.swap(true, Relaxed) {
+            lock(&self.spill.requests).push_back(Arc::downgrade(self));
+            self.spill.disk().wake_reader();
+        }
+        slot
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Reads the bale for those who still hold its slot.
+    pub(super) fn fill_slot(&self) {
+        let slot = lock(&self.state).1.upgrade();
+        slot.inspect(|slot| self.fill(slot));
+    }
+
+    /// Returns the compressed block, if it is in memory.
+    pub(super) fn block(&self) -> Option<Arc<[u8]>> {
+        match &lock(&self.state).0 {
+            Place::Memory(block) => Some(Arc::clone(block)),
+            Place::File(_) => None,
+        }
+    }
+
+    /// Frees the block's memory, because a file has it now.
+    pub(super) fn move_to(&self, range: FileRange) {
+        lock(&self.state).0 = Place::File(range);
+        (self.spill.unwritten_bytes).fetch_sub(range.length.into(), Relaxed);
+        (self.spill.written_bytes).fetch_add(range.length.into(), Relaxed);
+    }
+
+    /// Counts the first wait for a slot of this bale. Returns false for a later one.
+    pub(super) fn count_wait(&self, slot: &Slot) -> bool {
+        let is_first = !slot.is_awaited.swap(true, Relaxed);
+        self.spill.wait_count.fetch_add(is_first.into(), Relaxed);
+        is_first
+    }
+
+    fn slot(&self, uses_cache: bool) -> Arc<Slot> {
+        let mut state = lock(&self.state);
+        if let Some(slot) = state.1.upgrade() {
+            return slot;
+        }
+        self.spill.open_bytes.fetch_add(self.bytes as u64, Relaxed);
+        let slot = Arc::new(Slot {
+            source: state.0.clone(),
+            contents: OnceLock::new(),
+            bytes: self.bytes,
+            open_bytes: Arc::clone(&self.spill.open_bytes),
+            is_requested: AtomicBool::new(false),
+            is_awaited: AtomicBool::new(false),
+            is_entered: AtomicBool::new(false),
+        });
+        state.1 = Arc::downgrade(&slot);
+        drop(state);
+        if uses_cache {
+            self.spill.keep(&slot);
+        }
+        slot
+    }
+
+    /// Two threads may both do this work. Otherwise the reactor could wait for one of low priority.
+    fn fill(&self, slot: &Slot) {
+        if slot.contents.get().is_some() {
+            return;
+        }
+        let block = match &slot.source {
+            Place::Memory(block) => &block[..],
+            Place::File(range) => &self.read(*range),
+        };
+        count_uncharged((self.bytes / PACKED_BYTES_PER_STEP / 2) as u64);
+        let bytes = lz4_flex::block::decompress(block, self.bytes);
+        let contents = (self.decode)(bytes.expect("the block is as it was compressed"));
+        let _ = slot.contents.set(AssertUnwindSafe(contents));
+    }
+
+    fn read(&self, range: FileRange) -> Vec<u8> {
+        count_uncharged(READ_STEPS);
+        self.spill.read_count.fetch_add(1, Relaxed);
+        let disk = self.spill.disk();
+        match disk.read(range) {
+            Ok(block) if xxh3_64(&block) == self.checksum => block,
+            Ok(_) => disk.stop(range, "its checksum is wrong"),
+            Err(reason) => disk.stop(range, &reason),
+        }
+    }
+}
+
+impl Drop for Bale {
+    fn drop(&mut self) {
+        match &lock(&self.state).0 {
+            Place::Memory(block) => {
+                (self.spill.unwritten_bytes).fetch_sub(block.len() as u64, Relaxed);
+            }
+            Place::File(range) => {
+                let has_emptied_file = lock(&self.spill.pages).free(*range);
+                if has_emptied_file {
+                    self.spill.disk().wake_writer();
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Bale {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Bale({} bytes)", self.bytes)
+    }
+}
+
+impl Slot {
+    pub(crate) fn is_ready(&self) -> bool {
+        matches!(self.source, Place::Memory(_)) || self.contents.get().is_some()
+    }
+
+    /// Returns true for the first consumer that reaches this slot. That one reads ahead.
+    pub(crate) fn enter(&self) -> bool {
+        !self.is_entered.swap(true, Relaxed)
+    }
+
+    /// Returns the contents of a slot from [`Bale::open`].
+    pub(crate) fn contents<T: Any>(&self) -> &T {
+        let contents = self.contents.get().and_then(|it| it.0.downcast_ref());
+        contents.expect("the bale's owner has opened it")
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.open_bytes.fetch_sub(self.bytes as u64, Relaxed);
+    }
+}
+
+impl fmt::Debug for Slot {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Slot({} bytes)", self.bytes)
+    }
+}
