@@ -6,6 +6,7 @@
 
 use crate::node::Node;
 use crate::record;
+use crate::spilling::SpillReport;
 
 /// The memory that the log on disk takes for each entry.
 const LOG_INDEX_BYTES: u64 = 5;
@@ -35,6 +36,8 @@ record! {
     "mem_pressure" pub pressure: String = node.group.pressure().name().into();
     /// The number of that step, from 0 for none.
     "mem_pressure_step" pub pressure_step: u64 = node.group.pressure() as u64;
+    #[doc(hidden)]
+    "" pub spill: SpillReport = SpillReport::of_store(node.group.store());
 }
 
 impl MemoryReport {

@@ -69,6 +69,7 @@ mod round;
 mod session;
 mod settings;
 mod sharding;
+mod spilling;
 mod stats;
 mod turn;
 mod users;
@@ -109,4 +110,5 @@ pub use users::sources::UserNews;
 pub mod internal {
     pub use crate::drain::DrainTimes;
     pub use crate::metrics::AllMetrics;
+    pub use crate::spilling::SpillReport;
 }

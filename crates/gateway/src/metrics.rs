@@ -6,6 +6,7 @@ use group::Group;
 use raft::Role;
 
 use crate::node::Gateway;
+use crate::spilling::SpillReport;
 
 /// A metric's name without the prefix, its help text, and its value.
 pub type Figure = (&'static str, &'static str, u64);
@@ -73,6 +74,7 @@ metrics! {
         let (consensus, store, stats) = (group.consensus(), group.store(), &gateway.stats);
         let (keyspace, last) = (store.stats(), group.compaction().last());
         let (loans, indexes) = (store.loan_figures(), store.index_totals());
+        let spill = SpillReport::of_store(store);
         let relay = gateway.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
     }
     gauges {
@@ -242,6 +244,14 @@ metrics! {
         gauges {
             /// Whole seconds by which the log's time differs from the clocks of a majority
             "log_time_off_seconds" log_time_off_seconds: u64 = group.log_time_off_ms().unwrap_or(0).unsigned_abs() / 1_000;
+            /// Counted data that is compressed or on the spill disk
+            "spill_data_bytes" spill_data_bytes: u64 = spill.data_bytes;
+            /// Memory that this data still takes, with its cache
+            "spill_memory_bytes" spill_memory_bytes: u64 = spill.memory_bytes;
+            /// Space that it takes on the spill disk
+            "spill_disk_bytes" spill_disk_bytes: u64 = spill.disk_bytes;
+            /// 1 if the spill disk is full, failing, slow, hung or damaged
+            "spill_disk_faulty" spill_disk_faulty: u64 = spill.has_fault().into();
         }
         counters {
             /// Bytes of data that the compaction of memory has moved
@@ -252,6 +262,14 @@ metrics! {
             "reads_unleased" reads_unleased: u64 = stats.reads_unleased;
             /// Rounds in which pipeline-order has held a long pipeline back
             "relay_order_waits" relay_order_waits: u64 = relay.order_waits;
+            /// Bytes written to the spill disk
+            "spill_written_bytes" spill_written_bytes: u64 = spill.written_bytes;
+            /// Reads of the spill disk, also for snapshots
+            "spill_reads" spill_reads: u64 = spill.read_count;
+            /// Pauses of a command for the spill disk
+            "spill_waits" spill_waits: u64 = spill.wait_count;
+            /// Reads of the spill disk that have held up the whole node
+            "spill_stalls" spill_stalls: u64 = spill.stall_count;
         }
     }
 }

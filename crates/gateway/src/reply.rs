@@ -105,6 +105,8 @@ pub struct Runner<'a> {
     partial: PartialReply,
     /// True if the current reply must wait for room in the account.
     is_starved: bool,
+    /// The bales for which the current reply must wait.
+    fetch: Option<kv::Fetch>,
     /// The wait that the current reply has asked for.
     wait: Option<Box<kv::ReadWait>>,
 }
@@ -139,6 +141,7 @@ impl<'a> Runner<'a> {
             transaction: None,
             partial: PartialReply::default(),
             is_starved: false,
+            fetch: None,
             wait: None,
         };
         if let Some(paused) = paused {

@@ -205,6 +205,10 @@ impl Host for GroupHost<'_> {
         }
     }
 
+    fn disk_room_bytes(&self) -> u64 {
+        self.0.store().disk_room_for_slots()
+    }
+
     fn space(&self) -> shards::Space {
         self.0.store().space_for_slots()
     }

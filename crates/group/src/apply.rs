@@ -122,8 +122,9 @@ impl Group {
     /// Ends an entry that is fully applied.
     pub fn end_entry(&mut self, index: LogIndex) {
         self.check_state(index);
+        let store = &self.machine.store;
         self.compaction
-            .note_steps(self.machine.store.applied_steps());
+            .note_steps(store.applied_steps() + store.waited_steps());
         self.consensus.applied = index;
     }
 
@@ -276,7 +277,12 @@ fn apply_records(
             }
         };
         match write(group, &command, sink) {
-            WriteOutcome::Paused => return Ok(Some(Cursor { at, writes_left })),
+            WriteOutcome::Paused => {
+                if group.machine.store.awaits_bales() {
+                    prefetch(&group.machine.store, batch);
+                }
+                return Ok(Some(Cursor { at, writes_left }));
+            }
             WriteOutcome::Done => writes_left = writes_left.map(|left| left - 1),
             WriteOutcome::Stopped => {
                 let skipped = writes_left.take().map_or(0, |left| left - 1);

@@ -207,6 +207,7 @@ impl Replay {
         }
         // A node frees deleted values when it is idle, and a replay never is.
         while self.group.machine.store.tidy() {}
+        self.group.machine.store.spill_if_short();
         self.group.begin_turn(STEPS_PER_TURN);
         if let Some((entry, cursor)) = self.paused.take() {
             let cursor = (self.group).apply_batch(&entry.payload, Some(cursor), &mut Silent);

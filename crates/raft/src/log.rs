@@ -242,7 +242,12 @@ impl Log {
 
     /// Drops the applied and durable entries up to `replicated` from the cache, except for a reserve.
     pub(crate) fn shrink_cache(&mut self, replicated: LogIndex) {
-        let unneeded = replicated.min(self.applied).min(self.durable);
+        self.drop_cached(replicated.min(self.applied));
+    }
+
+    /// Drops the durable entries up to `last` from the cache, except for a reserve.
+    pub(crate) fn drop_cached(&mut self, last: LogIndex) {
+        let unneeded = last.min(self.durable);
         while self.cache_bytes > SPARE_CACHE_BYTES
             && self.cache_first().is_some_and(|first| first <= unneeded)
             && let Some(entry) = self.cache.pop_front()

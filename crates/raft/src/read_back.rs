@@ -162,6 +162,12 @@ impl Raft {
         self.log.shrink_cache(self.log.last().index);
     }
 
+    /// Like [`Raft::release_cache`], but also frees the committed entries that wait for a paused apply.
+    #[doc(hidden)]
+    pub fn release_unapplied(&mut self) {
+        self.log.drop_cached(self.log.commit());
+    }
+
     /// Takes the next committed entries to apply, or requests them from disk.
     pub(crate) fn take_apply(&mut self) -> Vec<Entry> {
         if !self.read_back.to_apply.is_empty() {

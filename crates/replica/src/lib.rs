@@ -71,6 +71,8 @@ pub use kv::{
     Allocator, DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, SearchJobKind,
     compression, following, is_panic_caught,
 };
+#[doc(hidden)]
+pub use kv::{FileRange, Lent, SPILL_FILE_BYTES, Spill, SpillDisk, SpillHealth, SpillState};
 
 pub use apply_position::ApplyPosition;
 pub use output::Output;
@@ -79,7 +81,7 @@ pub use replica::Replica;
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
-    pub use gateway::internal::{AllMetrics, DrainTimes};
+    pub use gateway::internal::{AllMetrics, DrainTimes, SpillReport};
 }
 
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.

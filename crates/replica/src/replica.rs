@@ -101,8 +101,11 @@ impl Replica {
         }
         let (is_busy, room) = (self.is_busy(), self.group.changed_room());
         self.group.tick_health(
-            is_busy || matches!(self.stage, Stage::Resting),
-            self.gateway.receipt_wait_us(),
+            // Unlike a long command, a read of the spill disk holds up only this replica.
+            (is_busy && !self.group.store().awaits_bales()) || matches!(self.stage, Stage::Resting),
+            self.gateway
+                .receipt_wait_us()
+                .max(self.group.spill_wait_us()),
         );
         self.node().tick(is_busy, room);
         self.gateway.tick_defrag();

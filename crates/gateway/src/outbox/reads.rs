@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use buggify::Point;
+use kv::Fetch;
 use raft::{LogIndex, ReadToken};
 
 use crate::errors::Failure;
@@ -24,6 +25,10 @@ pub(crate) struct Reads {
     starved: VecDeque<Plan>,
     /// The time since which none of those has continued.
     starved_since_us: u64,
+    /// Runs whose next read waits for the spill disk, with its bales. The oldest is first.
+    fetching: VecDeque<(Plan, Fetch)>,
+    /// The bales of the last such run that has continued.
+    fetched: Option<Fetch>,
     /// Runs that found a possibly expired key, and must go through the log.
     pub(crate) for_log: Plan,
     /// The last token used.
@@ -56,7 +61,10 @@ impl Reads {
     pub(crate) fn memory(&self) -> usize {
         let waiting = self.waiting.iter().map(|it| &it.plan);
         let plans = waiting.chain(&self.begun).chain(&self.starved);
-        plans.map(Plan::memory).sum()
+        plans
+            .chain(self.fetching.iter().map(|it| &it.0))
+            .map(Plan::memory)
+            .sum()
     }
 
     /// The plan that reads of this turn are added to.
@@ -70,6 +78,7 @@ impl Reads {
             && self.waiting.is_empty()
             && self.begun.is_empty()
             && self.starved.is_empty()
+            && self.fetching.is_empty()
     }
 
     /// Returns true if this turn has reads.
@@ -193,6 +202,11 @@ impl Reads {
         !self.begun.is_empty() || self.has_new()
     }
 
+    /// Queues the rest of a confirmed run until its bales are read.
+    pub(crate) fn await_bales(&mut self, rest: Plan, fetch: Fetch) {
+        self.fetching.push_back((rest, fetch));
+    }
+
     /// Queues the rest of a run until the account has room.
     pub(crate) fn starve(&mut self, rest: Plan, now_us: u64) {
         if self.starved.is_empty() {
@@ -223,6 +237,12 @@ impl Reads {
     /// Takes a plan whose read index is at most `applied`.
     pub(crate) fn take_ready(&mut self, applied: LogIndex) -> Option<Plan> {
         let is_ready = |plan: &Plan| plan.early_index.is_none_or(|index| index <= applied);
+        self.fetched = None;
+        if let Some(ready) = self.fetching.iter().position(|it| it.1.is_ready()) {
+            let (plan, fetch) = self.fetching.remove(ready)?;
+            self.fetched = Some(fetch);
+            return Some(plan);
+        }
         if let Some(ready) = self.begun.iter().position(is_ready) {
             return self.begun.remove(ready);
         }

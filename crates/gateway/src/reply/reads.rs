@@ -214,10 +214,8 @@ impl<'a> Runner<'a> {
         if let (Some(wanted), ReadOutcome::Done) = (&wanted, outcome) {
             self.note_cover((store, &env), wanted, (spec, &command.args), length);
         }
-        if outcome == ReadOutcome::Paused && self.is_early() {
-            // Only one command can be paused. This one starts again later.
-            group.store().give_up_read();
-            outcome = ReadOutcome::DueByClock;
+        if outcome == ReadOutcome::Paused {
+            outcome = self.pause_read(store);
         }
         self.gateway.timing.end_command(
             &self.gateway.settings,
@@ -238,6 +236,24 @@ impl<'a> Runner<'a> {
             group.store(),
         );
         outcome
+    }
+
+    /// Lets a paused read start again later, if it must not or need not hold up the others.
+    #[cold]
+    fn pause_read(&mut self, store: &Store) -> ReadOutcome {
+        if store.awaits_bales() {
+            self.prefetch(store);
+        }
+        // A transaction would lose its earlier bales each time that it starts again.
+        if self.point == Point::Confirmed && self.transaction.is_none() {
+            self.fetch = store.take_waiting_read();
+        }
+        // Only one command can be paused.
+        if self.fetch.is_none() && !self.is_early() {
+            return ReadOutcome::Paused;
+        }
+        store.give_up_read();
+        ReadOutcome::DueByClock
     }
 
     /// Completes the reply at `start`, or prepares its completion.
@@ -448,6 +464,10 @@ impl<'a> Runner<'a> {
         (self.step, self.byte) = (self.begun.step, self.begun.byte);
         (self.is_in_reply, self.transaction) = (false, None);
         self.partial = PartialReply::default();
+        if let Some(fetch) = self.fetch.take() {
+            let rest = self.take_rest();
+            return self.gateway.reads.await_bales(rest, fetch);
+        }
         if std::mem::take(&mut self.is_starved) {
             let rest = self.take_rest();
             return self.gateway.reads.starve(rest, self.gateway.now.mono_us);

@@ -8,6 +8,7 @@ mod gauge;
 mod ladder;
 mod relief;
 mod sizes;
+mod spilling;
 
 use std::collections::BTreeMap;
 
@@ -66,6 +67,9 @@ pub(crate) struct Memories {
     /// A limit for the bytes of this node's unapplied writes. The count misses their memory.
     window_bytes: Option<usize>,
     holds_producers: bool,
+    pauses_apply: bool,
+    /// True if the node spills or is short of memory. Entries that wait for apply then stay on the disk.
+    spares_cache: bool,
     /// The last tick in which producers could write.
     admitted_us: u64,
     /// The last tick in which the log had room.
@@ -106,7 +110,22 @@ impl Group {
     /// Returns true if writes that can add data must wait for a later tick.
     #[inline]
     pub fn holds_producers(&self) -> bool {
-        self.memories.holds_producers
+        self.memories.holds_producers || self.awaits_room()
+    }
+
+    /// Returns true if no further entry may begin before the next sample, because this node is freeing memory.
+    #[doc(hidden)]
+    #[inline]
+    pub fn pauses_apply(&self) -> bool {
+        self.memories.pauses_apply
+    }
+
+    /// Keeps the entries behind a paused apply from filling a scarce memory.
+    #[doc(hidden)]
+    pub fn release_unapplied(&mut self) {
+        if self.memories.spares_cache {
+            self.raft.release_unapplied();
+        }
     }
 
     pub(super) fn tick_producers(&mut self) {
@@ -149,7 +168,10 @@ impl Group {
         elapsed_us >= SAMPLE_INTERVAL_US
             || (elapsed_us >= HOLD_US && self.machine.store.relief().holds_producers)
             || last.leader != (self.consensus.term, self.consensus.leader)
-            || (has_worked() && may_have_filled())
+            || self.pauses_apply() || self.awaits_room()
+// The others use up the room of a member that lags.
+|| (self.spills() && self.consensus.applied < self.consensus.commit)
+|| (has_worked() && may_have_filled())
     }
 
     /// Like [`Group::climb_ladder`], for a caller that knows only the size of the process.
@@ -166,22 +188,16 @@ impl Group {
         is_compacting: bool,
     ) {
         let (store, consensus) = (&self.machine.store, &self.consensus);
-        let data_bytes = store.data_bytes();
-        let resident_bytes = Some(sample.resident_bytes).filter(|bytes| *bytes > 0);
-        let held_bytes = held_bytes.or(resident_bytes).unwrap_or(u64::MAX);
-        let indexes = store.index_totals();
-        let holdings = Holdings {
-            data_bytes,
-            evictable_bytes: store.evictable_bytes().unwrap_or(0),
-            promised_bytes: store.filled_bytes_min().saturating_sub(held_bytes),
-            wanted_bytes: indexes.wanted_bytes,
-            queued_bytes: indexes.queued_bytes,
-            is_compacting,
-            writes_snapshot: self.compaction().is_running(),
-        };
+        let holdings = self.holdings(sample, held_bytes, is_compacting);
+        let data_bytes = holdings.data_bytes;
         let rung = self.memories.ladder.climb(sample, holdings);
         if rung.pressure >= Pressure::Drop {
             store.drop_disposable(self.due_ms());
+        }
+        self.memories.pauses_apply = rung.pauses_apply;
+        self.memories.spares_cache =
+            rung.pressure >= Pressure::Drop || (holdings.spills && sample.calls_for_spilling());
+        if self.memories.spares_cache {
             self.raft.release_cache();
         }
         let bytes = rung.room_bytes;
@@ -204,10 +220,14 @@ impl Group {
         }
         let window = |room: u64| (room.min(bytes) / parts).max(WINDOW_BYTES_MIN) as usize;
         self.memories.window_bytes = store.memory_room().map(window);
-        // A member that lags has not paid for the leader's data yet. Its last report stays in force.
+        // A member that lags has not paid for the leader's data yet. Its last report stays in force,
+        // unless that data can spill.
         let is_current = consensus.applied >= consensus.commit && !self.is_emptied();
         let is_current = is_current || self.raft.is_leader();
-        if is_current || rung.pressure >= Pressure::Hold {
+        if store.uses_bales() {
+            self.machine.store.set_spare_memory(rung.spare_bytes);
+        }
+        if is_current || holdings.spills || rung.pressure >= Pressure::Hold {
             self.report_room(bytes);
             if self.machine.feature_level() >= levels::RELIEF {
                 let demand = self.fit_smallest_member(rung.demand, sample, holdings);
@@ -217,16 +237,49 @@ impl Group {
         }
     }
 
+    fn holdings(
+        &self,
+        sample: MemorySample,
+        held_bytes: Option<u64>,
+        is_compacting: bool,
+    ) -> Holdings {
+        let (store, indexes) = (self.store(), self.store().index_totals());
+        let resident_bytes = Some(sample.resident_bytes).filter(|bytes| *bytes > 0);
+        let held_bytes = held_bytes.or(resident_bytes).unwrap_or(u64::MAX);
+        // After `spill no`, the bales count as promised, because they will return.
+        let spilled_bytes = store.spilled_bytes() * u64::from(self.spills());
+        let spills = self.spills() && store.spill().health().state.takes_writes();
+        let has_clients = self.raft.is_leader() && self.raft.has_applied_current_term();
+        Holdings {
+            data_bytes: store.data_bytes(),
+            evictable_bytes: store.evictable_bytes().unwrap_or(0),
+            promised_bytes: store
+                .filled_bytes_min()
+                .saturating_sub(held_bytes.saturating_add(spilled_bytes)),
+            wanted_bytes: indexes.wanted_bytes,
+            queued_bytes: indexes.queued_bytes,
+            is_compacting,
+            writes_snapshot: self.compaction().is_running(),
+            spilled_bytes,
+            spills,
+            can_spill_more: spills && store.can_spill_more(),
+            catches_up: !has_clients,
+        }
+    }
+
     /// As the leader, limits a demand to the growth that the smallest member's memory would allow.
     fn fit_smallest_member(
-        &mut self,
+        &self,
         demand: Demand,
         sample: MemorySample,
         holdings: Holdings,
     ) -> Demand {
         match (self.memories.sizes).smallest(|id| self.members.contains_key(id)) {
             Some(bytes)
-                if self.raft.is_leader() && sample.is_in_force() && bytes < sample.total_bytes =>
+                if self.raft.is_leader()
+                    && !holdings.spills
+                    && sample.is_in_force()
+                    && bytes < sample.total_bytes =>
             {
                 demand.at_most(ladder::growth_bytes_max(sample.within(bytes), holdings))
             }
@@ -234,10 +287,10 @@ impl Group {
         }
     }
 
-    /// In a cache, tells the other members the size of this node's memory.
+    /// In a cache or a store that spills, tells the other members the size of this node's memory.
     fn announce_size(&mut self, sample: MemorySample) {
         let bytes = sample.is_in_force().then_some(sample.total_bytes);
-        if self.machine.store.evictable_bytes().is_some()
+        if (self.spills() || self.machine.store.evictable_bytes().is_some())
             && self.memories.sizes.begin_announcement(self.now.mono_us)
         {
             let notice = Notice::MemorySize(bytes.unwrap_or(u64::MAX));
@@ -349,12 +402,14 @@ impl Group {
         let data_bytes = store.data_bytes();
         let rooms = reports.values().map(|(room, _)| *room);
         let least = rooms.min_by_key(|room| (room.left(data_bytes), room.bytes))?;
-        replaces(
-            least,
-            store.measured_room(),
-            data_bytes,
-            self.has_all_reports(),
-        )
+        let renews = self.awaits_room() && !spilling::needs_renewal(least, data_bytes);
+        (renews
+            || replaces(
+                least,
+                store.measured_room(),
+                data_bytes,
+                self.has_all_reports(),
+            ))
         .then_some(least)
     }
 }

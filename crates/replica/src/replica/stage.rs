@@ -59,7 +59,7 @@ impl Replica {
                 false => STEPS_PER_TURN,
                 true => STEPS_PER_SHORT_TURN,
             });
-        if matches!(self.stage, Stage::Ready) {
+        if matches!(self.stage, Stage::Ready) && self.unapplied.is_empty() {
             return;
         }
         match std::mem::replace(&mut self.stage, Stage::Ready) {

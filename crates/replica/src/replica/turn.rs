@@ -60,6 +60,10 @@ impl Replica {
         if !self.is_busy() {
             self.gateway.send_invalidations();
         }
+        self.group.step_spilling();
+        if self.is_busy() || !self.unapplied.is_empty() {
+            self.group.release_unapplied();
+        }
         if self.has_whole_state() {
             output.snapshot = self.group.cut_snapshot();
         }
@@ -104,13 +108,15 @@ impl Replica {
 
     /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
-        if self.group.is_emptied() {
+        if self.group.is_emptied() || self.group.store().awaits_bales() {
             return self.gateway.has_work_besides_reads();
         }
         self.gateway.has_work()
             || match self.stage {
                 Stage::Ready => {
-                    self.gateway.has_shard_work() || self.group.store().has_search_work()
+                    self.gateway.has_shard_work()
+                        || self.group.store().has_search_work()
+                        || self.group.store().has_spill_work()
                 }
                 Stage::Entry { .. } | Stage::Reads(..) => !self.group.awaits_verdict(),
                 Stage::Resting => true,
@@ -216,6 +222,7 @@ impl Replica {
     pub(super) fn apply_entries(&mut self) {
         while matches!(self.stage, Stage::Ready)
             && !self.group.is_emptied()
+            && !self.group.pauses_apply()
             && let Some(mut entry) = self.unapplied.pop_front()
         {
             self.apply_position.begin(entry.id.index);

@@ -30,7 +30,11 @@ impl RoomNotes {
         peers: &Peers,
         stored: &dyn Stored,
     ) {
-        let (state, space) = (turn.state, turn.host.space());
+        let (state, mut space) = (turn.state, turn.host.space());
+        // A bundle arrives whole, so only real memory counts.
+        space.memory_room_bytes = space
+            .memory_room_bytes
+            .saturating_sub(turn.host.disk_room_bytes());
         let homes = || {
             let shards = state.roster().shards().map(|(number, _)| number);
             shards.filter(|it| Some(*it) != state.number())

@@ -35,6 +35,12 @@ pub trait Host {
         false
     }
 
+    /// Returns the part of [`Space::memory_room_bytes`] that is room on a spill disk.
+    #[doc(hidden)]
+    fn disk_room_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the sizes that decide whether another shard's keys fit here.
     fn space(&self) -> Space {
         let figures = self.local().figures;

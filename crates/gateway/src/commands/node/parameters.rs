@@ -180,7 +180,12 @@ impl Parameter {
                 }
             }
             Kind::Shared(setting) => {
-                setting.parse(text)?;
+                let ends_spilling = setting.parse(text)? == 0 && setting.name == kv::SPILL.name;
+                if ends_spilling
+                    && let mib @ 1.. = node.group.bytes_lacking_without_spill().div_ceil(1 << 20)
+                {
+                    return Err(format!("a member lacks {mib} MiB of memory for the data, so nothing was changed; delete data or add memory first").into());
+                }
             }
         }
         Ok(())
@@ -286,6 +291,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     ),
     hint("client-query-buffer-limit", "1073741824", Unit::Bytes),
     shared(&kv::CLOCK_LAG_MAX),
+    shared(&kv::SPILL),
     fixed("cluster-announce-ip", announced_host),
     fixed("cluster-announce-port", announced_port),
     fixed("cluster-enabled", |node| {

@@ -4,6 +4,9 @@
 const RESERVE_BYTES_MIN: u64 = 64 << 20;
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
+/// Spilling keeps this many reserves free, which is above every step of the ladder.
+pub(super) const SPILL_RESERVES: u64 = 3;
+
 /// The memory that the machine, the cgroups and the resource limits leave to this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemorySample {
@@ -19,6 +22,12 @@ pub struct MemorySample {
 }
 
 impl MemorySample {
+    /// Returns true if a store that spills should move data to its disk.
+    #[doc(hidden)]
+    pub fn calls_for_spilling(self) -> bool {
+        self.is_in_force() && self.free_bytes < SPILL_RESERVES * self.reserve_bytes()
+    }
+
     /// Returns the sample as it would be after the process had filled this many more bytes.
     pub(super) fn with_promised(self, bytes: u64) -> MemorySample {
         MemorySample {
@@ -56,15 +65,19 @@ pub(super) struct Gauge {
     peak_data_bytes: u64,
     /// The resident size at that time.
     peak_resident_bytes: u64,
+    /// The gaps that deletions and spilling had left in the process at the last sample.
+    pub(super) gap_bytes: u64,
 }
 
 impl Gauge {
     /// Returns the memory that new data can use, including the reserve.
     pub(super) fn usable_bytes(&mut self, sample: MemorySample, data_bytes: u64) -> u64 {
         let reserve = sample.reserve_bytes();
-        let reusable = self.reusable_bytes(sample.resident_bytes, data_bytes, reserve);
+        self.gap_bytes = self.reusable_bytes(sample.resident_bytes, data_bytes, reserve);
         // The allocator may be unable to reuse its memory, so half of the reserve must be really free.
-        sample.free_bytes.saturating_add(reusable.min(reserve / 2))
+        sample
+            .free_bytes
+            .saturating_add(self.gap_bytes.min(reserve / 2))
     }
 
     /// Estimates the memory that deletions have freed inside the process. The allocator returns only

@@ -2,12 +2,14 @@
 //!
 //! Growth is refused a little above the reserve. The *margin* lies above that point: a cache evicts to keep
 //! it free, and producers are held back in its lower half. The steps that cost no data come earlier still.
+//!
+//! Spilling comes before all of them, and is the ordinary state of its node. So it is no [`Pressure`].
 
 use kv::MemoryRoom;
 
 use crate::notice::Demand;
 
-use super::gauge::{Gauge, MemorySample};
+use super::gauge::{Gauge, MemorySample, SPILL_RESERVES};
 
 /// The last step that a node's memory calls for. Each includes the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +59,13 @@ pub(super) struct Holdings {
     pub(super) queued_bytes: u64,
     pub(super) is_compacting: bool,
     pub(super) writes_snapshot: bool,
+    /// The part of the data that takes no memory, because it is compressed or on the disk.
+    pub(super) spilled_bytes: u64,
+    /// True if new data can go to the disk, and true if some of the present data still can.
+    pub(super) spills: bool,
+    pub(super) can_spill_more: bool,
+    /// True if the node follows or replays, so that a refusal of clients may not slow its entries.
+    pub(super) catches_up: bool,
 }
 
 /// The outcome of a sample.
@@ -66,6 +75,10 @@ pub(super) struct Rung {
     /// The bytes by which the count may grow. A counted byte takes up to two of memory.
     pub(super) room_bytes: u64,
     pub(super) demand: Demand,
+    /// The memory that the data may take before it spills. It is negative if that much must spill now.
+    pub(super) spare_bytes: i64,
+    /// True if apply must wait for work that is freeing memory.
+    pub(super) pauses_apply: bool,
 }
 
 #[derive(Debug, Default)]
@@ -74,6 +87,8 @@ pub(super) struct Ladder {
     pressure: Pressure,
     /// The size of the data when evictions last freed their memory at once.
     settled_bytes: u64,
+    /// The size of the process at the last sample without a snapshot.
+    plain_resident_bytes: u64,
 }
 
 impl Ladder {
@@ -89,13 +104,25 @@ impl Ladder {
                 pressure: Pressure::None,
                 room_bytes: MemoryRoom::UNLIMITED_BYTES,
                 demand: Demand::NONE,
+                spare_bytes: i64::MAX,
+                pauses_apply: false,
             };
         }
+        let is_outrun = self.is_outrun(sample, holdings);
         let sample = sample.with_promised(holdings.promised_bytes);
-        let usable = self.gauge.usable_bytes(sample, holdings.data_bytes);
+        let measured = self.gauge.usable_bytes(
+            sample,
+            holdings.data_bytes.saturating_sub(holdings.spilled_bytes),
+        );
         let was_full = self.pressure >= Pressure::Refuse;
         let (full_at, margin) = thresholds(reserve, was_full, holdings);
         let goal = (full_at + margin).saturating_add(holdings.wanted_bytes);
+        // This node waits for its own disk, and asks nothing of the cluster unless it is full already.
+        let awaits_disk = holdings.can_spill_more && measured < full_at + margin;
+        let usable = match holdings.can_spill_more && measured > full_at {
+            true => measured.max(goal),
+            false => measured,
+        };
         let steps = [
             (Pressure::Unload, usable <= reserve / 4 * 3),
             (Pressure::Refuse, usable <= full_at),
@@ -111,6 +138,45 @@ impl Ladder {
         if is_full != was_full {
             log_change(is_full, sample, holdings);
         }
+        // New data fills the gaps. If it does not, they stop counting before the costly steps begin.
+        let kept_bytes = match pressure {
+            Pressure::None | Pressure::Compact => {
+                sample.free_bytes.saturating_add(self.gauge.gap_bytes)
+            }
+            _ => measured,
+        };
+        let wanted_bytes = (SPILL_RESERVES * reserve).saturating_add(holdings.wanted_bytes);
+        Rung {
+            pressure,
+            room_bytes: if is_full { 0 } else { (usable - reserve) / 2 },
+            demand: self.demand(usable, (full_at, margin, goal), holdings),
+            spare_bytes: 0_i64
+                .saturating_add_unsigned(kept_bytes)
+                .saturating_sub_unsigned(wanted_bytes),
+            pauses_apply: awaits_disk || is_outrun,
+        }
+    }
+
+    /// Returns true if catching up is using the reserve, for copies or gaps that will soon be freed.
+    fn is_outrun(&mut self, sample: MemorySample, holdings: Holdings) -> bool {
+        let reserve = sample.reserve_bytes();
+        if !holdings.writes_snapshot {
+            self.plain_resident_bytes = sample.resident_bytes;
+        }
+        let has_copies = sample.resident_bytes > self.plain_resident_bytes + reserve / 8;
+        holdings.catches_up
+            && sample.free_bytes <= reserve / 4 * 3
+            && (has_copies || holdings.is_compacting)
+    }
+
+    /// Returns the eviction and the delays that the present step calls for.
+    fn demand(
+        &mut self,
+        usable: u64,
+        (full_at, margin, goal): (u64, u64, u64),
+        holdings: Holdings,
+    ) -> Demand {
+        let (pressure, is_full) = (self.pressure, self.pressure >= Pressure::Refuse);
         // Other processes may have taken more than all evictions could give back.
         let can_evict = holdings.evictable_bytes > full_at.saturating_sub(usable);
         // A snapshot or a lagging index keeps evicted keys alive, so their effect shows only later.
@@ -124,8 +190,9 @@ impl Ladder {
         let waits = (frees_soon && pressure < Pressure::Hold)
             || holdings.data_bytes < self.settled_bytes / 4 * 3;
         let growth_bytes = match usable.checked_sub(goal) {
+            Some(_) if holdings.spills => return Demand::NONE,
             Some(bytes) => i128::from(bytes / 2),
-            None if can_evict && !waits => -i128::from(goal - usable),
+            None if can_evict && !waits && !holdings.can_spill_more => -i128::from(goal - usable),
             None => 0,
         };
         // A backlog turns into more of its index, so it must not grow until the last moment.
@@ -134,12 +201,8 @@ impl Ladder {
         } else {
             Pressure::Hold
         };
-        let is_freeing = can_evict || (frees_soon && !is_full);
-        Rung {
-            pressure,
-            room_bytes: if is_full { 0 } else { (usable - reserve) / 2 },
-            demand: Demand::new(growth_bytes, pressure >= held_from && is_freeing),
-        }
+        let is_freeing = can_evict || holdings.can_spill_more || (frees_soon && !is_full);
+        Demand::new(growth_bytes, pressure >= held_from && is_freeing)
     }
 }
 

@@ -30,9 +30,9 @@ impl Sizes {
         self.peers.insert(from, bytes);
     }
 
-    /// Forgets the peers that were removed, and returns the smallest size of the others.
-    pub(super) fn smallest(&mut self, is_member: impl Fn(&NodeId) -> bool) -> Option<u64> {
-        self.peers.retain(|id, _| is_member(id));
-        self.peers.values().copied().min()
+    /// Returns the smallest size of the peers that are still members.
+    pub(super) fn smallest(&self, is_member: impl Fn(&NodeId) -> bool) -> Option<u64> {
+        let members = self.peers.iter().filter(|(id, _)| is_member(id));
+        members.map(|(_, bytes)| *bytes).min()
     }
 }

@@ -1,0 +1,65 @@
+//! The part of spilling that concerns the group: its turns, the node's health, and the room in the log.
+
+use kv::{MemoryRoom, SPILL};
+
+use super::Pressure;
+use crate::group::Group;
+
+#[doc(hidden)]
+impl Group {
+    /// Does a short step of spilling, unless a command is paused. It changes no state.
+    #[inline]
+    pub fn step_spilling(&mut self) {
+        if self.machine.store.uses_bales() {
+            let has_room = self.pressure() < Pressure::Hold;
+            self.machine.store.step_spilling(has_room);
+        }
+    }
+
+    /// Returns the time for which clients may have waited for the spill disk.
+    pub fn spill_wait_us(&self) -> u64 {
+        if !self.store().uses_bales() {
+            return 0;
+        }
+        let health = self.store().spill().health();
+        (health.read_wait_us).max(health.write_wait_us * u64::from(self.pauses_apply()))
+    }
+
+    /// Returns the memory that the smallest member would lack without bales, if its other memory is like this node's.
+    pub fn bytes_lacking_without_spill(&self) -> u64 {
+        let (baled_bytes, sample) = (self.store().baled_bytes(), self.memory_sample());
+        let Some(sample) = sample.filter(|it| it.is_in_force() && self.spills()) else {
+            return 0;
+        };
+        let smallest = self
+            .memories
+            .sizes
+            .smallest(|id| self.members.contains_key(id));
+        let is_smallest = smallest.is_none_or(|bytes| bytes >= sample.total_bytes);
+        if baled_bytes == 0 && is_smallest {
+            return 0;
+        }
+        let freed_bytes = self.store().spill().figures().memory_bytes;
+        // Loose data takes about a quarter more than it counts.
+        let needed_bytes =
+            sample.resident_bytes + baled_bytes / 4 * 5 + sample.reserve_bytes() / 2 * 3;
+        let own_bytes = sample.resident_bytes + sample.free_bytes;
+        needed_bytes.saturating_sub(own_bytes.min(smallest.unwrap_or(u64::MAX)) + freed_bytes)
+    }
+
+    pub(super) fn spills(&self) -> bool {
+        self.store().setting(&SPILL) != 0
+    }
+
+    /// Returns true if producers must wait for a new room. Spilling renews it, so no write need be refused.
+    #[inline]
+    pub(super) fn awaits_room(&self) -> bool {
+        let is_used = |room| needs_renewal(room, self.store().data_bytes());
+        self.spills() && self.store().measured_room().is_some_and(is_used)
+    }
+}
+
+/// Returns true if little more is left of a room than the half that the gateways' unapplied writes can use.
+pub(super) fn needs_renewal(room: MemoryRoom, data_bytes: u64) -> bool {
+    room.left(data_bytes) < room.bytes / 8 * 5
+}
