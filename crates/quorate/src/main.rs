@@ -146,6 +146,9 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),
     };
+    // A tool may load the snapshot of a cluster whose data exceeds the memory. A node has a directory of its own.
+    let spill = server::SpillDirectory::temporary();
+    let _lent = spill.lend();
     let outcome = match arguments.command {
         Command::Serve(arguments) => {
             allocator::prepare_for_serving();

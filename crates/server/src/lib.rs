@@ -63,6 +63,7 @@ mod reactor;
 mod release;
 mod server;
 mod snapshots;
+mod spill;
 
 pub use self::archive::own_objects;
 pub use config::Config;
@@ -85,6 +86,8 @@ pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_certificate_files, is_running};
 pub use snapshots::{ParallelLoader, SnapshotStartError};
+#[doc(hidden)]
+pub use spill::SpillDirectory;
 
 /// The only Raft group. Messages and records name it so that later releases can add more.
 pub const GROUP: raft::GroupId = raft::GroupId(1);

@@ -49,6 +49,7 @@ cluster_value!(RedisMode, "redis-mode", <String as Value>::parse);
 cluster_value!(Confirmation, "confirm-blocking-pops", yes_or_no);
 cluster_value!(PipelineOrder, "pipeline-order", <String as Value>::parse);
 cluster_value!(ReadLease, "read-lease", <String as Value>::parse);
+cluster_value!(Spilling, "spill", yes_or_no);
 cluster_value!(Splitting, "split-commands", switch_or_word);
 
 fn switch_or_word(text: &str) -> Result<String, String> {
@@ -87,6 +88,7 @@ impl Config {
             self.confirm_blocking_pops.as_ref().map(|it| &it.1),
             self.pipeline_order.as_ref().map(|it| &it.1),
             self.read_lease.as_ref().map(|it| &it.1),
+            self.spill.as_ref().map(|it| &it.1),
             self.split_commands.as_ref().map(|it| &it.1),
         ];
         settings.into_iter().flatten().cloned().collect()

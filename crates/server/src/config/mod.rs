@@ -41,6 +41,8 @@ use std::{
 
 use replica::FeatureLevels;
 
+#[doc(hidden)]
+pub use self::cluster::Spilling;
 use self::table::settings;
 pub use self::{
     archive::Keep,
@@ -186,6 +188,14 @@ settings! {
     /// Free memory that this node keeps. When it has less, the cluster refuses new data. The default
     /// is a tenth of the memory, from 64MiB to 1GiB; 0 turns the check off.
     "memory-reserve" memory_reserve: Option<ByteSize>, "SIZE", "";
+
+    /// Compresses long lists and streams, and moves them and rarely used values to disk when memory is
+    /// short (no unless set). It is a setting of the cluster.
+    "spill" spill: Option<Spilling>, "yes|no", "";
+
+    /// Directory for that data, best on a local SSD. It need not outlast the process. Not set: `spill`
+    /// in `data-dir`.
+    "spill-dir" spill_dir: Option<PathBuf>, "PATH", "";
 
     /// Limit for the data of the cluster; 0 for none. Use about 60 % of a node's memory. Like all
     /// settings of the cluster, it takes effect when it has changed and this node leads.

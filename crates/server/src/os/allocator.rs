@@ -16,3 +16,11 @@ pub(crate) fn lend(replica: &mut Replica) {
         replica.set_allocator(*allocator);
     }
 }
+
+/// Starts to return free memory to the system.
+pub(crate) fn purge() {
+    if let Some(allocator) = ALLOCATOR.get() {
+        allocator.collect();
+        allocator.purge();
+    }
+}

@@ -97,6 +97,10 @@ impl Stopper {
         self.waker.wake()
     }
 
+    pub(crate) fn waker(&self) -> Arc<Waker> {
+        Arc::clone(&self.waker)
+    }
+
     fn is_wanted(&self) -> bool {
         self.wanted.load(Ordering::Relaxed)
     }
@@ -563,7 +567,9 @@ impl Reactor {
             self.parts
                 .replica
                 .set_clients_possible(descriptors::clients_possible());
-            self.memory_warning.check(&metrics);
+            if !self.parts.replica.group().store().uses_bales() {
+                self.memory_warning.check(&metrics);
+            }
             let links = self.parts.peers.link_statistics();
             self.parts.replica.set_link_queue(links.queued_bytes);
             for peer in self.parts.peers.statistics() {

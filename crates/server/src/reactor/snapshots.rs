@@ -144,9 +144,10 @@ impl Reactor {
         // No snapshot frees the log that waits for the archive, so a slow store must not hurry them.
         let held_bytes = replica.archive_status().map_or(0, |it| it.held_bytes);
         let log_bytes = disk.log_bytes().saturating_sub(held_bytes);
+        let store = replica.group().store();
         let memory = Memory {
             resident_bytes: self.host.rss_bytes,
-            data_bytes: replica.metrics().data_bytes,
+            data_bytes: store.data_bytes().saturating_sub(store.spilled_bytes()),
             is_short: replica.group().pressure() >= replica::Pressure::Compact,
         };
         snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes, memory);

@@ -57,6 +57,7 @@ use crate::ports::listener::{self, Listener, LocalListener};
 use crate::ports::tls::{CertificateMetrics, NodeTls, Renewal};
 use crate::reactor::{Clients, Copies, IoThreads, Parts, Reactor, Searches, Stopper};
 use crate::snapshots::{SnapshotSettings, Snapshots};
+use crate::spill::SpillDirectory;
 use crate::status::progress;
 use crate::status::{Observer, Published};
 use crate::{GROUP, VERSION};
@@ -129,6 +130,7 @@ pub struct Server {
     direct_addrs: Vec<SocketAddr>,
     admin_addrs: Vec<SocketAddr>,
     _crash_marker: Option<CrashMarker>,
+    spill: SpillDirectory,
     /// Locked until the node has stopped.
     data_dir: DataDir,
     _admin: Option<Admin>,
@@ -156,6 +158,7 @@ struct Figures {
 struct Run {
     identity: Identity,
     data_dir: DataDir,
+    spill: SpillDirectory,
     directory_id: u64,
     /// Taken when the connections to peers begin.
     known_peers: Option<KnownPeers>,
@@ -218,6 +221,7 @@ impl Server {
         let admin_addrs = addresses(&bound.admin)?;
 
         let (mut run, storage) = Run::open(config, options.vfs.take(), &bound, &figures)?;
+        let _lent = run.spill.lend();
         let restored = run.restore(config, storage, &bound)?;
         let crash_marker = run.has_real_files.then(|| {
             let replica = &restored.replica;
@@ -252,6 +256,7 @@ impl Server {
             direct_addrs,
             admin_addrs,
             _crash_marker: crash_marker.flatten(),
+            spill: run.spill,
             data_dir: run.data_dir,
             _admin: admin,
         })
@@ -262,6 +267,8 @@ impl Server {
     /// # Errors
     /// If the node cannot continue. With [`OnFailure::Exit`], a disk that fails ends the process instead.
     pub fn run(mut self) -> Result<(), ServeError> {
+        let _lent = self.spill.lend();
+        self.spill.serve(self.stopper.waker());
         let result = self.reactor.run();
         mark_if_final(&mut self.data_dir, result)
     }
@@ -321,6 +328,8 @@ impl Run {
         let mut data_dir = DataDir::open(Arc::new(vfs.clone()), path, cluster.0, node.0)?;
         let drawn = Drawn::new()?;
         let mut run = Run {
+            spill: SpillDirectory::open(config)
+                .map_err(ServeError::system("use the spill directory"))?,
             identity,
             directory_id: data_dir.directory_id(drawn.directory)?,
             known_peers: data_dir.take_known_peers(),
@@ -329,6 +338,7 @@ impl Run {
             has_real_files,
             listens: false,
         };
+        let _lent = run.spill.lend();
         let opened = open_storage(config, &vfs, &mut run, bound, &figures.published);
         let mut storage = mark_if_final(&mut run.data_dir, opened)?;
         let identity = &run.identity;

@@ -547,9 +547,13 @@ impl Snapshots {
             received_bytes: Arc::clone(&self.received_bytes),
             working_interval: receive::WORKING_INTERVAL,
         };
+        let spill = replica::Spill::current();
         let thread = thread::Builder::new()
             .name("snapshot-from".into())
-            .spawn(move || queue.iter().for_each(|arrival| receiving.serve(arrival)))?;
+            .spawn(move || {
+                let _lent = spill.lend();
+                queue.iter().for_each(|arrival| receiving.serve(arrival));
+            })?;
         self.receiver = Some(thread);
         Ok(arrivals)
     }

@@ -79,6 +79,7 @@ impl Status {
                 &memory::COLUMNS,
                 self.memory_rows(),
             ),
+            list("Spilled data", &super::spill::COLUMNS, self.spill_rows()),
             self.splits_list(),
             list(
                 "Slowest commands of the last 5 minutes",

@@ -17,16 +17,22 @@ impl Status {
         reports.max_by_key(|it| (it.pressure_step, it.total_bytes()))
     }
 
-    /// Returns a row for each of these nodes, and one for the fullest node of each other shard.
     pub(super) fn memory_rows(&self) -> Vec<Vec<String>> {
+        self.memory_reports()
+            .map(|(name, it)| cells(name, it))
+            .collect()
+    }
+
+    /// Returns the name and the report of each of these nodes, and of the fullest node of each other shard.
+    pub(super) fn memory_reports(&self) -> impl Iterator<Item = (String, &MemoryReport)> {
         let own = self
             .nodes()
-            .filter_map(|it| Some(cells(it.id.to_string(), it.status.memory.as_ref()?)));
+            .filter_map(|it| Some((it.id.to_string(), it.status.memory.as_ref()?)));
         let others = self.other_shards().filter_map(|it| {
             let report = it.current_vitals()?.accounts.as_ref()?;
-            Some(cells(format!("shard {}", it.number), report))
+            Some((format!("shard {}", it.number), report))
         });
-        own.chain(others).collect()
+        own.chain(others)
     }
 }
 
@@ -42,6 +48,9 @@ pub(super) fn to_json(report: &MemoryReport) -> Value {
     let mut json = json!({"limit_bytes": limit_bytes(report), "pressure": report.pressure});
     for (name, bytes) in report.accounts() {
         json[format!("{name}_bytes")] = bytes.into();
+    }
+    if report.spill.is_on() {
+        json["spill"] = super::spill::to_json(&report.spill);
     }
     json
 }

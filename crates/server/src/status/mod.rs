@@ -13,7 +13,7 @@
 //! | `load`, `slowest`, `history` | sample counters that exist anyway, so a command costs no more |
 //! | `events`, `journal` | find and keep the events |
 //! | `writes`, `health`, `problems`, `totals` | judge the rows, and add them up |
-//! | `text`, `json`, `page`, `lists`, `memory` | show them |
+//! | `text`, `json`, `page`, `lists`, `memory`, `spill` | show them |
 //! | `shards` | does all that for the other shards |
 
 mod archive_info;
@@ -37,6 +37,7 @@ pub(crate) mod progress;
 mod published;
 mod shards;
 mod slowest;
+mod spill;
 mod splits;
 mod text;
 mod totals;

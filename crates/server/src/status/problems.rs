@@ -75,6 +75,7 @@ impl Status {
             problems.extend(differences(node));
             problems.extend(full_disk(node).or_else(|| low_disk(node)));
             problems.extend(full_memory(node));
+            problems.extend(super::spill::problem(node));
             problems.extend(super::indexes::problems(node));
             problems.extend(damage(node));
             problems.extend(failed_snapshot(node));

@@ -1,0 +1,108 @@
+//! The spill files of one process. They need no recovery, because each start deletes them.
+
+use std::io::{self, IoSlice};
+use std::path::PathBuf;
+
+use replica::{FileRange, SPILL_FILE_BYTES};
+use vfs::{File, StdVfs, Vfs};
+
+const EXTENSION: &str = "spill";
+
+/// An empty file that tells the next process that this one has lost a block.
+const DAMAGED_NAME: &str = "DAMAGED";
+
+/// Fills the last page of a block, so that the kernel need not read that page first.
+static PADDING: [u8; 4096] = [0; 4096];
+
+#[derive(Debug)]
+pub(super) struct Files {
+    pub(super) directory: PathBuf,
+    /// The space that a new file must leave to others.
+    pub(super) kept_bytes: u64,
+}
+
+impl Files {
+    /// Removes the files of an earlier process, and no others. Returns true if that process has found damage.
+    pub(super) fn clear(&self) -> io::Result<bool> {
+        let names = match StdVfs.list(&self.directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            names => names?,
+        };
+        for name in &names {
+            let path = self.directory.join(name);
+            if name == DAMAGED_NAME || path.extension().is_some_and(|it| it == EXTENSION) {
+                StdVfs.remove(&path)?;
+            }
+        }
+        Ok(names.iter().any(|name| name == DAMAGED_NAME))
+    }
+
+    /// Writes and syncs blocks. Without the sync, they would stay in the memory of the kernel, and a failure would
+    /// show only after their bales have left ours.
+    pub(super) fn write(&self, blocks: &[(FileRange, &[u8])]) -> io::Result<()> {
+        let mut blocks = blocks.to_vec();
+        blocks.sort_by_key(|(range, _)| (range.file, range.offset));
+        for of_file in blocks.chunk_by(|left, right| left.0.file == right.0.file) {
+            let mut file = self.open_or_create(of_file[0].0.file)?;
+            for run in of_file
+                .chunk_by(|left, right| left.0.offset + left.0.page_bytes() == right.0.offset)
+            {
+                let parts = run.iter().flat_map(|(range, block)| {
+                    [
+                        *block,
+                        &PADDING[..range.page_bytes() as usize - block.len()],
+                    ]
+                });
+                file.write_all_vectored_at(
+                    run[0].0.offset.into(),
+                    &mut Vec::from_iter(parts.map(IoSlice::new)),
+                )?;
+            }
+            file.sync_data()?;
+            file.forget_cached(0, SPILL_FILE_BYTES as u64)?;
+        }
+        Ok(())
+    }
+
+    /// Opens the file for this read alone, so that large data takes no descriptors from clients.
+    pub(super) fn read(&self, range: FileRange) -> io::Result<Vec<u8>> {
+        let mut block = vec![0; range.length as usize];
+        let file = StdVfs.open_uncached(&self.path(range.file))?;
+        match file.read_full_at(range.offset.into(), &mut block)? == block.len() {
+            true => Ok(block),
+            false => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+
+    pub(super) fn remove(&self, file: u32) {
+        // A file that stays is used again, or removed at the next start.
+        let _ = StdVfs.remove(&self.path(file));
+    }
+
+    pub(super) fn note_damage(&self) {
+        // The log has the same news.
+        let _ = StdVfs.create(&self.directory.join(DAMAGED_NAME));
+    }
+
+    /// Returns the space that further files may take.
+    pub(super) fn free_bytes(&self) -> io::Result<u64> {
+        StdVfs.create_dir_all(&self.directory)?;
+        Ok(StdVfs
+            .free_bytes(&self.directory)?
+            .saturating_sub(self.kept_bytes))
+    }
+
+    pub(super) fn path(&self, file: u32) -> PathBuf {
+        self.directory.join(format!("{file}.{EXTENSION}"))
+    }
+
+    fn open_or_create(&self, file: u32) -> io::Result<Box<dyn File>> {
+        match StdVfs.open(&self.path(file)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => match self.free_bytes()? {
+                0 => Err(io::ErrorKind::StorageFull.into()),
+                _ => StdVfs.create(&self.path(file)),
+            },
+            opened => opened,
+        }
+    }
+}

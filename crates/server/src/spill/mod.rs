@@ -1,0 +1,131 @@
+//! Gives the stores of a node or a tool a disk for the data that exceeds their memory.
+
+mod files;
+mod threads;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use std::{env, fmt, fs, io, process, thread};
+
+use mio::Waker;
+use replica::{Lent, Spill};
+use vfs::{Lock, StdVfs, Vfs};
+
+use self::files::Files;
+use self::threads::{Settings, Threads};
+use crate::config::Config;
+
+/// The folder in the data directory that is the default of `spill-dir`.
+const DEFAULT_NAME: &str = "spill";
+
+/// Keeps two nodes from sharing a `spill-dir`.
+const LOCK_NAME: &str = "SPILL-LOCK";
+
+/// The space that spilling leaves to the log, so that workers can still drain a backlog.
+const LOG_KEPT_BYTES: u64 = 256 << 20;
+
+/// A node stops when one call has hung for this many request timeouts, and for at least this long.
+const PATIENCE_TIMEOUTS: u32 = 3;
+const PATIENCE_MIN: Duration = Duration::from_secs(15);
+
+/// The spill files of a node or a tool, with their threads.
+pub struct SpillDirectory {
+    threads: Arc<Threads>,
+    spill: Arc<Spill>,
+    _lock: Option<Box<dyn Lock>>,
+}
+
+impl SpillDirectory {
+    /// Empties a node's directory. The caller has locked the data directory.
+    pub(crate) fn open(config: &Config) -> io::Result<SpillDirectory> {
+        let files = Files {
+            directory: (config.spill_dir.clone())
+                .unwrap_or_else(|| config.data_dir.join(DEFAULT_NAME)),
+            kept_bytes: config.spill_dir.as_ref().map_or(LOG_KEPT_BYTES, |_| 0),
+        };
+        let explain = |error: io::Error| {
+            let reason = match error.kind() {
+                io::ErrorKind::WouldBlock => "another node uses it".to_owned(),
+                _ => error.to_string(),
+            };
+            io::Error::other(format!(
+                "{}: {reason}; set spill-dir to a directory of this node's own",
+                files.directory.display()
+            ))
+        };
+        let lock = config.spill_dir.as_ref().map(|path| {
+            StdVfs.create_dir_all(path)?;
+            StdVfs.lock(&path.join(LOCK_NAME))
+        });
+        let _lock = lock.transpose().map_err(explain)?;
+        let (threads, spill) = Threads::new(Settings {
+            was_damaged: files.clear().map_err(explain)?,
+            reserve_bytes: config.memory_reserve.map(|size| size.0),
+            patience: Some(PATIENCE_MIN.max(config.request_timeout * PATIENCE_TIMEOUTS)),
+            files,
+        });
+        Ok(SpillDirectory {
+            threads,
+            spill,
+            _lock,
+        })
+    }
+
+    /// Returns a directory for a tool, which exists from its first use until this is dropped. It avoids `/tmp`,
+    /// which is often memory.
+    pub fn temporary() -> SpillDirectory {
+        let parent = env::var_os("TMPDIR").map_or("/var/tmp".into(), PathBuf::from);
+        let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let directory = parent.join(format!(
+            "quorate-spill-{}-{:x}",
+            process::id(),
+            time.as_nanos()
+        ));
+        let (threads, spill) = Threads::new(Settings {
+            files: Files {
+                directory,
+                kept_bytes: 0,
+            },
+            reserve_bytes: None,
+            patience: None,
+            was_damaged: false,
+        });
+        SpillDirectory {
+            threads,
+            spill,
+            _lock: None,
+        }
+    }
+
+    /// See [`Spill::lend`].
+    pub fn lend(&self) -> Lent {
+        self.spill.lend()
+    }
+
+    /// Names this thread as the reactor, which must wake after each read.
+    pub(crate) fn serve(&self, waker: Arc<Waker>) {
+        self.threads
+            .reactor
+            .get_or_init(|| (thread::current().id(), waker));
+    }
+}
+
+impl Drop for SpillDirectory {
+    fn drop(&mut self) {
+        self.threads.close();
+        let Settings {
+            files, patience, ..
+        } = &self.threads.settings;
+        // A node leaves that to its next start, because its disk may hang.
+        if patience.is_none() {
+            let _ = fs::remove_dir_all(&files.directory);
+        }
+    }
+}
+
+impl fmt::Debug for SpillDirectory {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.threads.settings.files.fmt(formatter)
+    }
+}
