@@ -3,6 +3,7 @@
 use super::block::{DecodedBlock, HEADER_BYTES, OpenEntry};
 use super::loader::LoadError;
 use crate::data::{Entry, EntryRef, Pool};
+use crate::spill::Spill;
 use crate::system::TRANSIT_DATABASE;
 
 /// Decodes the blocks of a snapshot in order, and keeps only a value that continues in the next.
@@ -36,7 +37,12 @@ impl KeyReader {
         match (self.open.take(), block.continuation) {
             (None, None) => self.open = block.open,
             (Some(open), Some(pieces)) => {
-                if let Some(entry) = open.resume(&pieces, &mut self.open, &mut Pool::default())? {
+                let mut pool = Pool::default();
+                pool.spill = block.spills.then(Spill::current);
+                if let Some(spill) = pool.spill.as_ref().filter(|it| it.is_memory_short()) {
+                    spill.write_all();
+                }
+                if let Some(entry) = open.resume(&pieces, &mut self.open, &mut pool)? {
                     entries.insert(0, entry);
                     self.open = block.open;
                 }
