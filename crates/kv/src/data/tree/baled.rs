@@ -7,7 +7,7 @@
 //! [a root of its own](Tree::for_reader), and drops it soon.
 
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use elsa::sync::FrozenBTreeMap;
 
@@ -45,7 +45,10 @@ pub(super) struct Baled<L: Layout> {
 
 /// The open bales of a root, by their addresses.
 #[derive(Default)]
-pub(super) struct Opened(OnceLock<Box<FrozenBTreeMap<usize, Arc<Slot>>>>);
+pub(super) struct Opened(OnceLock<Box<FrozenBTreeMap<usize, Box<OpenBale>>>>);
+
+/// The weak reference keeps a later bale from getting the same address.
+type OpenBale = (Weak<Bale>, Arc<Slot>);
 
 /// A subtree, by the index of its first element and its depth.
 #[derive(Clone, Copy, Default)]
@@ -144,8 +147,8 @@ impl<L: Layout> Tree<L> {
         };
         let opened = root.opened.0.get_or_init(Box::default);
         let address = Arc::as_ptr(&baled.bale).addr();
-        let slot =
-            (opened.get(&address)).unwrap_or_else(|| opened.insert(address, baled.bale.open()));
+        let open = || Box::new((Arc::downgrade(&baled.bale), baled.bale.open()));
+        let (_, slot) = (opened.get(&address)).unwrap_or_else(|| opened.insert(address, open()));
         &slot.contents::<Child<L>>().node
     }
 
