@@ -371,16 +371,21 @@ impl Database {
         })
     }
 
-    /// Brings a key's cold value back into memory, unless that would wait for the disk.
+    /// Brings a key's cold value back into memory, unless that would wait for the disk. After `spill no`,
+    /// does the same for the first bale of a backlog.
     pub(crate) fn warm_if_read(&mut self, key: &[u8]) {
-        if let Ok(place) = self.keys.find(key)
-            && let value = self.keys.entry(place).value
-            && let Some(slot) = value.cold().map(|it| it.bale().request(false))
+        let Ok(place) = self.keys.find(key) else {
+            return;
+        };
+        let value = self.keys.entry(place).value;
+        if let Some(slot) = value.cold().map(|it| it.bale().request(false))
             && slot.is_ready()
         {
             // An index then drops its own copy.
             self.noted.note(key, || is_document(value));
             self.keys.change(place, |entry| entry.value.warm());
+        } else if self.spill.is_none() {
+            self.keys.change(place, |entry| entry.value.rebale(None));
         }
     }
 

@@ -89,6 +89,12 @@ impl Bale {
         slot
     }
 
+    /// Returns true if the bale can be opened without the disk. This requests nothing.
+    pub(crate) fn is_ready(&self) -> bool {
+        let (place, slot) = &*lock(&self.state);
+        matches!(place, Place::Memory(_)) || slot.upgrade().is_some_and(|it| it.is_ready())
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

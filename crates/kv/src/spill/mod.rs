@@ -254,6 +254,9 @@ impl Spill {
 
     fn keep(&self, slot: &Arc<Slot>) {
         let mut cache = lock(&self.cache);
+        if slot.bytes > cache.bytes_max {
+            return;
+        }
         cache.bytes += slot.bytes;
         cache.slots.push_back(Arc::clone(slot));
         while cache.bytes > cache.bytes_max

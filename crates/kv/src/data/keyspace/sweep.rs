@@ -22,7 +22,7 @@ pub(crate) struct Sweep<'a> {
     work_left: usize,
     /// The counted bytes that it has baled.
     pub(crate) baled_bytes: u64,
-    /// The keys whose cold values should return to memory, so that their bales become free.
+    /// The keys whose data should return to memory from these bales, so that they become free.
     pub(crate) to_warm: Vec<(Key, Arc<Bale>)>,
 }
 
@@ -62,7 +62,16 @@ impl<'a> Sweep<'a> {
                     self.spend(cold.bale().bytes() / 4);
                     self.to_warm.push((key.clone(), Arc::clone(cold.bale())));
                 }
-                Some((_, Value::List(_) | Value::Stream(_))) => {
+                Some((key, value @ (Value::List(_) | Value::Stream(_)))) => {
+                    if let Some(backlog) = value.backlog().filter(|_| self.spill.is_none())
+                        && let Some(bale) = backlog.first_bale(0..backlog.len())
+                        && !bale.is_ready()
+                    {
+                        // The sweep waits here, because the cache would drop the bale before the next one.
+                        self.to_warm.push((key.clone(), bale));
+                        self.work_left = 0;
+                        break;
+                    }
                     let has_changed = self.rebale(segment, totals, rank);
                     rank += usize::from(!has_changed);
                     continue;

@@ -29,9 +29,9 @@ impl dyn Backlog {
         self.visit_bales(range, is_reverse, &mut |bale, _| fetch.add(bale));
     }
 
-    pub(crate) fn bale_at(&self, index: usize) -> Option<Arc<Bale>> {
+    pub(crate) fn first_bale(&self, range: Range<usize>) -> Option<Arc<Bale>> {
         let mut found = None;
-        self.visit_bales(index..index + 1, false, &mut |bale, _| {
+        self.visit_bales(range, false, &mut |bale, _| {
             found = Some(Arc::clone(bale));
             false
         });
@@ -45,9 +45,14 @@ impl dyn Backlog {
     /// Like `fetch`, for a consumer that will come back for the next elements.
     pub(crate) fn fetch_next(&self, range: Range<usize>, is_reverse: bool, fetch: &mut Fetch) {
         let mut entered = None;
-        self.visit_bales(range, is_reverse, &mut |bale, indexes| {
+        self.visit_bales(range.clone(), is_reverse, &mut |bale, indexes| {
             let is_added = fetch.add(bale);
-            entered = (is_added && bale.request(true).enter()).then_some(indexes);
+            // Within a bale, a consumer would only repeat the reads that the cache has dropped.
+            let is_reached = match is_reverse {
+                true => indexes.end <= range.end,
+                false => range.start <= indexes.start,
+            };
+            entered = (is_added && is_reached && bale.request(true).enter()).then_some(indexes);
             is_added
         });
         if let Some(indexes) = entered {
@@ -106,7 +111,7 @@ impl dyn Backlog {
     }
 
     /// Reads the bales after some elements into the cache.
-    pub(super) fn request_beyond(&self, passed: Range<usize>, is_reverse: bool) {
+    pub(crate) fn request_beyond(&self, passed: Range<usize>, is_reverse: bool) {
         let (mut bytes, rest) = match is_reverse {
             true => (0, 0..passed.start),
             false => (0, passed.end..self.len()),

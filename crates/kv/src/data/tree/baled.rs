@@ -7,6 +7,8 @@
 //! [a root of its own](Tree::for_reader), and drops it soon.
 
 use std::ops::Range;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
 use elsa::sync::FrozenBTreeMap;
@@ -41,6 +43,8 @@ const LEAF_HEAD_BYTES: usize = 24;
 pub(super) struct Baled<L: Layout> {
     pub(super) bale: Arc<Bale>,
     pub(super) mark: L::Mark,
+    /// True once an end has come near. If the cache then drops the bale, it waits for the gate.
+    was_requested: AtomicBool,
 }
 
 /// The open bales of a root, by their addresses.
@@ -180,8 +184,12 @@ impl<L: Layout> Tree<L> {
             true => self.len() - skipped.index - child.sum.count,
             false => skipped.index,
         };
+        let is_first = !baled.was_requested.swap(true, Relaxed);
+        if !is_first && !baled.bale.is_ready() {
+            return false;
+        }
         let slot = baled.bale.request(true);
-        if slot.enter() {
+        if is_first {
             (self as &dyn Backlog).request_beyond(index..index + child.sum.count, is_back);
         }
         let is_ready = slot.is_ready();
@@ -306,7 +314,11 @@ impl<L: Layout> Child<L> {
         }
         bytes.push(is_parent.into());
         let (bale, mark) = (Bale::new(spill, &bytes, decode::<L>), self.mark());
-        self.node = Node::Baled(Arc::new(Baled { bale, mark }));
+        self.node = Node::Baled(Arc::new(Baled {
+            bale,
+            mark,
+            was_requested: AtomicBool::new(false),
+        }));
         self.heap_bytes = size_of::<([usize; 4], Baled<L>, Bale)>();
     }
 

@@ -7,7 +7,6 @@ use resp::{encode_request, format_double};
 
 use crate::data::values::stream::Counters;
 use crate::data::{BloomValue, HashValue, Skew, Stream, StringValue, Value};
-use crate::spill::Fetch;
 use crate::work::meter;
 
 /// The size above which a value is sent in pieces.
@@ -117,7 +116,7 @@ impl LargeChange {
         let key = &self.key[..];
         let value = self.value.for_reader();
         if let Some(backlog) = value.backlog() {
-            backlog.fetch_next(first..first + 1, false, &mut Fetch::default());
+            backlog.request_beyond(0..first, false);
         }
         let count = match &value {
             Value::String(string) => return string_piece(key, string, first, out),

@@ -62,7 +62,8 @@ pub(super) fn lrem(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let all = 0..matches.indexes.len();
     if let Some(backlog) = list.backlog() {
         task.read_each_ahead(all.end, |at| {
-            backlog.bale_at(matches.indexes[all.end - 1 - at])
+            let index = matches.indexes[all.end - 1 - at];
+            backlog.first_bale(index..index + 1)
         });
     }
     let mut garbage = Garbage::default();
