@@ -91,16 +91,20 @@ impl dyn Backlog {
         });
     }
 
-    /// Cuts all indexes into ranges with at most one bale each, and reads ahead of their reader.
-    pub(crate) fn parts(&self, is_reverse: bool) -> impl Iterator<Item = Range<usize>> {
-        let (all, mut done) = (0..self.len(), 0);
+    /// Cuts some indexes into ranges with at most one bale each, and reads ahead of their reader.
+    pub(crate) fn parts(
+        &self,
+        all: Range<usize>,
+        is_reverse: bool,
+    ) -> impl Iterator<Item = Range<usize>> {
+        let mut done = all.start;
         std::iter::from_fn(move || {
             let next = done..all.end.min(done + PART_ELEMENTS_MAX);
             let mut part = if is_reverse { mirror(next, &all) } else { next };
             self.visit_bales(part.clone(), is_reverse, &mut |_, indexes| {
                 match is_reverse {
-                    true => part.start = indexes.start,
-                    false => part.end = indexes.end,
+                    true => part.start = indexes.start.max(all.start),
+                    false => part.end = indexes.end.min(all.end),
                 }
                 self.request_beyond(indexes, is_reverse);
                 false

@@ -83,22 +83,28 @@ impl<L: Layout> Tree<L> {
         Tree::of_root(Child::of_inner(Inner::new(children)))
     }
 
-    /// Searches from one end, with one bale open at a time. Charges as a search of [`Tree::iter`] does.
+    /// Searches a range from one end, with one bale open at a time. Charges as a search of [`Tree::range`] does.
     pub(crate) fn position(
         &self,
+        range: Range<usize>,
         is_reverse: bool,
         mut is_wanted: impl FnMut(L::Element<'_>) -> bool,
     ) -> Option<usize> {
         meter::charge_search(self.len());
-        (self as &dyn Backlog).parts(is_reverse).find_map(|part| {
-            let (reader, start) = (self.for_reader(), part.start);
-            let mut elements = TreeIter::new(&reader, part);
+        let mut search = |tree: &Self, part: Range<usize>| {
+            let mut elements = TreeIter::new(tree, part.clone());
             let found = match is_reverse {
                 true => elements.rposition(&mut is_wanted),
                 false => elements.position(&mut is_wanted),
             };
-            Some(start + found?)
-        })
+            Some(part.start + found?)
+        };
+        match self.backlog() {
+            Some(backlog) => {
+                (backlog.parts(range, is_reverse)).find_map(|part| search(&self.for_reader(), part))
+            }
+            None => search(self, range),
+        }
     }
 
     /// Returns false if [`Tree::rebale`] has nothing to do.

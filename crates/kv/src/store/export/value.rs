@@ -23,7 +23,7 @@ pub(super) fn write(
         Value::Cold(cold) => write(file, key, &cold.open(), time_ms, skew),
         Value::List(list) => {
             file.list(key, list.len(), std::iter::empty());
-            list.position(End::Left, |element| {
+            list.position(0..list.len(), End::Left, |element| {
                 file.item(element);
                 file.status().is_break()
             });
@@ -94,7 +94,7 @@ fn write_stream(
     match stream.backlog() {
         Some(backlog) => file.stream_of(
             (key, is_whole),
-            || backlog.parts(false).flat_map(copy_part),
+            || backlog.parts(0..stream.len(), false).flat_map(copy_part),
             state,
             groups.len(),
         ),

@@ -47,7 +47,8 @@ pub(crate) fn move_back(moved: &Moved, context: &mut WriteContext<'_>) {
         return;
     }
     let list = context.get(destination).and_then(List::of);
-    let found = list.and_then(|list| list.position(*to, |element| element == moved.element));
+    let found =
+        list.and_then(|list| list.position(0..list.len(), *to, |element| element == moved.element));
     let Some(index) = found else { return };
     remove(
         context,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use resp::Encoder;
 
 use crate::data::tree::BACKLOG_BYTES_MIN;
+use crate::data::values::list::End;
 use crate::data::{DataType as _, Garbage, KeyEvent, List};
 use crate::runtime::{ReadContext, State, WriteContext};
 use crate::spill::READ_BYTES_PER_STEP;
@@ -154,7 +155,7 @@ impl PositionOptions {
         let count_max = unless_zero(self.count.unwrap_or(1));
         // Some replica may have to read these elements from its disk.
         let may_read = state.setting(&SPILL) != 0 && list.data_bytes() > BACKLOG_BYTES_MIN;
-        let mut is_last = |(index, element): (usize, &[u8])| {
+        let mut is_last = |index: usize, element: &[u8]| {
             if may_read {
                 meter::charge(element.len() / READ_BYTES_PER_STEP);
             }
@@ -176,15 +177,18 @@ impl PositionOptions {
             backlog.read_ahead(task, start..start + length, self.rank < 0);
         }
         task.repeat_until(0..length, steps::VISIT, |part| {
-            let list = list.for_reader();
-            if self.rank > 0 {
-                return part.clone().zip(list.range(part)).any(&mut is_last);
-            }
-            let part = mirror(part, &(0..list.len()));
-            part.clone()
-                .rev()
-                .zip(list.range(part).rev())
-                .any(&mut is_last)
+            let (mut indexes, from) = match self.rank > 0 {
+                true => (part, End::Left),
+                false => (mirror(part, &(0..list.len())), End::Right),
+            };
+            let last = list.position(indexes.clone(), from, |element| {
+                let index = match from {
+                    End::Left => indexes.next(),
+                    End::Right => indexes.next_back(),
+                };
+                index.is_some_and(|index| is_last(index, element))
+            });
+            last.is_some()
         });
     }
 }

@@ -130,7 +130,7 @@ pub(super) fn deliveries(
         .into_iter()
         .map(|id| (id, groups.delivery(group.number, id)));
     // The delivery of a deleted entry never changes, and XCLAIM would drop it.
-    let found = found.filter(|(id, delivery)| delivery.is_none() || stream.get(*id).is_some());
+    let found = found.filter(|(id, delivery)| delivery.is_none() || stream.contains(*id));
     for run in Vec::from_iter(found).chunk_by(|left, right| left.1 == right.1) {
         let ids = run.iter().map(|(id, _)| id.to_string());
         match run[0].1 {

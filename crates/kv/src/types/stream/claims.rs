@@ -182,7 +182,7 @@ impl Claim {
         now_ms: u64,
     ) -> Outcome {
         let before = stream.groups().delivery(group, id);
-        if stream.get(id).is_none() {
+        if !stream.contains(id) {
             return match before.is_some() && stream.groups_mut().acknowledge(group, id) {
                 true => Outcome::Gone,
                 false => Outcome::Left,
@@ -324,7 +324,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     }
     context.propagate(|it| {
         let stream = it.stream(args[1]);
-        let is_gone = |id: &StreamId| stream.is_some_and(|stream| stream.get(*id).is_none());
+        let is_gone = |id: &StreamId| stream.is_some_and(|stream| !stream.contains(*id));
         let gone = ids.into_iter().filter(is_gone);
         changes::deliveries(it, args[1], args[2], claimed.into_iter().chain(gone));
         if claim.last_id > StreamId::MIN {

@@ -151,7 +151,7 @@ pub(super) fn xidmprecord(context: &mut WriteContext<'_>, args: &[&[u8]], out: &
         .and_then(|it| it.find(producer, own_id, now_ms));
     // A rewritten append-only file also records the ids of deleted entries.
     if !context.state().following.repeats_redis() {
-        if stream.get(id).is_none() {
+        if !stream.contains(id) {
             return out.error("ERR No such message in stream");
         } else if before.is_some_and(|before| before != id) {
             return out

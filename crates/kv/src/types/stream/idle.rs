@@ -223,7 +223,7 @@ impl Idle {
         };
         let is_full = self.best.len() >= count;
         if is_full && self.best.peek().is_some_and(|worst| *worst < candidate)
-            || stream.get(id).is_none()
+            || !stream.contains(id)
         {
             return;
         }

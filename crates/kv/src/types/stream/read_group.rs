@@ -346,7 +346,7 @@ fn deliver_again(
     let places = groups.owned_places(group, consumer, first);
     let ids: Vec<StreamId> = groups.owned(places).take(count).collect();
     for id in &ids {
-        if stream.get(*id).is_some()
+        if stream.contains(*id)
             && let Some(before) = stream.groups().delivery(group, *id)
         {
             let delivery = Delivery {

@@ -75,7 +75,7 @@ impl<'a> Request<'a> {
     fn apply(&self, stream: &mut Stream, group: u64, id: StreamId) -> bool {
         let before = match stream.groups().delivery(group, id) {
             Some(delivery) => delivery.count,
-            None if self.is_forced && stream.get(id).is_some() => 0,
+            None if self.is_forced && stream.contains(id) => 0,
             None => return false,
         };
         let count = match self.count {

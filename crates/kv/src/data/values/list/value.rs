@@ -214,16 +214,17 @@ impl List {
         });
     }
 
-    /// Returns the index of the first wanted element from one end, without a pause.
+    /// Returns the index of the first wanted element from one end of a range, without a pause.
     pub(crate) fn position(
         &self,
+        range: Range<usize>,
         from: End,
         is_wanted: impl FnMut(&[u8]) -> bool,
     ) -> Option<usize> {
         match (self, from) {
-            (List::Large(tree), _) => tree.position(from == End::Right, is_wanted),
-            (_, End::Left) => self.range(0..self.len()).position(is_wanted),
-            (_, End::Right) => self.range(0..self.len()).rposition(is_wanted),
+            (List::Large(tree), _) => tree.position(range, from == End::Right, is_wanted),
+            (_, End::Left) => Some(range.start + self.range(range).position(is_wanted)?),
+            (_, End::Right) => Some(range.start + self.range(range).rposition(is_wanted)?),
         }
     }
 
@@ -365,7 +366,7 @@ impl DataType for List {
 
     fn digest(&self, hasher: &mut impl Hasher) {
         hasher.write_u64(self.len() as u64);
-        self.position(End::Left, |element| {
+        self.position(0..self.len(), End::Left, |element| {
             hasher.write_u64(element.len() as u64);
             hasher.write(element);
             false

@@ -181,6 +181,14 @@ impl Stream {
         entry.map(|(_, packed)| Fields { lists, packed })
     }
 
+    /// Returns true if an entry exists. Charges as [`Stream::get`] does, but leaves no bale open.
+    pub(crate) fn contains(&self, id: StreamId) -> bool {
+        match self.backlog().and_then(|_| self.bale_of(id)) {
+            Some(_) => self.entries().for_reader().get(id.0).is_some(),
+            None => self.entries().get(id.0).is_some(),
+        }
+    }
+
     pub(super) fn entries(&self) -> &Tree<Entries> {
         &self.parts().entries
     }
@@ -346,16 +354,17 @@ impl DataType for Stream {
         }
         hasher.write_u64(self.len() as u64);
         let lists = self.names();
-        self.entries().position(false, |(id, packed)| {
-            let fields = Fields { lists, packed };
-            hasher.write_u128(id);
-            for text in fields.iter().flat_map(|(name, value)| [name, value]) {
-                hasher.write_u64(text.len() as u64);
-                hasher.write(text);
-            }
-            hasher.write_u64(u64::MAX);
-            false
-        });
+        self.entries()
+            .position(0..self.len(), false, |(id, packed)| {
+                let fields = Fields { lists, packed };
+                hasher.write_u128(id);
+                for text in fields.iter().flat_map(|(name, value)| [name, value]) {
+                    hasher.write_u64(text.len() as u64);
+                    hasher.write(text);
+                }
+                hasher.write_u64(u64::MAX);
+                false
+            });
         self.groups().digest(hasher);
         if let Some(producers) = self.producers() {
             producers.digest(hasher);
