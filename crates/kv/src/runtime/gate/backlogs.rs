@@ -173,7 +173,17 @@ impl StreamNeeds<'_> {
                 TRIM_BLOCK,
             );
         }
-        if options.iter().any(|it| is(it, "delref") || is(it, "acked")) {
+        let has = |name| options.iter().any(|it| is(it, name));
+        if has("acked") {
+            // The trim ends at the slowest group, however long the backlog is.
+            let groups = self.stream.groups().iter_from(0);
+            let slowest = groups.map(|(_, group)| group.last_id).min();
+            count = count.min(
+                self.places(StreamId::MIN, slowest.unwrap_or(StreamId::MAX))?
+                    .end,
+            );
+        }
+        if has("delref") || has("acked") {
             read_count = count;
         }
         // XADD moves the cut by one, and replicas learn the first entry after it.

@@ -56,12 +56,7 @@ fn take(
             meter::charge_stored(ELEMENT_BYTES + element.len());
             elements.push(element.to_vec());
         };
-        task.walk(
-            range.clone(),
-            end == End::Right,
-            |part| list.range(part),
-            take,
-        );
+        list.walk(&mut task, range.clone(), end == End::Right, take);
         let Some(elements) = task.finish(context.work(), elements) else {
             return;
         };

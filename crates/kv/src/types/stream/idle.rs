@@ -143,6 +143,11 @@ impl Idle {
         now_ms: u64,
         out: &mut Encoder<'_>,
     ) {
+        if stream.backlog().is_some() {
+            task.read_each_ahead(self.claimed.len(), |at| {
+                stream.bale_of(self.claimed[at].id).cloned()
+            });
+        }
         task.repeat(0..self.claimed.len(), steps::LOOKUP, |part| {
             for it in &self.claimed[part] {
                 let idle_ms = now_ms.saturating_sub(if it.is_owned { it.time_ms } else { 0 });
