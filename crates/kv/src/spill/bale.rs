@@ -23,6 +23,8 @@ pub(crate) struct Bale {
     spill: Arc<Spill>,
     /// The size before compression.
     bytes: usize,
+    /// The further memory that the contents may take.
+    extra_bytes: usize,
     /// The checksum of the compressed block.
     checksum: u64,
     decode: fn(Vec<u8>) -> Contents,
@@ -57,6 +59,7 @@ impl Bale {
     pub(crate) fn new(
         spill: &Arc<Spill>,
         bytes: &[u8],
+        extra_bytes: usize,
         decode: fn(Vec<u8>) -> Contents,
     ) -> Arc<Bale> {
         count_uncharged((bytes.len() / PACKED_BYTES_PER_STEP) as u64);
@@ -64,6 +67,7 @@ impl Bale {
         let bale = Arc::new(Bale {
             spill: Arc::clone(spill),
             bytes: bytes.len(),
+            extra_bytes,
             checksum: xxh3_64(&block),
             decode,
             state: Mutex::new((Place::Memory(block[..].into()), Weak::new())),
@@ -95,8 +99,9 @@ impl Bale {
         matches!(place, Place::Memory(_)) || slot.upgrade().is_some_and(|it| it.is_ready())
     }
 
+    /// Returns the size of the contents.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.extra_bytes
     }
 
     /// Reads the bale for those who still hold its slot.
@@ -132,11 +137,13 @@ impl Bale {
         if let Some(slot) = state.1.upgrade() {
             return slot;
         }
-        self.spill.open_bytes.fetch_add(self.bytes as u64, Relaxed);
+        self.spill
+            .open_bytes
+            .fetch_add(self.bytes() as u64, Relaxed);
         let slot = Arc::new(Slot {
             source: state.0.clone(),
             contents: OnceLock::new(),
-            bytes: self.bytes,
+            bytes: self.bytes(),
             open_bytes: Arc::clone(&self.spill.open_bytes),
             is_requested: AtomicBool::new(false),
             is_awaited: AtomicBool::new(false),

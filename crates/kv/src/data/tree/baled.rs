@@ -319,7 +319,7 @@ impl<L: Layout> Child<L> {
             bytes.extend_from_slice(leaf.records());
         }
         bytes.push(is_parent.into());
-        let (bale, mark) = (Bale::new(spill, &bytes, decode::<L>), self.mark());
+        let (bale, mark) = (Bale::new(spill, &bytes, 0, decode::<L>), self.mark());
         self.node = Node::Baled(Arc::new(Baled {
             bale,
             mark,

@@ -4,7 +4,7 @@
 //! never see it, because their contexts open it.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::data_type::FORM_BITS;
 use super::{DataType, HashValue, JsonValue, StringValue, Value, ValueDecoder};
@@ -29,6 +29,9 @@ struct Batch {
     heads: Box<[Head]>,
 }
 
+/// The encodings in an open bale. A value that is alone is built only once, because it may be large.
+type Pieces = (Vec<u8>, OnceLock<Value>);
+
 #[derive(Clone, Copy, Debug)]
 struct Head {
     hash: u64,
@@ -46,7 +49,7 @@ impl ColdValue {
         spill: &Arc<Spill>,
     ) -> Vec<ColdValue> {
         let mut bytes = Vec::new();
-        let heads = Box::from_iter(values.map(|value| {
+        let heads = Box::<[Head]>::from_iter(values.map(|value| {
             let rest = value.encode(0, Bale::BYTES_MAX, &mut bytes);
             assert!(rest.is_none(), "an eligible value is one piece");
             Head {
@@ -57,7 +60,13 @@ impl ColdValue {
                 kind: value.kind(),
             }
         }));
-        let bale = Bale::new(spill, &bytes, |bytes| Box::new(bytes));
+        let built_bytes = match &heads[..] {
+            [only] => only.data_bytes as usize,
+            _ => 0,
+        };
+        let bale = Bale::new(spill, &bytes, built_bytes, |bytes| {
+            Box::<Pieces>::new((bytes, OnceLock::new()))
+        });
         let batch = Arc::new(Batch { bale, heads });
         let cold = |index| ColdValue {
             batch: Arc::clone(&batch),
@@ -69,6 +78,19 @@ impl ColdValue {
     /// Builds the value again. This charges nothing, and may wait for the disk.
     #[cold]
     pub(crate) fn open(&self) -> Value {
+        if self.batch.heads.len() > 1 {
+            return self.build();
+        }
+        let slot = self.bale().open();
+        let (_, built) = slot.contents::<Pieces>();
+        // Two threads may both build it, so that the reactor waits for no other.
+        built.get().cloned().unwrap_or_else(|| {
+            let value = self.build();
+            built.get_or_init(|| value).clone()
+        })
+    }
+
+    fn build(&self) -> Value {
         let decoder = ValueDecoder::new(self.head().kind).expect("a value has a known kind");
         let value =
             self.with_piece(|piece| meter::free(|| decoder.finish(piece, &mut Pool::default())));
@@ -92,7 +114,7 @@ impl ColdValue {
     pub(crate) fn with_piece<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
         let start = self.batch.heads[..self.index].last().map_or(0, |it| it.end);
         let slot = self.bale().open();
-        read(&slot.contents::<Vec<u8>>()[start as usize..self.head().end as usize])
+        read(&slot.contents::<Pieces>().0[start as usize..self.head().end as usize])
     }
 
     fn head(&self) -> Head {

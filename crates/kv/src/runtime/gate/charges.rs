@@ -12,12 +12,19 @@ use crate::runtime::{CommandSpec, Group, State};
 use crate::spill::{READ_BYTES_PER_STEP, READ_STEPS};
 use crate::system::{SCRIPT_STEPS_MAX, SPILL};
 
+/// The values that a cache holds for certain. A script that has opened more pays for each again.
+const PAID_BYTES_MAX: usize = 4 << 20;
+
+/// A small value takes the room of its whole bale there.
+const VALUE_BYTES_MIN: usize = 16 << 10;
+
 /// The reads of one script.
 #[derive(Debug, Default)]
 pub(crate) struct DiskCharges {
     steps: u64,
     /// The hashes of the keys whose values it has paid for.
     paid: BTreeSet<u64>,
+    paid_bytes: usize,
 }
 
 impl DiskCharges {
@@ -27,18 +34,18 @@ impl DiskCharges {
             return true;
         }
         visit_keys(spec, args, |key, flags| {
-            let reads = match state.database(database).raw(key).map(|it| it.value) {
+            match state.database(database).raw(key).map(|it| it.value) {
                 Some(ValueRef::Whole(value @ (Value::List(_) | Value::Stream(_)))) => {
-                    seeks(spec) && value.data_bytes() > BACKLOG_BYTES_MIN
+                    let reads = seeks(spec) && value.data_bytes() > BACKLOG_BYTES_MIN;
+                    self.steps += u64::from(reads) * READ_STEPS;
                 }
-                Some(ValueRef::Whole(value)) => {
-                    value.is_eligible()
-                        && opens_value(spec, flags, args)
-                        && self.paid.insert(rolling::of_bytes(database.into(), key))
+                Some(ValueRef::Whole(value))
+                    if value.is_eligible() && opens_value(spec, flags, args) =>
+                {
+                    self.charge_value(rolling::of_bytes(database.into(), key), value.data_bytes());
                 }
-                _ => false,
-            };
-            self.steps += u64::from(reads) * READ_STEPS;
+                _ => {}
+            }
         });
         self.steps
             <= state
@@ -50,6 +57,18 @@ impl DiskCharges {
     pub(crate) fn charge_reply(&mut self, spec: &CommandSpec, reply: &[u8]) {
         if matches!(spec.group, Group::List | Group::Stream) {
             self.steps += (reply.len() / READ_BYTES_PER_STEP) as u64;
+        }
+    }
+
+    fn charge_value(&mut self, key_hash: u64, bytes: usize) {
+        if !self.paid.insert(key_hash) {
+            return;
+        }
+        self.steps += READ_STEPS.max((bytes / READ_BYTES_PER_STEP) as u64);
+        let room_bytes = bytes.max(VALUE_BYTES_MIN);
+        self.paid_bytes += room_bytes;
+        if self.paid_bytes > PAID_BYTES_MAX {
+            (self.paid, self.paid_bytes) = (BTreeSet::from([key_hash]), room_bytes);
         }
     }
 }
