@@ -17,7 +17,7 @@ const TRIM_LIMIT: usize = 10_000;
 
 pub(super) fn request(
     value: &Value,
-    (spec, key, args): (&CommandSpec, &[u8], &[&[u8]]),
+    (spec, key_at, args): (&CommandSpec, usize, &[&[u8]]),
     fetch: &mut Fetch,
 ) {
     let Some(backlog) = value.backlog() else {
@@ -37,7 +37,7 @@ pub(super) fn request(
             backlog,
             fetch,
         }
-        .add(spec.name, key, args),
+        .add(spec.name, key_at, args),
         _ => of_list(backlog, spec.name, args, fetch),
     };
 }
@@ -87,16 +87,16 @@ struct StreamNeeds<'a> {
 }
 
 impl StreamNeeds<'_> {
-    fn add(&mut self, name: &str, key: &[u8], args: &[&[u8]]) -> Option<()> {
+    fn add(&mut self, name: &str, key_at: usize, args: &[&[u8]]) -> Option<()> {
         match name {
             "xrange" => self.range([args[2], args[3]], args, false),
             "xrevrange" => self.range([args[3], args[2]], args, true),
             "xread" => {
                 let request = StreamRequest::parse(args).ok()?;
-                let after = StreamId::parse(id_for(&request, key)?, 0).ok()?;
+                let after = StreamId::parse(args.get(key_at + request.keys.len())?, 0).ok()?;
                 self.next_entries(after, request.count)
             }
-            "xreadgroup" => self.for_group(key, args),
+            "xreadgroup" => self.for_group(key_at, args),
             "xadd" | "xtrim" => self.trim(&args[2..]),
             "xdel" | "xdelex" | "xackdel" | "xclaim" | "xnack" => {
                 self.ids(args[2..].iter().flat_map(|it| StreamId::parse(it, 0)))
@@ -132,11 +132,11 @@ impl StreamNeeds<'_> {
         Some(())
     }
 
-    fn for_group(&mut self, key: &[u8], args: &[&[u8]]) -> Option<()> {
+    fn for_group(&mut self, key_at: usize, args: &[&[u8]]) -> Option<()> {
         let (request, member) = StreamRequest::parse_of_group(args).ok()?;
         let groups = self.stream.groups();
         let group = groups.get(member.group)?;
-        match StreamId::parse(id_for(&request, key)?, 0).map(StreamId::next) {
+        match StreamId::parse(args.get(key_at + request.keys.len())?, 0).map(StreamId::next) {
             Ok(Some(first)) => {
                 let consumer = groups.consumer(group.number, member.consumer)?;
                 let owned = groups.owned(groups.owned_places(group.number, consumer.number, first));
@@ -216,12 +216,6 @@ impl StreamNeeds<'_> {
         let mut bales = ids.filter_map(|id| self.stream.bale_of(id));
         bales.all(|bale| self.fetch.add(bale)).then_some(())
     }
-}
-
-/// Returns the id that goes with this very argument, since a request can name a key twice.
-fn id_for<'a>(request: &StreamRequest<'a>, key: &[u8]) -> Option<&'a [u8]> {
-    let at = request.keys.iter().position(|it| std::ptr::eq(*it, key))?;
-    Some(request.ids[at])
 }
 
 fn option<'a>(args: &[&'a [u8]], name: &str) -> Option<&'a [u8]> {

@@ -33,7 +33,8 @@ impl DiskCharges {
         if state.setting(&SPILL) == 0 {
             return true;
         }
-        visit_keys(spec, args, |key, flags| {
+        visit_keys(spec, args, |at, flags| {
+            let key = args[at];
             match state.database(database).raw(key).map(|it| it.value) {
                 Some(ValueRef::Whole(value @ (Value::List(_) | Value::Stream(_)))) => {
                     let reads = seeks(spec) && value.data_bytes() > BACKLOG_BYTES_MIN;

@@ -53,7 +53,9 @@ fn check(gate: &BaleGate, state: &State, call @ (spec, database, args): Call<'_>
     }
     if !state.work().has_task() {
         let mut uses = gate.0.borrow_mut();
-        visit_keys(spec, args, |key, _| uses.note(database, key, is_cold_read));
+        visit_keys(spec, args, |at, _| {
+            uses.note(database, args[at], is_cold_read)
+        });
     }
     true
 }
@@ -65,7 +67,8 @@ pub(crate) fn request(state: &State, (spec, number, args): Call<'_>) -> Fetch {
     let Some(database) = database.filter(|it| it.keys().count().baled_bytes > 0) else {
         return fetch;
     };
-    visit_keys(spec, args, |key, flags| {
+    visit_keys(spec, args, |at, flags| {
+        let key = args[at];
         match database.raw(key).map(|entry| entry.value) {
             Some(ValueRef::Whole(Value::Cold(cold))) => {
                 // Feeds and indexes read the values of changed keys.
@@ -75,7 +78,7 @@ pub(crate) fn request(state: &State, (spec, number, args): Call<'_>) -> Fetch {
                 }
             }
             Some(ValueRef::Whole(value)) if value.has_bales() => {
-                meter::free(|| backlogs::request(value, (spec, key, args), &mut fetch));
+                meter::free(|| backlogs::request(value, (spec, at, args), &mut fetch));
             }
             _ => {}
         }
@@ -93,11 +96,12 @@ pub(crate) fn read_values_ahead(task: &mut Task, database: &Database, keys: &[&[
     }
 }
 
-fn visit_keys(spec: &CommandSpec, args: &[&[u8]], mut visit: impl FnMut(&[u8], KeyFlags)) {
+/// Visits the place of each key among the arguments.
+fn visit_keys(spec: &CommandSpec, args: &[&[u8]], mut visit: impl FnMut(usize, KeyFlags)) {
     if spec.accepts_argument_count(args.len()) {
         for key_spec in spec.key_specs {
             let places = key_spec.places(args).into_iter().flatten();
-            (places.filter_map(|at| args.get(at))).for_each(|key| visit(key, key_spec.flags));
+            (places.filter(|at| *at < args.len())).for_each(|at| visit(at, key_spec.flags));
         }
     }
 }
@@ -108,6 +112,7 @@ fn opens_value(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> bool {
         "exists" | "type" | "touch" | "persist" | "usage" | "idletime" | "freq" => false,
         "ttl" | "pttl" | "expiretime" | "pexpiretime" => false,
         "expire" | "pexpire" | "expireat" | "pexpireat" => false,
+        "delifeq" => true,
         _ if matches!(spec.group, Group::Generic | Group::String) => {
             let flags = actual_flags(spec, flags, args);
             flags.contains(KeyFlags::ACCESS) || !flags.intersects(KeyFlags::OW | KeyFlags::RM)
