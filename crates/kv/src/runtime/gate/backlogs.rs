@@ -98,7 +98,7 @@ impl StreamNeeds<'_> {
             }
             "xreadgroup" => self.for_group(key_at, args),
             "xadd" | "xtrim" => self.trim(&args[2..]),
-            "xdel" | "xdelex" | "xackdel" | "xclaim" | "xnack" => {
+            "xdel" | "xdelex" | "xackdel" | "xclaim" | "xnack" | "xidmprecord" => {
                 self.ids(args[2..].iter().flat_map(|it| StreamId::parse(it, 0)))
             }
             "xautoclaim" => {
