@@ -42,6 +42,7 @@ mod skew;
 mod snapshot;
 mod sort;
 mod sorted_sets;
+mod spill;
 mod stream_claims;
 mod stream_groups;
 mod stream_producers;

@@ -65,7 +65,7 @@ fn start(replica: &mut Replica, line: &str) -> SearchJob {
         .expect("a query")
 }
 
-fn ask(replica: &mut Replica, line: &str) -> String {
+pub(crate) fn ask(replica: &mut Replica, line: &str) -> String {
     let job = start(replica, line);
     finish(replica, job).expect("an answer")
 }

@@ -9,8 +9,8 @@
 
 mod bytes;
 mod copies;
-mod fixture;
-mod plan;
+pub(crate) mod fixture;
+pub(crate) mod plan;
 mod planted;
 mod steps;
 mod values;

@@ -182,6 +182,7 @@ impl Replica {
                 return (reply, outcome);
             }
             self.pause_count += 1;
+            while self.store.spill().read_next() {}
             if self.store.paused_command().is_some() {
                 assert_eq!(part, "", "the script {args:?} pauses without a reply");
                 if self.store.killable_script().is_some() {

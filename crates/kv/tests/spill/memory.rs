@@ -1,0 +1,98 @@
+//! Work on all data needs only a small part of it in memory.
+
+use kv::export::KeyReader;
+
+use super::node::{Node, export, numbered, request};
+use crate::allocations::Meter;
+use crate::budget::execution::Mode;
+
+const COUNT: usize = 2_400;
+const BYTES: usize = 8_000;
+
+/// Returns a node with the data of a command on its disk. The texts compress so well that the disk takes little memory.
+fn filled(line: &str) -> Node {
+    let mut node = Node::new(4 << 10);
+    let script = format!("EVAL local^x=('x'):rep({BYTES})for^i=#00,#99^do^redis.call({line})end 0");
+    for number in 1..=COUNT / 100 {
+        node.run(&numbered(&script, number, 6));
+    }
+    node.cool();
+    node
+}
+
+#[track_caller]
+fn assert_small<T>(work: impl FnOnce() -> T) {
+    let meter = Meter::start();
+    work();
+    let peak_bytes = meter.peak_bytes() as usize;
+    assert!(peak_bytes < COUNT * BYTES / 4, "{peak_bytes} bytes");
+}
+
+#[test]
+fn snapshots_loads_and_exports_hold_little() {
+    for line in ["'rpush','k',i..x", "'xadd','k',i,'f',i..x", "'set',i,i..x"] {
+        println!("{line}");
+        let mut node = filled(line);
+        let hash = node.store().rolling_hash();
+        assert_small(|| {
+            let mut reader = KeyReader::default();
+            let _lent = node.spill.lend();
+            for block in node.store().freeze().blocks() {
+                node.disk.serve(&node.spill);
+                reader.block(&block).expect("our own block");
+            }
+        });
+        assert_small(|| node.reload());
+        assert_eq!(node.store().rolling_hash(), hash);
+        // Compression alone would pass the check above.
+        assert!(node.disk_bytes() > 0);
+        let mut file_bytes = 0;
+        assert_small(|| export(node.store(), |piece| file_bytes += piece.len()));
+        assert!(file_bytes > COUNT * BYTES);
+    }
+}
+
+#[test]
+fn a_search_of_a_list_holds_little() {
+    let mut node = filled("'rpush','k',i..x");
+    node.replica.steps_per_turn = 10_000;
+    for line in ["LPOS k none", "LREM k -1 none"] {
+        assert_small(|| node.run(line));
+        assert_eq!(node.disk.take_counts().1, 0, "{line}");
+    }
+}
+
+#[test]
+fn replies_that_exceed_one_fetch_do_not_stall() {
+    for (fill, lines) in [
+        (
+            "'rpush','k',i..x",
+            ["LRANGE k 0 1199", "BLMPOP 0 1 k RIGHT COUNT 1200"],
+        ),
+        (
+            "'xadd','k',i,'f',i..x",
+            ["XREVRANGE k + - COUNT 1200", "XINFO STREAM k FULL COUNT 0"],
+        ),
+    ] {
+        let mut node = filled(fill);
+        for line in lines {
+            let done = node
+                .disk
+                .execute(&mut node.replica, &request(line), Mode::Alone);
+            assert!(done.reply.len() > 1_200 * BYTES, "{line}");
+            assert_eq!(node.disk.take_counts().1, 0, "{line}");
+        }
+    }
+}
+
+#[test]
+fn the_changes_of_a_claim_leave_no_bale_open() {
+    let mut node = Node::new(0);
+    node.run("XGROUP CREATE k g 0 MKSTREAM");
+    node.fill("XADD k # f @", 100, 1_900);
+    node.run("XREADGROUP GROUP g c STREAMS k >");
+    node.replica.store.record_changes(true);
+    node.run("XAUTOCLAIM k g d 0 0 JUSTID");
+    node.cool();
+    assert_eq!(node.spill.figures().memory_bytes, 0);
+}

@@ -1,0 +1,9 @@
+//! Data in bales: it behaves as data in memory does, and few commands wait for its disk.
+
+mod backlogs;
+mod faults;
+mod memory;
+mod node;
+mod reads;
+mod rows;
+mod values;
