@@ -97,6 +97,7 @@ impl Store {
         if self.baled_bytes() == 0 && !self.is_paused() {
             self.spill.empty_cache();
             self.state.work().take_held();
+            self.sweeper.warming.clear();
             self.state.bale_gate.take_if(|_| !is_on);
         }
     }
@@ -175,7 +176,6 @@ impl Store {
     /// Warms the keys whose bales have been read. Returns true if no other waits.
     fn warm_some(&mut self) -> bool {
         let Some(gate) = &mut self.state.bale_gate else {
-            self.sweeper = Sweeper::default();
             return false;
         };
         for (database, key) in gate.uses().take_reread() {
