@@ -33,6 +33,10 @@ pub(crate) enum Trouble {
 }
 
 impl Credit {
+    /// The `growth_bytes_max` of a full home that still lets workers move their jobs, from [`levels::MOVES`].
+    #[doc(hidden)]
+    pub const ONLY_MOVES: u64 = 1;
+
     /// Returns the credit of a borrower of which the log says nothing.
     pub fn unlimited(borrower: ShardId) -> Credit {
         Credit {

@@ -98,6 +98,12 @@ pub trait Stored {
         u64::MAX
     }
 
+    /// Returns true if lent lists may take elements of others even while this shard is full.
+    #[doc(hidden)]
+    fn takes_moves(&self) -> bool {
+        false
+    }
+
     /// Returns true after [`Directive::Begin`].
     fn may_any_borrow(&self) -> bool {
         false

@@ -191,6 +191,8 @@ pub struct Reach<'a> {
     deleted: (BTreeSet<&'a [u8]>, Range<usize>),
     /// True if a full store would refuse one of its commands.
     pub(super) needs_memory: bool,
+    /// The same from [`levels::MOVES`], which leaves the moves between lists out.
+    pub(super) adds_data: bool,
     /// True if it writes, watches, sorts or administers. The copy of a lent key serves only plain reads.
     pub(super) needs_originals: bool,
     /// The patterns of KEYS and SCAN in database 0.
@@ -212,6 +214,7 @@ impl<'a> Reach<'a> {
         args: &[&'a [u8]],
     ) -> Result<(), Refusal> {
         self.needs_memory |= spec.needs_memory(levels::CREDITS);
+        self.adds_data |= spec.needs_memory(levels::MOVES);
         self.needs_originals |= !matches!(spec.handler, Handler::Read(_))
             || spec.shard_rule() == Rule::Sort
             || spec.flags.contains(CommandFlags::ADMIN);

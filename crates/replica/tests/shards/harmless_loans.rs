@@ -249,6 +249,34 @@ fn a_borrower_gets_no_more_than_its_memory_holds() {
 }
 
 #[test]
+fn a_full_shard_takes_the_jobs_of_workers_until_its_allowance_is_spent() {
+    let mut shards = shards_for_large_keys();
+    let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    plain.ask(
+        &mut shards,
+        &format!("RPUSH {a} 1 2;SET {{{b}}}lock token EX 900"),
+    );
+    set_free_mib(&mut shards, 2, 0);
+    shards.run_ms(500);
+    let work = format!("LMOVE {a} {b} LEFT LEFT;BLMOVE {a} {b} LEFT LEFT 0;LREM {b} 1 1");
+    assert_eq!(plain.ask(&mut shards, &work), "1;2;1");
+    let renew = |token| {
+        format!("EVAL return(redis.call('set',KEYS[2],'{token}','EX',900)) 2 {a} {{{b}}}lock")
+    };
+    assert_eq!(plain.ask(&mut shards, &renew("token")), "OK");
+    assert!(plain.ask(&mut shards, &renew("other")).contains("OOM"));
+
+    let moved_count = (0..60).position(|number| {
+        let push = format!("EVAL return(redis.call('rpush',KEYS[1],string.rep('x',400000))) 1 {a}");
+        assert_eq!(plain.ask(&mut shards, &push), "1");
+        let reply = plain.ask(&mut shards, &format!("LMOVE {a} {{{b}}}{number} LEFT LEFT"));
+        shards.run_ms(500);
+        reply.contains("OOM")
+    });
+    assert!(matches!(moved_count, Some(10..20)), "{moved_count:?}");
+}
+
+#[test]
 fn a_key_does_not_grow_during_its_loan_while_its_home_is_full() {
     for is_of_limit in [true, false] {
         let mut shards = shards_for_large_keys();

@@ -48,7 +48,8 @@ impl RoomNotes {
         };
         let growth_bytes = share
             .min(space.memory_room_bytes.div_ceil(2))
-            .min(stored.room_for_growth());
+            .min(stored.room_for_growth())
+            .max(Credit::ONLY_MOVES * u64::from(stored.takes_moves()));
         let bytes = [if has_full_disk { 0 } else { share }, growth_bytes];
         if self
             .resend

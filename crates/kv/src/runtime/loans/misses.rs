@@ -23,6 +23,7 @@ use crate::data::{Value, key_slot};
 use crate::runtime::routing::{Need, Reach, Refusal, sort_options};
 use crate::runtime::{CommandSpec, ShardRule, State};
 use crate::syntax::split_pattern;
+use crate::work::meter;
 
 const TEXT: &str = "ELSEWHERE another shard has a key that this command uses, nothing was read or written; \
     declare all keys of a script, or send the command alone |";
@@ -215,9 +216,10 @@ pub(crate) fn find_misses(state: &State, reach: &Reach<'_>, renews: bool, misses
     // As in a full store, a transaction or script that has begun to write runs to its end.
     if reach.needs_memory && !state.is_in_transaction() && !state.has_changes() {
         let changed = reach.uses().filter(|(_, access)| access.changes);
-        misses.full_home = misses
-            .full_home
-            .or(full_home(state, changed.map(|it| it.0)));
+        misses.full_home =
+            misses
+                .full_home
+                .or(full_home(state, changed.map(|it| it.0), !reach.adds_data));
     }
     (reach.patterns().iter()).for_each(|pattern| find_pattern_miss(state, pattern, misses));
 }
@@ -262,7 +264,15 @@ pub(in crate::runtime) fn check_call(
         (Err(_), _) if is_relayed || state.loans.is_undivided(state.shards()) => {}
         _ => return verdict,
     }
+    let was_refused = misses.full_home.is_some();
     find_misses_of(state, (spec, database, args), verdict.is_err(), misses)?;
+    if !was_refused
+        && misses.full_home.is_some()
+        && state.feature_level() >= levels::MOVES
+        && meter::free(|| state.renews_lock(spec, database, args))
+    {
+        misses.full_home = full_home(state, std::iter::once(args[1]), true);
+    }
     misses.full_home.take_if(|_| state.script_allows_oom());
     Ok(())
 }

@@ -161,10 +161,17 @@ pub(crate) fn outgrows_borrower(state: &State, key: &[u8], loan: &Loan) -> bool 
 pub(super) fn full_home<'a>(
     state: &State,
     keys: impl Iterator<Item = &'a [u8]>,
+    only_moves: bool,
 ) -> Option<ShardId> {
     let mut loans = keys.filter_map(|key| Some((key, state.loans.borrowed.get(key)?)));
     let full = loans.find(|(key, it)| {
-        growth_bytes(state, key, it) >= state.loans.credit(it.home).growth_bytes_max
+        let bytes_max = match state.loans.credit(it.home).growth_bytes_max {
+            bytes if state.feature_level() < levels::MOVES => bytes,
+            bytes @ 1.. if only_moves => bytes.max(RESERVE_BYTES),
+            Credit::ONLY_MOVES => 0,
+            bytes => bytes,
+        };
+        growth_bytes(state, key, it) >= bytes_max
     });
     full.map(|(_, loan)| loan.home)
 }

@@ -2,6 +2,7 @@
 //!
 //! A move adds at most a key. But a script that has begun to write runs to its end, and may add anything. So both have
 //! an *allowance*, which counts from the size of the data at the moment when the store became full.
+//! A full shard lets its lent lists take jobs in the same way, and tells their borrowers when the allowance is spent.
 
 use crate::data::values::StringValue;
 use crate::runtime::{CommandSpec, State};
@@ -22,6 +23,16 @@ impl State {
         }
     }
 
+    /// Starts the allowance of a full shard that only returning keys enlarge.
+    pub(crate) fn ration_returns(&mut self) {
+        if self.feature_level() >= levels::MOVES
+            && (self.exceeds_maxmemory() || self.memory_room() == Some(0))
+        {
+            self.set_rationed(true);
+            self.set_allowance(true);
+        }
+    }
+
     /// Returns true for a move that would add a key beyond the allowance.
     pub(super) fn exceeds_allowance(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
         let exists = |at: usize| {
@@ -37,12 +48,17 @@ impl State {
             && (spec.is_move() || meter::free(|| self.renews_lock(spec, number, args)))
     }
 
-    pub(super) fn has_spent_allowance(&self) -> bool {
+    pub(crate) fn has_spent_allowance(&self) -> bool {
         (self.memory.allowance).is_some_and(|bytes| self.data_bytes() > bytes)
     }
 
     /// Returns true for a SET that changes at most an existing time to live.
-    fn renews_lock(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
+    pub(in crate::runtime) fn renews_lock(
+        &self,
+        spec: &CommandSpec,
+        number: u8,
+        args: &[&[u8]],
+    ) -> bool {
         let ("set", [_, key, value, _, _, ..]) = (spec.name, args) else {
             return false;
         };

@@ -66,6 +66,7 @@ impl Store {
         // A key that has shrunk takes more exempt bytes away than it has, so that must count as growth too.
         if level >= levels::CREDITS && !matches!(entry, AnyEntry::Credit(_)) {
             self.plan_eviction();
+            self.state.ration_returns();
         }
         let mut error = None;
         match entry {

@@ -180,6 +180,10 @@ impl Stored for Store {
         space.lasting_room_bytes()
     }
 
+    fn takes_moves(&self) -> bool {
+        self.feature_level() >= levels::MOVES && !self.state.has_spent_allowance()
+    }
+
     fn may_any_borrow(&self) -> bool {
         self.state.loans.may_any_borrow
     }
