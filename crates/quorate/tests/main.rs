@@ -51,6 +51,7 @@ mod shard_data;
 mod shard_loans;
 mod slowness;
 mod snapshots;
+mod spilling;
 mod streams;
 #[path = "../../kv/tests/support/mod.rs"]
 #[allow(dead_code, reason = "the tests of `kv` use the rest")]

@@ -275,6 +275,54 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_can_spill_waits_for_its_disk_and_evicts_only_when_it_cannot() {
+        let climb = |resident_mib, can_spill_more| {
+            let holdings = Holdings {
+                spills: true,
+                can_spill_more,
+                ..cache(400)
+            };
+            let rung = Ladder::default().climb(sample(resident_mib), holdings);
+            (
+                rung.spare_bytes >> 20,
+                rung.pressure.name(),
+                rung.pauses_apply,
+                rung.demand == Demand::NONE,
+            )
+        };
+        assert_eq!(climb(440, true), (8, "none", false, true));
+        assert_eq!(climb(460, true), (-12, "none", false, true));
+        assert_eq!(climb(560, true), (-112, "drop", true, true));
+        assert_eq!(climb(560, false), (-112, "hold", false, false));
+        assert_eq!(climb(570, true), (-122, "refuse", true, false));
+    }
+
+    #[test]
+    fn a_follower_pauses_only_for_memory_that_will_be_freed() {
+        let pauses = |before_mib, catches_up, writes_snapshot, is_compacting| {
+            let mut ladder = Ladder::default();
+            ladder.climb(sample(before_mib), cache(400));
+            ladder
+                .climb(
+                    sample(600),
+                    Holdings {
+                        catches_up,
+                        writes_snapshot,
+                        is_compacting,
+                        ..cache(400)
+                    },
+                )
+                .pauses_apply
+        };
+        assert!(pauses(500, true, true, false) && pauses(600, true, false, true));
+        assert!(
+            !pauses(600, true, true, false)
+                && !pauses(500, true, false, false)
+                && !pauses(500, false, true, true)
+        );
+    }
+
+    #[test]
     fn a_node_asks_for_evictions_and_delays_only_where_they_help() {
         let changed = |change: fn(&mut Holdings)| {
             let mut holdings = cache(400);

@@ -1,0 +1,206 @@
+//! Real nodes whose data is on their spill disks, also when those disks fail.
+
+use std::fs;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use harness::{Cluster, Need, Node, Plan, Reads, encode, lacks, poll, quorate, text, wait_until};
+
+/// The rows of most tests. Each has a list's element, a stream's entry and a string.
+const ROWS: Range<usize> = 0..100;
+
+/// Returns nodes that spill all they can, because their memory is less than three reserves.
+fn eager(count: usize) -> Plan {
+    let plan = Plan::of(count)
+        .with_memory(1 << 30)
+        .set("memory-reserve", "340mb");
+    plan.set("spill", "yes")
+}
+
+/// Returns 64 KiB that do not compress.
+fn payload(row: usize) -> String {
+    static NOISE: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+        let states = std::iter::successors(Some(1_u64), |it| {
+            Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1))
+        });
+        states
+            .take(64 << 10)
+            .map(|it| char::from(b'0' + (it >> 58) as u8))
+            .collect()
+    });
+    format!("{row} {}", *NOISE)
+}
+
+fn fill(node: &Node, rows: Range<usize>) {
+    wait_until("spilling is on", || field(node, "state") != "off");
+    let mut connection = node.connect();
+    for row in rows {
+        let (number, payload) = ((row + 1).to_string(), payload(row));
+        assert_eq!(text(&connection.call(&["RPUSH", "list", &payload])), number);
+        connection.call(&["XADD", "stream", &number, "job", &payload]);
+        connection.call(&["SET", &format!("key:{row}"), &payload]);
+    }
+}
+
+fn assert_whole(node: &Node, rows: impl Iterator<Item = usize>) {
+    let mut connection = node.connect();
+    let entry = "return redis.call('xrange', 'stream', ARGV[1] + 1, ARGV[1] + 1)[1][2][2]";
+    for row in rows {
+        let (index, key) = (row.to_string(), format!("key:{row}"));
+        for read in [
+            &["LINDEX", "list", &index][..],
+            &["GET", &key],
+            &["EVAL", entry, "0", &index],
+        ] {
+            assert!(text(&connection.call(read)) == payload(row), "{read:?}");
+        }
+    }
+}
+
+fn field(node: &Node, name: &str) -> String {
+    let (info, start) = (
+        text(&node.ask(&["INFO", "memory"])),
+        format!("spill_{name}:"),
+    );
+    let value = info.lines().find_map(|line| line.strip_prefix(&start));
+    value.expect("INFO has the field").to_owned()
+}
+
+fn await_spilled(node: &Node) {
+    wait_until("most data is on disk", || {
+        field(node, "disk_bytes").parse::<u64>().unwrap() > 10 << 20
+    });
+}
+
+fn first_file(node: &Node) -> PathBuf {
+    node.data_dir().join("spill/0.spill")
+}
+
+fn status(node: &Node) -> String {
+    let address = format!("127.0.0.1:{}", node.port);
+    let output = quorate()
+        .args(["status", "--cluster", &address])
+        .output()
+        .unwrap();
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn a_node_holds_more_than_its_memory_and_starts_with_it() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let plan = Plan::of(1)
+        .with_memory(160 << 20)
+        .set("memory-reserve", "24mb");
+    let mut cluster = Cluster::start(
+        &plan
+            .set("spill", "yes")
+            .set("request-timeout", "60s")
+            .for_large_writes(),
+    );
+    fill(cluster.node(1), 0..900);
+    let refusal = text(&cluster.node(1).ask(&["CONFIG", "SET", "spill", "no"]));
+    assert!(refusal.contains("MiB of memory for the data"), "{refusal}");
+    cluster.node_mut(1).kill();
+    cluster.node_mut(1).start();
+    cluster.await_ready(&[1]);
+    assert_whole(cluster.node(1), (0..900).step_by(17));
+    assert_eq!(cluster.node(1).machine().memory_kills(), 0);
+    cluster.node(1).ask(&["FLUSHALL"]);
+    wait_until("the files are gone", || {
+        !first_file(cluster.node(1)).exists()
+    });
+}
+
+#[test]
+fn a_damaged_file_ends_its_node_which_then_starts_whole() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let mut cluster = Cluster::start(&eager(1));
+    fill(cluster.node(1), ROWS);
+    await_spilled(cluster.node(1));
+    let path = first_file(cluster.node(1));
+    let mut bytes = fs::read(&path).unwrap();
+    bytes.iter_mut().step_by(4_000).for_each(|byte| *byte ^= 1);
+    fs::write(&path, bytes).unwrap();
+    // A snapshot may find the damage first.
+    let reply = harness::Connection::open(cluster.node(1).port)
+        .and_then(|mut it| it.ask(&["LRANGE", "list", "0", "-1"]));
+    assert!(reply.is_err());
+    let exit = poll("the node has stopped", || cluster.node_mut(1).exit());
+    assert!(
+        exit.stderr.contains("0.spill") && exit.stderr.contains("loses no data"),
+        "{}",
+        exit.stderr
+    );
+
+    cluster.node_mut(1).start();
+    cluster.await_ready(&[1]);
+    assert_whole(cluster.node(1), ROWS);
+    assert_eq!(field(cluster.node(1), "stalls"), "0");
+    let status = status(cluster.node(1));
+    assert!(
+        status.contains("the spill disk of node 1 has lost a block") && status.contains("ON DISK"),
+        "{status}"
+    );
+}
+
+#[test]
+fn a_leader_whose_reads_hang_answers_others_and_hands_over() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let cluster = Cluster::start(&eager(3));
+    fill(cluster.node(1), ROWS);
+    let id = cluster.leader();
+    let (leader, other) = (cluster.node(id), cluster.node(cluster.others(id)[0]));
+    await_spilled(leader);
+    leader.machine().set_reads(".spill", Reads::Hung);
+    let mut reader = leader.connect();
+    reader
+        .send(
+            &[
+                encode(&["LRANGE", "list", "20", "60"]),
+                encode(&["LLEN", "list"]),
+            ]
+            .concat(),
+        )
+        .unwrap();
+    wait_until("the read waits", || field(leader, "waits") != "0");
+    assert_eq!(text(&leader.ask(&["XLEN", "stream"])), "100");
+    wait_until("another node leads", || {
+        !text(&other.ask(&["INFO", "raft"])).contains(&format!("raft_leader_id:{id}"))
+    });
+    wait_until("the status names the disk", || {
+        status(other).contains(&format!("spill disk of node {id} does not answer"))
+    });
+    leader.machine().set_reads(".spill", Reads::Healthy);
+    assert!(
+        matches!(reader.receive().unwrap(), resp::Value::Array(all) if all.iter().map(text).eq((20..=60).map(payload)))
+    );
+    assert_eq!(text(&reader.receive().unwrap()), "100");
+}
+
+#[test]
+fn data_stays_in_memory_while_the_disk_fails_and_returns_after_spill_no() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let cluster = Cluster::start(&eager(1));
+    let node = cluster.node(1);
+    fs::create_dir_all(first_file(node)).unwrap();
+    fill(node, ROWS);
+    wait_until("the status names the disk", || {
+        status(node).contains("spill disk of node 1 takes no writes")
+    });
+    assert_whole(node, ROWS.step_by(9));
+    fs::remove_dir(first_file(node)).unwrap();
+    await_spilled(node);
+    assert_eq!(text(&node.ask(&["CONFIG", "SET", "spill", "no"])), "OK");
+    wait_until("all is in memory", || {
+        field(node, "state") == "off" && !first_file(node).exists()
+    });
+    assert_whole(node, ROWS.step_by(9));
+}
