@@ -68,6 +68,16 @@ groups:
           summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} has damaged data.
           first_command: quorate replace-node {{ $labels.node }}
 
+      - alert: QuorateSpillDisk
+        expr: |
+          (quorate_spill_disk_faulty == 1)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The spill disk of node {{ $labels.node }} of {{ $labels.cluster }} is full, slow or faulty.
+          first_command: quorate status
+
       - alert: QuorateDiskFull
         expr: |
           (quorate_disk_full == 1)
