@@ -42,6 +42,18 @@ impl dyn Backlog {
         self.fetch(index..index.saturating_add(1), false, fetch);
     }
 
+    /// Adds the bales of the encoded pieces from a mark on, until they have some bytes.
+    pub(crate) fn fetch_pieces(&self, mark: u64, bytes_min: usize, fetch: &mut Fetch) {
+        // The mark of a stream also counts its head and its lists of names.
+        const MARKS_BEFORE_ENTRIES_MAX: usize = 16;
+        let (mut bytes, mark) = (0, mark as usize);
+        let rest = mark.saturating_sub(MARKS_BEFORE_ENTRIES_MAX)..self.len();
+        self.visit_bales(rest, false, &mut |bale, indexes| {
+            bytes += usize::from(indexes.start >= mark) * bale.bytes();
+            fetch.add(bale) && bytes < bytes_min
+        });
+    }
+
     /// Like `fetch`, for a consumer that will come back for the next elements.
     pub(crate) fn fetch_next(&self, range: Range<usize>, is_reverse: bool, fetch: &mut Fetch) {
         let mut entered = None;

@@ -10,6 +10,7 @@ use shards::{ShardId, SlotSet};
 
 use super::Loan;
 use crate::data::{Entry, Key, MalformedPiece, Pool, Value, ValueDecoder};
+use crate::spill::Fetch;
 
 /// The size of a part of a value. All replicas cut a value alike.
 const PART_BYTES: usize = 32 << 10;
@@ -130,6 +131,29 @@ impl Packer {
 
     pub(crate) fn is_done(&self) -> bool {
         self.queue.is_empty() && self.open.is_none()
+    }
+
+    /// Requests the bales of the next step, and reads ahead for those after it.
+    pub(crate) fn fetch(&self) -> Fetch {
+        const AHEAD_ITEMS: usize = 16;
+        let mut fetch = Fetch::default();
+        match &self.open {
+            Some((Value::Cold(cold), _)) => _ = fetch.add(cold.bale()),
+            Some((value, mark)) => {
+                if let Some(backlog) = value.backlog() {
+                    backlog.fetch_pieces(*mark, 2 * PART_BYTES, &mut fetch);
+                }
+            }
+            None => {}
+        }
+        if !fetch.is_ready() {
+            for (_, value) in self.queue.iter().take(AHEAD_ITEMS) {
+                if let Some(Value::Cold(cold)) = value {
+                    fetch.add(cold.bale());
+                }
+            }
+        }
+        fetch
     }
 
     /// Encodes one item. Returns a value whose last part that was.

@@ -64,7 +64,7 @@ impl Loans {
     /// Returns a lent key as it has left, or `None` if it was absent or has no copy.
     pub(crate) fn copy_of(&self, system: System<'_>, key: &[u8]) -> Option<Entry> {
         let copy = tables::LOAN_COPIES.entry(system, key)?;
-        Some(self.lent.get(key)?.entry(key, copy.to_entry().value))
+        Some(self.lent.get(key)?.entry(key, copy.to_stored().value))
     }
 
     /// Returns true for a borrowed key whose home may answer reads from its copy.

@@ -160,8 +160,6 @@ impl Blocks {
     }
 
     fn read_ahead(&self) -> Fetch {
-        // The mark of a stream also counts its head and its lists of names.
-        const MARKS_BEFORE_ENTRIES_MAX: usize = 16;
         let segments = self.segments.iter().zip([self.rank, 0]);
         let mut entries = segments
             .flat_map(|(it, first)| (first..it.len()).map(|rank| it.entry(rank)))
@@ -173,15 +171,8 @@ impl Blocks {
         let Some(backlog) = backlog else {
             return fetch_cold(entries);
         };
-        let (mut fetch, mut bytes, mark) = (Fetch::for_scan(), 0, self.mark.unwrap_or(0) as usize);
-        backlog.visit_bales(
-            mark.saturating_sub(MARKS_BEFORE_ENTRIES_MAX)..backlog.len(),
-            false,
-            &mut |bale, indexes| {
-                bytes += usize::from(indexes.start >= mark) * bale.bytes();
-                fetch.add(bale) && bytes < AHEAD_BYTES
-            },
-        );
+        let mut fetch = Fetch::for_scan();
+        backlog.fetch_pieces(self.mark.unwrap_or(0), AHEAD_BYTES, &mut fetch);
         fetch
     }
 

@@ -197,6 +197,12 @@ impl Store {
     pub(super) fn continue_bundles(&mut self, effects: &mut dyn Effects) -> bool {
         let mut steps_left = self.state.work().task_steps();
         while steps_left > 0 {
+            if self.uses_bales()
+                && let Some(packer) = self.transit.bundles.leaving.values().next()
+                && !self.state.work().hold(packer.fetch(), true)
+            {
+                return false;
+            }
             let Some(bytes) = self.unpack_next(effects).or_else(|| self.pack_next()) else {
                 if std::mem::take(&mut self.transit.bundles.has_arrivals) {
                     self.align_feeds(false, effects);
