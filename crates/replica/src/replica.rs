@@ -101,8 +101,7 @@ impl Replica {
         }
         let (is_busy, room) = (self.is_busy(), self.group.changed_room());
         self.group.tick_health(
-            // Unlike a long command, a read of the spill disk holds up only this replica.
-            (is_busy && !self.group.store().awaits_bales()) || matches!(self.stage, Stage::Resting),
+            (is_busy && !self.awaits_spill_disk()) || matches!(self.stage, Stage::Resting),
             self.gateway
                 .receipt_wait_us()
                 .max(self.group.spill_wait_us()),

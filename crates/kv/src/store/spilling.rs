@@ -107,19 +107,26 @@ impl Store {
         self.spill.has_excess() || (self.spills() && self.is_worth_sweep(self.sweeper.held_bytes))
     }
 
+    /// Returns true between two commands, also those of a script or a transaction. One entry can warm any number of
+    /// values, so a sweep cannot wait for its end.
+    pub fn may_sweep(&self) -> bool {
+        !self.state.work().has_task() && self.ending.is_none()
+    }
+
     /// Returns true if [`Store::step_spilling`] needs a turn.
     #[inline]
     pub fn has_spill_work(&self) -> bool {
         match self.sweeper.warming.front() {
+            _ if !self.uses_bales() || !self.may_sweep() => false,
             Some((.., fetch)) => fetch.is_ready(),
             None => self.sweeper.wanted_bytes > 0 && self.is_worth_sweep(self.sweeper.held_bytes),
         }
     }
 
-    /// Does a short step of the work that is due, unless a command is paused. After `spill no`, that brings
+    /// Does a short step of the work that is due. After `spill no`, that brings
     /// data back if `has_room`.
     pub fn step_spilling(&mut self, has_room: bool) {
-        if self.is_paused() || !self.warm_some() {
+        if !self.may_sweep() || !self.warm_some() {
             return;
         }
         let (may_step, wanted_bytes) = (
@@ -140,7 +147,7 @@ impl Store {
     /// Does all that is due on this thread, for a store that no replica drives.
     pub fn spill_if_short(&mut self) {
         while self.spill.read_next() {}
-        if self.is_paused() || !self.spills() || !self.spill.is_memory_short() {
+        if !self.may_sweep() || !self.spills() || !self.spill.is_memory_short() {
             return;
         }
         // The first two sweeps may only forget uses.

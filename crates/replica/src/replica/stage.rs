@@ -50,6 +50,21 @@ impl Replica {
         matches!(self.stage, Stage::Entry { .. })
     }
 
+    /// Returns true if paused work waits for this node's spill disk. Unlike a long command, that holds up no other replica.
+    pub(super) fn awaits_spill_disk(&self) -> bool {
+        self.group.store().awaits_bales() || self.holds_entry()
+    }
+
+    /// Returns true if the rest of an entry must wait until spilling has freed memory.
+    fn holds_entry(&self) -> bool {
+        let store = self.group.store();
+        self.group.pauses_apply()
+            && self.is_within_entry()
+            && store.may_sweep()
+            && store.can_spill_more()
+            && store.spill().health().state.takes_writes()
+    }
+
     /// Begins a turn: resumes the paused command, then applies the entries after it.
     pub(super) fn resume(&mut self) {
         // A simulated run with this point shortens most turns, so that reads meet paused commands.
@@ -59,7 +74,7 @@ impl Replica {
                 false => STEPS_PER_TURN,
                 true => STEPS_PER_SHORT_TURN,
             });
-        if matches!(self.stage, Stage::Ready) && self.unapplied.is_empty() {
+        if (matches!(self.stage, Stage::Ready) && self.unapplied.is_empty()) || self.holds_entry() {
             return;
         }
         match std::mem::replace(&mut self.stage, Stage::Ready) {

@@ -108,8 +108,8 @@ impl Replica {
 
     /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
-        if self.group.is_emptied() || self.group.store().awaits_bales() {
-            return self.gateway.has_work_besides_reads();
+        if self.group.is_emptied() || self.awaits_spill_disk() {
+            return self.gateway.has_work_besides_reads() || self.group.store().has_spill_work();
         }
         self.gateway.has_work()
             || match self.stage {

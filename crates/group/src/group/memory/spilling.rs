@@ -7,7 +7,7 @@ use crate::group::Group;
 
 #[doc(hidden)]
 impl Group {
-    /// Does a short step of spilling, unless a command is paused. It changes no state.
+    /// Does a short step of spilling. It changes no state.
     #[inline]
     pub fn step_spilling(&mut self) {
         if self.machine.store.uses_bales() {
