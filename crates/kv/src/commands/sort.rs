@@ -10,7 +10,7 @@ use resp::Encoder;
 
 use crate::data::values::list::End;
 use crate::data::{Expiry, KeyEvent, List, StringValue, Value};
-use crate::runtime::{ReadContext, State, WriteContext};
+use crate::runtime::{ReadContext, State, WriteContext, gate};
 use crate::syntax::{KeyPattern, errors, or_reply, parse_double, parse_integer, split_pattern};
 use crate::work::{Row, Rows, Task, steps};
 
@@ -29,7 +29,11 @@ struct Lookup<'f, 's> {
 pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let sort = or_reply!(out, Sort::parse(&args[2..], true));
     let lookup = Lookup {
-        value_of: &|key| context.get(key),
+        value_of: &|key| {
+            context
+                .get(key)
+                .inspect(|it| gate::charge_unnamed(context.state(), it))
+        },
         time_ms: context.expired_by_ms(),
         parse_weight: weight_parser(context.state()),
     };
@@ -60,7 +64,11 @@ pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
 pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let sort = or_reply!(out, Sort::parse(&args[2..], false));
     let lookup = Lookup {
-        value_of: &|key| context.get(key),
+        value_of: &|key| {
+            context
+                .get(key)
+                .inspect(|it| gate::charge_unnamed(context.state(), it))
+        },
         time_ms: context.now_ms(),
         parse_weight: weight_parser(context.state()),
     };

@@ -13,6 +13,7 @@ use resp::Encoder;
 use super::budget::Budget;
 use super::changes::Change;
 use super::feeds::{self, DatabaseChange};
+use super::gate::charge_opening;
 use super::indexes::{Asked, Extent};
 use super::loans;
 use super::local::Local;
@@ -206,7 +207,9 @@ impl<'a> ReadContext<'a> {
 
     /// The value of a key. Counts as a hit or a miss.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
-        Some(self.unpacked.get(self.entry(key)?.value))
+        let value = self.entry(key)?.value;
+        charge_opening(self.state, value);
+        Some(self.unpacked.get(value))
     }
 
     /// Returns the key's value as a `T`, or `None` if the key is absent. Replies WRONGTYPE for
@@ -765,7 +768,9 @@ impl<'a> WriteContext<'a> {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
-        Some(self.state.unpacked.get(self.entry(key)?.value))
+        let value = self.entry(key)?.value;
+        charge_opening(&self.state, value);
+        Some(self.state.unpacked.get(value))
     }
 
     pub(crate) fn entry(&self, key: &[u8]) -> Option<EntryRef<'_>> {

@@ -10,7 +10,7 @@ use super::changes::Changes;
 use super::command::CommandTable;
 use super::feeds::{self, Feeds, Listed};
 use super::following::Following;
-use super::gate::BaleGate;
+use super::gate::{self, BaleGate};
 use super::indexes::Indexes;
 use super::loans::{self, Loans};
 use super::local::Recorder;
@@ -221,6 +221,7 @@ impl State {
     pub(crate) fn expire_due(&mut self, count_max: usize, expired: &mut Vec<(KeyEvent, u8, Key)>) {
         let version = self.current_version();
         let (mut left, first) = (count_max, self.first_expiring_database());
+        let _fetch = gate::request_expiring(self, count_max);
         while left > 0 {
             let due = |(_, database): &(u8, &Database)| database.next_expiry().unwrap_or(u64::MAX);
             // On a tie, the lower database number wins.

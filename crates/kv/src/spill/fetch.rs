@@ -19,6 +19,8 @@ pub struct Fetch {
     slots: Vec<(Arc<Bale>, Arc<Slot>)>,
     bytes: usize,
     bypasses_cache: bool,
+    /// The room beyond [`FETCH_BYTES_MAX`].
+    extra_bytes: usize,
 }
 
 impl Fetch {
@@ -30,9 +32,13 @@ impl Fetch {
         }
     }
 
+    pub(crate) fn enlarge(&mut self, bytes: usize) {
+        self.extra_bytes = bytes;
+    }
+
     /// Requests a bale. Returns false if the fetch is full.
     pub(crate) fn add(&mut self, bale: &Arc<Bale>) -> bool {
-        if self.bytes >= FETCH_BYTES_MAX && self.slots.len() >= FETCH_BALES_MIN {
+        if self.bytes >= FETCH_BYTES_MAX + self.extra_bytes && self.slots.len() >= FETCH_BALES_MIN {
             return false;
         }
         let mut latest = self.slots.iter().rev().take(SEARCHED_BALES_MAX);

@@ -6,6 +6,7 @@ use super::backlogs::{all_slots, send_chunk};
 use super::node::{Node, Pair, TURNS_MAX, numbered, text};
 use crate::allocations::Meter;
 use crate::search_jobs::ask;
+use crate::support::spec_of;
 
 /// Returns a pair with 40 cold values of each type. They fill several blocks of a snapshot.
 fn cold_pair() -> Pair {
@@ -136,4 +137,30 @@ fn a_script_builds_a_large_cold_value_once() {
         allocation_count
     });
     assert!(cold < resident + 5_000, "{cold} and {resident}");
+}
+
+#[test]
+fn no_command_opens_more_values_than_fit() {
+    let mut pair = Pair::new(0);
+    let keys = Vec::from_iter((0..20).map(|number| format!("k{number}")));
+    for key in &keys {
+        pair.run(&format!("SETRANGE {key} 1000000 x"));
+    }
+    pair.cold.cool();
+    let room = kv::MemoryRoom {
+        bytes: 16 << 20,
+        data_bytes: pair.resident.store.data_bytes(),
+    }
+    .to_args();
+    for replica in [&mut pair.cold.replica, &mut pair.resident] {
+        replica.write_as(
+            spec_of(&[b"QUORATE", b"SET"]),
+            &room.each_ref().map(Vec::as_slice),
+        );
+    }
+    assert!(
+        pair.run(&format!("BITOP OR all {}", keys.join(" ")))
+            .starts_with("-OOM")
+    );
+    assert_eq!(pair.run("BITOP OR all k1 k2"), ":1000001|");
 }

@@ -1,4 +1,4 @@
-//! Bounds the time for which one script can keep the cluster waiting for disks.
+//! Bounds the reads and the memory that one command or script needs for values that can be cold.
 //!
 //! Replicas differ in their reads, so a script pays for all that any replica might read. These steps have an
 //! account of their own, because most take no time and must not shorten a turn.
@@ -11,6 +11,7 @@ use crate::data::{Value, ValueRef, rolling};
 use crate::runtime::{CommandSpec, Group, State};
 use crate::spill::{READ_BYTES_PER_STEP, READ_STEPS};
 use crate::system::{SCRIPT_STEPS_MAX, SPILL};
+use crate::work::meter;
 
 /// The values that a cache holds for certain. A script that has opened more pays for each again.
 const PAID_BYTES_MAX: usize = 4 << 20;
@@ -71,6 +72,24 @@ impl DiskCharges {
         if self.paid_bytes > PAID_BYTES_MAX {
             (self.paid, self.paid_bytes) = (BTreeSet::from([key_hash]), room_bytes);
         }
+    }
+}
+
+/// Charges for the copy that a context holds if a value is cold, so that no command opens more than fits.
+#[inline]
+pub(crate) fn charge_opening(state: &State, value: ValueRef<'_>) {
+    if let ValueRef::Whole(value) = value
+        && state.setting(&SPILL) != 0
+        && value.is_eligible()
+    {
+        meter::charge_bytes(value.data_bytes());
+    }
+}
+
+/// Charges for the read of a key that no argument names. The gate misses those, so a turn must have few.
+pub(crate) fn charge_unnamed(state: &State, value: &Value) {
+    if state.setting(&SPILL) != 0 && value.is_eligible() {
+        meter::charge(READ_STEPS as usize);
     }
 }
 

@@ -9,7 +9,8 @@ mod uses;
 
 use std::cell::RefCell;
 
-pub(super) use self::charges::DiskCharges;
+pub(crate) use self::charges::charge_unnamed;
+pub(super) use self::charges::{DiskCharges, charge_opening};
 use self::uses::Uses;
 use super::command::{CommandSpec, Group, actual_flags};
 use super::state::State;
@@ -67,6 +68,10 @@ pub(crate) fn request(state: &State, (spec, number, args): Call<'_>) -> Fetch {
     let Some(database) = database.filter(|it| it.keys().count().baled_bytes > 0) else {
         return fetch;
     };
+    // These commands read all their keys in each turn. The budget keeps those within the room.
+    if matches!(spec.group, Group::Bitmap | Group::HyperLogLog) {
+        fetch.enlarge(state.memory_room().unwrap_or(0) as usize / 2);
+    }
     visit_keys(spec, args, |at, flags| {
         let key = args[at];
         match database.raw(key).map(|entry| entry.value) {
@@ -83,6 +88,34 @@ pub(crate) fn request(state: &State, (spec, number, args): Call<'_>) -> Fetch {
             _ => {}
         }
     });
+    fetch
+}
+
+/// Requests the cold values that feeds will show as they expire. Expiry cannot pause, but its reads then overlap.
+pub(super) fn request_expiring(state: &State, count_max: usize) -> Fetch {
+    let mut fetch = Fetch::default();
+    if state.bale_gate.is_some()
+        && state
+            .feeds
+            .all()
+            .iter()
+            .any(|it| it.definition().value_bytes_max > 0)
+    {
+        for database in state
+            .numbered()
+            .iter()
+            .skip(state.first_expiring_database())
+        {
+            let due = database
+                .volatile()
+                .iter()
+                .take(count_max)
+                .take_while(|it| it.0 <= state.time_ms());
+            for cold in due.filter_map(|(_, key)| database.raw(key)?.value.cold()) {
+                fetch.add(cold.bale());
+            }
+        }
+    }
     fetch
 }
 
