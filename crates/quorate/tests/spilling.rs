@@ -4,7 +4,8 @@ use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use harness::{Cluster, Need, Node, Plan, Reads, encode, lacks, poll, quorate, text, wait_until};
+use harness::{Cluster, Need, Node, Plan, Reads, encode, lacks, poll, quorate, wait_until};
+use resp::Value;
 
 /// The rows of most tests. Each has a list's element, a stream's entry and a string.
 const ROWS: Range<usize> = 0..100;
@@ -29,6 +30,13 @@ fn payload(row: usize) -> String {
             .collect()
     });
     format!("{row} {}", *NOISE)
+}
+
+fn text(reply: &Value) -> String {
+    match reply {
+        Value::Integer(number) => number.to_string(),
+        reply => harness::text(reply),
+    }
 }
 
 fn fill(node: &Node, rows: Range<usize>) {
@@ -190,7 +198,7 @@ fn a_leader_whose_reads_hang_answers_others_and_hands_over() {
     });
     leader.machine().set_reads(".spill", Reads::Healthy);
     assert!(
-        matches!(reader.receive().unwrap(), resp::Value::Array(all) if all.iter().map(text).eq((20..=60).map(payload)))
+        matches!(reader.receive().unwrap(), Value::Array(all) if all.iter().map(text).eq((20..=60).map(payload)))
     );
     assert_eq!(text(&reader.receive().unwrap()), "100");
 }
