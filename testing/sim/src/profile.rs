@@ -37,6 +37,10 @@ pub enum Profile {
     Slow,
     /// The same with two shards.
     SlowShards,
+    /// The faults of [`Profile::Default`], and spilling in every run.
+    Spill,
+    /// The same for [`Profile::Shards`].
+    SpillShards,
 }
 
 impl Profile {
@@ -57,6 +61,8 @@ impl Profile {
         Profile::ManyShards,
         Profile::Slow,
         Profile::SlowShards,
+        Profile::Spill,
+        Profile::SpillShards,
     ];
 
     /// Its name on a command line.
@@ -77,6 +83,8 @@ impl Profile {
             Profile::ManyShards => "many-shards",
             Profile::Slow => "slow",
             Profile::SlowShards => "slow-shards",
+            Profile::Spill => "spill",
+            Profile::SpillShards => "spill-shards",
         }
     }
 
@@ -84,14 +92,14 @@ impl Profile {
     pub fn has_shards(self) -> bool {
         matches!(
             self,
-            Profile::Shards | Profile::ManyShards | Profile::SlowShards
+            Profile::Shards | Profile::ManyShards | Profile::SpillShards | Profile::SlowShards
         )
     }
 
     /// Returns the default duration of a run. A second of shards holds many moves.
     pub fn duration_us(self) -> u64 {
         match self {
-            Profile::Shards | Profile::Slow => 10_000_000,
+            Profile::Shards | Profile::SpillShards | Profile::Slow => 10_000_000,
             _ => 120_000_000,
         }
     }
@@ -109,7 +117,9 @@ impl Profile {
         let is_client = (F::ClientDisconnect..=F::Burst).contains(&class);
         let is_members = class.is_of_members();
         match self {
-            Profile::Default | Profile::Feeds | Profile::Search => !class.is_of_shards(),
+            Profile::Default | Profile::Feeds | Profile::Search | Profile::Spill => {
+                !class.is_of_shards()
+            }
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
             Profile::Calm | Profile::ManyShards | Profile::Slow | Profile::SlowShards => false,
@@ -124,7 +134,7 @@ impl Profile {
             }
             // The clients of shards have their own faults. A single node on an old or empty directory is
             // a lost shard, which the cluster of shards injects itself.
-            Profile::Shards => {
+            Profile::Shards | Profile::SpillShards => {
                 let is_mislaid = matches!(class, F::OldDisk | F::Unmounted | F::DirectoriesSwapped);
                 class == F::SlowReader || !(is_client || is_mislaid)
             }

@@ -85,6 +85,8 @@ pub struct RunReport {
     pub feeds: FeedCounts,
     /// The queries of search indexes.
     pub searches: SearchCounts,
+    /// The work of the spill disks.
+    pub spill: SpillCounts,
     /// The work of the archive.
     pub archive: ArchiveCounts,
     /// The moves and loans between shards.
@@ -152,6 +154,32 @@ impl SearchCounts {
     pub fn merge(&mut self, other: SearchCounts) {
         self.queries += other.queries;
         self.rows += other.rows;
+    }
+}
+
+/// The work of the spill disks, and the pauses of apply for memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SpillCounts {
+    /// The writes of the writing threads.
+    pub writes: u64,
+    /// The reads that the reading threads were asked for.
+    pub reads: u64,
+    /// The processes that a lost block or a hung disk has ended.
+    pub stops: u64,
+    /// The ticks in which apply was paused while more could spill.
+    pub pauses_for_disk: u64,
+    /// The other such ticks, in which it waited for a snapshot.
+    pub pauses_for_snapshot: u64,
+}
+
+impl SpillCounts {
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: SpillCounts) {
+        self.writes += other.writes;
+        self.reads += other.reads;
+        self.stops += other.stops;
+        self.pauses_for_disk += other.pauses_for_disk;
+        self.pauses_for_snapshot += other.pauses_for_snapshot;
     }
 }
 
@@ -448,6 +476,18 @@ fault_classes! {
     ShardRestored = "shard restored";
     /// An operator takes the removal of a shard back.
     ShardKept = "shard kept";
+    /// A spill disk answers late.
+    SpillSlow = "spill disk slow";
+    /// A spill disk does not answer.
+    SpillHung = "spill disk hung";
+    /// A spill disk has no room.
+    SpillFull = "spill disk full";
+    /// The reads and writes of a spill disk fail.
+    SpillFailing = "spill disk failing";
+    /// A spill disk confirms writes, but keeps the earlier pages.
+    SpillLostWrite = "spill write lost";
+    /// A bit of a spill file flips.
+    SpillBitFlip = "spill bit flipped";
 }
 
 /// How often each class of faults was injected.
@@ -469,6 +509,11 @@ impl FaultClass {
     /// Returns true if it strikes the archive's store.
     pub fn is_of_store(self) -> bool {
         (FaultClass::StoreSlow..=FaultClass::StoreShared).contains(&self)
+    }
+
+    /// Returns true if it strikes a spill disk.
+    pub fn is_of_spill(self) -> bool {
+        (FaultClass::SpillSlow..=FaultClass::SpillBitFlip).contains(&self)
     }
 
     /// Returns true if it needs several shards.

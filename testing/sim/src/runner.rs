@@ -12,7 +12,7 @@ use siphasher::sip::SipHasher13;
 use crate::judges::Violation;
 use crate::report::{
     ArchiveCounts, Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions,
-    RunReport, SearchCounts, ShardCounts,
+    RunReport, SearchCounts, ShardCounts, SpillCounts,
 };
 
 /// The property that two runs of a seed agree.
@@ -64,6 +64,8 @@ pub struct Totals {
     pub feeds: FeedCounts,
     /// The queries of search indexes.
     pub searches: SearchCounts,
+    /// The work of the spill disks.
+    pub spill: SpillCounts,
     /// The work of the archive.
     pub archive: ArchiveCounts,
     /// The moves between shards.
@@ -302,6 +304,7 @@ impl Summary {
         totals.limits.merge(report.limits);
         totals.feeds.merge(report.feeds);
         totals.searches.merge(report.searches);
+        totals.spill.merge(report.spill);
         totals.archive.merge(report.archive);
         totals.shards.merge(report.shards);
         totals.inconclusive += report.inconclusive;

@@ -55,11 +55,13 @@ pub enum SiteKind {
     Shards = 17,
     /// The delay of a job on a search index. Of: node.
     Search = 18,
+    /// The options of spilling, and the delays of its disks. Of: node, or option.
+    Spill = 19,
 }
 
 impl SiteKind {
     /// The number of kinds.
-    pub const COUNT: usize = 19;
+    pub const COUNT: usize = 20;
 }
 
 /// A site: a kind of decision, and the node, link, client or fault class it is about.

@@ -54,6 +54,7 @@ const KINDS: &[(SiteKind, &str); SiteKind::COUNT] = &[
     (SiteKind::Archive, "archive"),
     (SiteKind::Shards, "shards"),
     (SiteKind::Search, "search"),
+    (SiteKind::Spill, "spill"),
 ];
 
 /// A tape file's content.

@@ -11,3 +11,4 @@ mod members;
 mod searches;
 mod shards;
 mod slowness;
+mod spilling;

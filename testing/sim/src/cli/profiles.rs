@@ -36,7 +36,12 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
             .filter(|profile| {
                 !matches!(
                     profile,
-                    Profile::Default | Profile::Feeds | Profile::Search | Profile::Ruin
+                    Profile::Default
+                        | Profile::Feeds
+                        | Profile::Search
+                        | Profile::Ruin
+                        | Profile::Spill
+                        | Profile::SpillShards
                 )
             })
             .filter(|profile| profile.allows(*class))
@@ -61,6 +66,8 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Client => "clients that leave, give up, burst; and crashes",
         Profile::Feeds => "the faults of default, and change feeds in every run",
         Profile::Search => "the faults of default, and search indexes in every run",
+        Profile::Spill => "the faults of default, and spilling in every run",
+        Profile::SpillShards => "the faults of shards, and spilling in every run",
         Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
         Profile::Shards => "shards that come and go, while links, nodes and whole shards fail",
         Profile::Slow => "links that stay narrow, disks that stay slow, and large values",

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use sim::report::{ArchiveCounts, FaultClass, FaultCounts, ShardCounts};
+use sim::report::{ArchiveCounts, FaultClass, FaultCounts, ShardCounts, SpillCounts};
 use sim::runner::Totals;
 
 /// Formats the progress line.
@@ -78,6 +78,7 @@ pub(crate) fn table(totals: &Totals) -> String {
         ("limits", limits),
         ("feeds", feeds),
         ("searches", searches),
+        ("spilling", spilling(&totals.spill)),
         ("archive", archive(&totals.archive)),
         ("restores", restores(&totals.archive)),
         ("shards", shards(&totals.shards)),
@@ -186,6 +187,17 @@ pub(crate) fn time(duration: Duration) -> String {
         3600..360_000 => format!("{} h {:02} min", seconds / 3600, seconds / 60 % 60),
         _ => format!("{} h", count(seconds / 3600)),
     }
+}
+
+fn spilling(counts: &SpillCounts) -> String {
+    format!(
+        "{} writes, {} reads, {} stops; apply paused {} ticks for the disk, {} for snapshots",
+        count(counts.writes),
+        count(counts.reads),
+        count(counts.stops),
+        count(counts.pauses_for_disk),
+        count(counts.pauses_for_snapshot)
+    )
 }
 
 #[cfg(test)]

@@ -31,6 +31,8 @@ const SCRIPT: &[u8] = b"
     return 1";
 /// The maximum size of a large value.
 const BIG_BYTES_MAX: u64 = 6000;
+/// The size of a string that can become cold.
+const COLD_BYTES: usize = 330;
 
 impl Workload {
     /// One operation, or the first half of one.
@@ -249,7 +251,13 @@ impl<'a> Author<'a> {
         let ms_max = if self.dice.percent(70) { 2_000 } else { 30_000 };
         let ms = self.dice.between(1, ms_max).to_string();
         match self.dice.below(8) {
-            0..4 => command(&[b"SET", &key, &self.token(), b"PX", ms.as_bytes()]),
+            0..4 => command(&[
+                b"SET",
+                &key,
+                &self.padded_token(COLD_BYTES),
+                b"PX",
+                ms.as_bytes(),
+            ]),
             4 => command(&[b"SET", &key, &self.token()]),
             5..7 => command(&[b"PEXPIRE", &key, ms.as_bytes()]),
             _ => command(&[b"PERSIST", &key]),
@@ -380,13 +388,22 @@ impl<'a> Author<'a> {
     }
 
     fn value(&mut self) -> Vec<u8> {
-        let mut value = self.token();
+        let mut value = self.padded_token(COLD_BYTES);
         if self.dice.percent(self.workload.big_percent) {
             let length = self.dice.below(BIG_BYTES_MAX) as usize;
             value.push(b'.');
             value.resize(value.len() + length, b'x');
         }
         value
+    }
+
+    /// Returns a token. In a run that spills, most have this size.
+    fn padded_token(&mut self, bytes: usize) -> Vec<u8> {
+        let mut token = self.token();
+        if self.workload.spills && self.dice.percent(70) {
+            token.resize(bytes, b'x');
+        }
+        token
     }
 
     fn token_text(&mut self) -> String {

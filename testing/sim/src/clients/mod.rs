@@ -160,6 +160,16 @@ impl Shared {
 }
 
 impl Clients {
+    /// Makes the values long enough to spill.
+    pub(crate) fn fit_spilling(&mut self) {
+        self.shared.workload.fit_spilling();
+    }
+
+    /// Returns true if some clients create change feeds.
+    pub(crate) fn has_feeds(&self) -> bool {
+        self.shared.workload.feeds.followers > 0
+    }
+
     /// Draws the number of clients and their workload.
     pub fn new(profile: Profile, nodes: usize, tape: &mut Tape) -> Clients {
         Clients::with_workload(Workload::draw(profile, tape), nodes, tape)

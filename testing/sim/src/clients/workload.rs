@@ -173,6 +173,8 @@ pub(crate) struct Workload {
     pub(super) reads_percent: u64,
     /// The percentage of values that are several KB long.
     pub(crate) big_percent: u64,
+    /// True if many values and jobs are long enough to spill.
+    pub(super) spills: bool,
     /// The databases in use.
     pub(super) databases: &'static [u8],
     /// The number of channels.
@@ -212,6 +214,13 @@ impl Workload {
         }
         workload.draw_searchers(profile, tape);
         workload
+    }
+
+    /// Adds the types that can spill, and makes values longer.
+    pub(super) fn fit_spilling(&mut self) {
+        self.spills = true;
+        self.types.extend(b"LLXHJ");
+        self.weights[Family::Typed as usize] += 6;
     }
 
     fn draw_types(&mut self, tape: &mut Tape) {
@@ -337,6 +346,7 @@ impl Workload {
             hot_percent,
             reads_percent,
             big_percent,
+            spills: false,
             databases,
             channels,
             weights,

@@ -78,7 +78,7 @@ pub enum Condition {
 /// Returns true if the run of this seed meets all conditions.
 pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
     if profile.has_shards() {
-        return crate::world::shards::all_hold(conditions, seed);
+        return crate::world::shards::all_hold(conditions, seed, profile);
     }
     // The world draws its options in the same order.
     let mut tape = Tape::new(seed);

@@ -11,12 +11,16 @@ use crate::tape::{Site, SiteKind, Tape};
 use crate::world::World;
 use crate::world::swarm::Swarm;
 
-/// Gives a new process its placement and its value of `read-lease`.
-pub(super) fn configure(replica: &mut Replica, swarm: &Swarm, tape: &mut Tape) {
+/// Gives a new process its placement, and returns its value of `read-lease`.
+pub(super) fn configure(
+    replica: &mut Replica,
+    swarm: &Swarm,
+    tape: &mut Tape,
+) -> Option<ClusterSetting> {
     let id = replica.config().node.0;
     replica.set_placement(swarm.placement(replica.config().node));
     if swarm.lease_ms == 0 {
-        return;
+        return None;
     }
     let usual = swarm.lease_ms;
     let choices = [usual, usual, usual, usual, 50, 2 * usual, 0];
@@ -27,7 +31,7 @@ pub(super) fn configure(replica: &mut Replica, swarm: &Swarm, tape: &mut Tape) {
     };
     let choice = tape.below(Site::new(SiteKind::Seed, 128 + id as usize), count as u64);
     let setting = ClusterSetting::parse("read-lease", &choices[choice as usize].to_string());
-    replica.configure_cluster(vec![setting.expect("a length")]);
+    Some(setting.expect("a length"))
 }
 
 impl World {

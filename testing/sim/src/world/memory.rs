@@ -1,4 +1,4 @@
-//! The free memory of the nodes. They measure it only in runs with [`FaultClass::MemoryShort`] or with shards.
+//! The free memory of the nodes. They measure it only in runs with [`FaultClass::MemoryShort`], shards or spilling.
 
 use replica::MemorySample;
 
@@ -17,6 +17,9 @@ pub(super) const SPARE_BYTES: u64 = 256 << 20;
 /// The same during a fault: none, or so little that a few large values use it up.
 const SHORT_SPARE_BYTES: [u64; 4] = [0, 3 << 10, 6 << 10, 16 << 10];
 
+/// The reserve of a node that spills without a fault. It leaves a large room, so no write is refused.
+const SPILLING_RESERVE_BYTES: u64 = 128 << 20;
+
 impl World {
     pub(super) fn inject_short_memory(&mut self) {
         let class = FaultClass::MemoryShort;
@@ -32,15 +35,52 @@ impl World {
 
     /// Returns a node's memory, if nodes measure it in this run.
     pub(super) fn memory_sample(&self, node: usize) -> Option<MemorySample> {
-        let free_bytes = RESERVE_BYTES + self.nodes[node].spare_bytes;
-        let sample = MemorySample {
+        let measures = self.swarm.is_on(FaultClass::MemoryShort)
+            || self.swarm.shard.is_some()
+            || self.swarm.spill.is_some();
+        let group = self.nodes[node]
+            .process
+            .as_ref()
+            .filter(|_| measures)?
+            .replica
+            .group();
+        let resident_bytes_max = self.spilling(node).and_then(|it| it.resident_bytes_max);
+        let (reserve_bytes, free_bytes) = match (self.nodes[node].spare_bytes, resident_bytes_max) {
+            // The copies beneath a snapshot take a part of the reserve.
+            (0, _) if group.compaction().is_running() => (RESERVE_BYTES, RESERVE_BYTES / 2),
+            // A node spills while fewer than three reserves are free.
+            (SPARE_BYTES, Some(0)) => (SPILLING_RESERVE_BYTES, SPILLING_RESERVE_BYTES / 4 * 11),
+            (SPARE_BYTES, Some(bytes_max)) => {
+                let bytes = group
+                    .store()
+                    .data_bytes()
+                    .saturating_sub(group.store().spilled_bytes());
+                (
+                    SPILLING_RESERVE_BYTES,
+                    3 * SPILLING_RESERVE_BYTES + bytes_max - bytes,
+                )
+            }
+            (spare_bytes, _) => (RESERVE_BYTES, RESERVE_BYTES + spare_bytes),
+        };
+        Some(MemorySample {
             total_bytes: TOTAL_BYTES,
             free_bytes,
             resident_bytes: TOTAL_BYTES - free_bytes,
-            reserve_bytes: Some(RESERVE_BYTES),
-        };
-        let measures = self.swarm.is_on(FaultClass::MemoryShort) || self.swarm.shard.is_some();
-        measures.then_some(sample)
+            reserve_bytes: Some(reserve_bytes),
+        })
+    }
+
+    pub(super) fn count_paused_apply(&mut self, node: usize) {
+        let group = self.nodes[node]
+            .process
+            .as_ref()
+            .map(|it| it.replica.group());
+        if let Some(group) = group.filter(|it| it.pauses_apply()) {
+            match group.store().can_spill_more() {
+                true => self.report.spill.pauses_for_disk += 1,
+                false => self.report.spill.pauses_for_snapshot += 1,
+            }
+        }
     }
 
     /// Describes a node whose log does not say yet that all members have free memory again.

@@ -17,6 +17,7 @@
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
 //! | `repairs` | damage that running nodes find, and its repair |
 //! | `searches` | the threads that work on search indexes |
+//! | `spill` | the spill files and their threads |
 //! | `archive` | the archive's store, and restores from it |
 //! | `network`, `bandwidth`, `peers`, `handshake` | packets, connections, and what nodes say when they meet |
 //! | `members` | dialling during membership changes, and stopping removed nodes |
@@ -56,6 +57,7 @@ mod searches;
 mod shards;
 mod slowness;
 mod snapshots;
+mod spill;
 mod stable_leader;
 mod swarm;
 mod transfers;
@@ -218,7 +220,10 @@ impl World {
         let nodes = (0..swarm.places)
             .map(|index| Node::new(index, &swarm, &mut tape))
             .collect();
-        let clients = Clients::new(options.profile, swarm.places, &mut tape);
+        let mut clients = Clients::new(options.profile, swarm.places, &mut tape);
+        if swarm.spill.is_some() {
+            clients.fit_spilling();
+        }
         World {
             network: Network::new(swarm.places),
             transfers: Vec::new(),
@@ -312,6 +317,11 @@ impl World {
             Event::DiskEnd { node, life } => self.disk_ends(node, life),
             Event::Snapshot { node, life } => self.snapshot_step(node, life),
             Event::Search { node, life, job } => self.run_search_job(node, life, job),
+            Event::Spill {
+                node,
+                life,
+                is_write,
+            } => self.end_spill_call(node, life, is_write),
             Event::SendSnapshot {
                 node,
                 life,

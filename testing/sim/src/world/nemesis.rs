@@ -73,6 +73,7 @@ impl World {
                 self.inject(class);
             }
         }
+        self.switch_spilling();
         if self.swarm.churns {
             self.start_new_machines(|world| {
                 let site = Site::new(SiteKind::Fault, FaultClass::NodeAdded as usize);
@@ -194,6 +195,12 @@ impl World {
             F::Unmounted => self.inject_unmounted(),
             F::DirectoriesSwapped => self.inject_swapped(),
             F::MemoryShort => self.inject_short_memory(),
+            F::SpillSlow
+            | F::SpillHung
+            | F::SpillFull
+            | F::SpillFailing
+            | F::SpillLostWrite
+            | F::SpillBitFlip => self.inject_in_spill(class),
             F::StoreSlow
             | F::StoreAbsent
             | F::StoreFull
@@ -731,6 +738,7 @@ impl World {
         self.network.heal();
         self.drop_held_packets();
         for node in 0..self.nodes.len() {
+            self.heal_spill(node);
             let place = &mut self.nodes[node];
             place.crash_at_output = None;
             place.crash_in_snapshot = None;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId, ReadEntries, Role, Term};
 use replica::founding::{Founding, LISTEN_US, must_listen};
-use replica::{ClientId, Config, Membership, Now, Output, Replica, Write, storage};
+use replica::{ClientId, ClusterSetting, Config, Membership, Now, Output, Replica, Write, storage};
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 use wal::known_peers::PeerRun;
@@ -17,6 +17,7 @@ use crate::world::founding::Command;
 use crate::world::memory::SPARE_BYTES;
 use crate::world::repairs::Repairs;
 use crate::world::snapshots::{Opened, Snapshots};
+use crate::world::spill::Spilling;
 use crate::world::swarm::Swarm;
 use crate::world::wrong_directory::{OldDisk, WrongDirectory};
 
@@ -147,6 +148,9 @@ pub(super) struct Process {
     pub(super) wal: Wal,
     pub(super) repairs: Repairs,
     pub(super) snapshots: Snapshots,
+    pub(super) spilling: Option<Spilling>,
+    /// Its configured value of `read-lease`.
+    pub(super) lease: Option<ClusterSetting>,
     /// Writes that the disk has not started.
     pub(super) writes: VecDeque<Write>,
     pub(super) reads: Vec<ReadEntries>,
@@ -314,10 +318,12 @@ impl Node {
         };
         let vfs: Arc<dyn vfs::Vfs> = Arc::new(self.vfs.clone());
         let (base, log_last) = group.map_or(((0, 0), 0), |group| (group.base, group.last.1));
+        let spilling = Spilling::draw(self.id.0 as usize - 1, swarm, tape);
+        let _lent = spilling.as_ref().map(Spilling::lend);
         let Opened { snapshots, loaded } = Snapshots::open(vfs, self.is_damaged, base, log_last)?;
         let snapshot = loaded.as_ref().map(|loaded| loaded.meta.last);
         let mut replica = Replica::new(config, recovered, loaded, now).map_err(refused)?;
-        super::leases::configure(&mut replica, swarm, tape);
+        let lease = super::leases::configure(&mut replica, swarm, tape);
         if (replica.config().node.0 + replica.config().incarnation).is_multiple_of(2) {
             replica.set_drain_times(super::process::DRAIN_TIMES);
         }
@@ -331,7 +337,7 @@ impl Node {
         replica.disk_space(now, disk_is_low);
         let is_listening = must_listen(replica.raft().conf(), id, true);
         let state = snapshot.map(|last| (last.index, replica.state_hash()));
-        self.process = Some(Process {
+        let process = self.process.insert(Process {
             replica,
             output: Output::default(),
             membership,
@@ -341,6 +347,8 @@ impl Node {
             wal,
             repairs: Repairs::default(),
             snapshots,
+            spilling,
+            lease,
             writes: VecDeque::new(),
             reads: Vec::new(),
             under_way: None,
@@ -363,6 +371,7 @@ impl Node {
             stops_at_us: None,
             knows_time: false,
         });
+        process.configure_cluster(swarm);
         Ok(Found {
             records,
             snapshot,

@@ -52,6 +52,7 @@ impl World {
         }
         if let Some(core) = core.filter(|_| self.failure.is_none()) {
             self.demand_preferred_leader(&core);
+            self.demand_spilling(&core);
             self.demand_readiness(&core);
             self.demand_preferred_successor(&core);
         }

@@ -305,6 +305,7 @@ impl World {
                 replica.tick(now);
             }
         });
+        self.count_paused_apply(node);
         let done = self.tick_repair(node, life);
         if let Err(error) = done.and_then(|()| self.seal_if_idle(node, life, local_us)) {
             return self.disk_failed(node, &error);
@@ -376,7 +377,10 @@ impl World {
         };
         process.early_now = None;
         let mut output = std::mem::take(&mut process.output);
-        process.replica.drain(now, &mut output);
+        self.with_spill_files(node, |it| it.replica.drain(now, &mut output));
+        let Some(process) = &mut self.nodes[node].process else {
+            return;
+        };
         process.turn_count += 1;
         if process.turn_count.is_multiple_of(TURNS_PER_CHECK) && output.fatal.is_none() {
             process.replica.check_invariants();

@@ -39,6 +39,12 @@ pub(super) enum Event {
         life: u32,
         job: Box<SearchJob>,
     },
+    /// A read or a write of a spill disk is due to end.
+    Spill {
+        node: usize,
+        life: u32,
+        is_write: bool,
+    },
     /// A leader wants a follower to have a snapshot.
     SendSnapshot {
         node: usize,

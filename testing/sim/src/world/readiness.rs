@@ -32,7 +32,7 @@ impl World {
         self.demand_all_ready(core);
     }
 
-    fn demand_all_ready(&mut self, core: &[usize]) {
+    pub(super) fn demand_all_ready(&mut self, core: &[usize]) {
         self.demand(4 * self.overdue_us(), |world| {
             let is_well = |replica: &Replica| {
                 let group = replica.group();
@@ -151,7 +151,7 @@ impl World {
         is_quorum(conf, |id: NodeId| nodes.contains(&(id.0 as usize - 1)))
     }
 
-    fn holds_on(&self, node: usize, test: impl Fn(&Replica) -> bool) -> bool {
+    pub(super) fn holds_on(&self, node: usize, test: impl Fn(&Replica) -> bool) -> bool {
         self.nodes[node]
             .process
             .as_ref()

@@ -167,7 +167,10 @@ impl World {
         if writing.is_last_step() {
             self.arm_crash_in_snapshot(node);
         }
-        match writing.step(&directory) {
+        let Some(stepped) = self.with_spill_files(node, |_| writing.step(&directory)) else {
+            return;
+        };
+        match stepped {
             Ok(None) => {
                 if let Some(process) = self.process(node, life) {
                     process.snapshots.writing = Some(writing);

@@ -10,6 +10,7 @@ use crate::tape::{Site, SiteKind, Tape};
 use crate::world::archive::ArchiveOptions;
 use crate::world::peers::Fate;
 use crate::world::shards::ShardOptions;
+use crate::world::spill::{self, SpillOptions};
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -67,6 +68,8 @@ pub(super) struct Swarm {
     pub(super) restart_us: u64,
     /// `None` if the nodes have no archive.
     pub(super) archive: Option<ArchiveOptions>,
+    /// `None` if the nodes do not spill.
+    pub(super) spill: Option<SpillOptions>,
     /// `None` if the world is a whole cluster.
     pub(super) shard: Option<ShardOptions>,
     /// By fault class, how often it strikes, in a million per nemesis round; 0 is never.
@@ -146,6 +149,7 @@ impl Swarm {
             chunk_bytes: pick(27, &[64 << 10, 4_000, 500]) as usize,
             restart_us: pick(20, &[300_000, 20_000, 1_000_000, 4_000_000]),
             archive: None,
+            spill: None,
             shard: None,
             rates: [0; FaultClass::ALL.len()],
             points: Vec::new(),
@@ -158,7 +162,11 @@ impl Swarm {
                 let rounds = members_gap * pick(64 + index, &[0, 0, 4, 10, 30]);
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
                 swarm.rates[index] *= u64::from(churns);
-            } else if profile.allows(class) && !class.is_of_store() && !class.is_of_shards() {
+            } else if profile.allows(class)
+                && !class.is_of_store()
+                && !class.is_of_shards()
+                && !class.is_of_spill()
+            {
                 // One in this many rounds of the nemesis; 0 is never.
                 let rounds = gap * pick(64 + index, &[0, 0, 0, 10, 30, 100, 300]);
                 swarm.rates[index] = 1_000_000_u64.checked_div(rounds).unwrap_or(0);
@@ -204,6 +212,9 @@ impl Swarm {
             }
         }
         swarm.archive = ArchiveOptions::draw(profile, &mut swarm.rates, tape);
+        if !profile.has_shards() && spill::is_drawn(profile, tape) {
+            swarm.draw_spilling(tape);
+        }
         if profile == Profile::Slow {
             swarm.fit_slowness();
         }

@@ -15,6 +15,7 @@ use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
 use crate::world::queue::Event;
+use crate::world::spill::Spilling;
 
 /// How often a step of a transfer breaks it, in a million, where that fault is on.
 const BREAKS_PPM: u64 = 100_000;
@@ -342,7 +343,9 @@ impl World {
     /// The file is loaded, and gets its name.
     fn load_received(&mut self, transfer: &Transfer, received: Received) -> Result<Stage, String> {
         self.arm_crash_in_snapshot(transfer.to);
+        let lent = self.spilling(transfer.to).map(Spilling::lend);
         let loaded = received.load::<SnapshotLoader>(&mut |_, _| true);
+        drop(lent);
         let (loaded, found) = loaded.map_err(|error| error.to_string())?;
         self.snapshot_is_durable(transfer.to, last_of(&found.id()), true);
         Ok(Stage::Loaded(Box::new(loaded)))

@@ -2,6 +2,9 @@
 
 use crate::clients::commands::{Author, Command, words};
 
+/// Three such jobs need two leaves, so their queue can have bales.
+const LONG_JOB_BYTES: usize = 700;
+
 impl Author<'_> {
     /// Returns a command that adds jobs to a queue.
     pub(super) fn push_jobs(&mut self) -> Command {
@@ -64,6 +67,6 @@ impl Author<'_> {
     }
 
     fn job(&mut self) -> String {
-        format!("j{}", self.token_text())
+        format!("j{}", self.padded_token(LONG_JOB_BYTES).escape_ascii())
     }
 }

@@ -331,6 +331,11 @@ impl Plan {
             points: self.points.clone(),
             ..drawn
         };
+        if self.spills {
+            swarm.draw_spilling(tape);
+            // One entry can hold a long pipeline of long values.
+            swarm.segment_bytes = 256 << 10;
+        }
         if self.has_large_keys {
             // One large value would otherwise cause a snapshot, of hundreds of chunks.
             (swarm.segment_bytes, swarm.chunk_bytes) = (256 << 10, 64 << 10);
@@ -395,7 +400,7 @@ mod tests {
     fn shards_meet_the_faults_of_a_single_cluster() {
         let swarms = Vec::from_iter((1..=500).map(|seed| {
             let mut tape = Tape::new(seed);
-            let plan = Plan::draw(&mut tape);
+            let plan = Plan::draw(Profile::Shards, &mut tape);
             plan.swarm(Swarm::draw(Profile::Shards, &mut tape), false, &mut tape)
         }));
         for class in [

@@ -132,7 +132,7 @@ enum Event {
 
 pub(super) fn run(options: &RunOptions) -> RunReport {
     let mut tape = tape_of(options);
-    let mut plan = Plan::draw(&mut tape);
+    let mut plan = Plan::draw(options.profile, &mut tape);
     if options.profile == Profile::ManyShards {
         plan.fit_many_shards();
     } else if options.profile == Profile::SlowShards {
@@ -299,6 +299,7 @@ impl Cluster {
             report.log_repairs += own.log_repairs;
             report.changes += own.changes;
             report.archive.merge(own.archive);
+            report.spill.merge(own.spill);
             report.choices.extend(own.choices);
             report.fingerprint = report.fingerprint.rotate_left(7) ^ own.fingerprint;
         }

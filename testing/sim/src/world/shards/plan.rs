@@ -3,9 +3,11 @@
 use buggify::Point;
 use shards::Limits;
 
+use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::condition::Condition;
+use crate::world::spill;
 
 /// The faults of the cluster, each with its possible rates per million occasions.
 const RATES: [(FaultClass, &[u64]); 9] = [
@@ -68,6 +70,8 @@ pub(super) struct Plan {
     pub(super) has_searchers: bool,
     /// True if the hashes of [`LARGE_TAGS`] are large at most times.
     pub(super) has_large_keys: bool,
+    /// True if the nodes spill, and many values are long enough for it.
+    pub(super) spills: bool,
     /// The `maxmemory-policy` of a run in which the administrator sets `maxmemory`.
     pub(super) policy: Option<&'static str>,
     /// The points of `buggify` that may fire, in all groups.
@@ -76,7 +80,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn draw(tape: &mut Tape) -> Plan {
+    pub(super) fn draw(profile: Profile, tape: &mut Tape) -> Plan {
+        let spills = spill::is_drawn(profile, tape);
         let mut pick = |index: usize, choices: &[u64]| {
             let site = Site::new(SiteKind::Shards, index);
             choices[tape.below(site, choices.len() as u64) as usize]
@@ -99,13 +104,15 @@ impl Plan {
         Plan {
             points,
             has_large_keys,
+            spills,
             policy: is_limited.then(|| POLICIES[pick(21, &[0, 1, 1, 2, 3]) as usize]),
             tags: tags.take(pick(2, &[8, 5, 12]) as usize).collect(),
             limits: Limits {
-                range_bytes: pick(3, &[1 << 20, 4_000]),
+                range_bytes: pick(3, &[1 << 20, if spills { 20_000 } else { 4_000 }]),
                 range_keys: pick(4, &[12, 4, 24]),
                 piece_bytes: match has_large_keys {
                     true => pick(5, &[30_000, 100_000]),
+                    false if spills => pick(5, &[4_000, 1_500]),
                     false => pick(5, &[600, 200, 4_000]),
                 } as usize,
                 last_round_bytes: pick(6, &[200, 0, 4_000]) as usize,
@@ -173,8 +180,8 @@ impl Plan {
 }
 
 /// Returns true if the run of this seed meets all conditions. Those on a single cluster never hold.
-pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
-    let plan = Plan::draw(&mut Tape::new(seed));
+pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
+    let plan = Plan::draw(profile, &mut Tape::new(seed));
     let is_calm = !plan.has_group_faults && plan.points.is_empty() && plan.policy.is_none();
     conditions.iter().all(|condition| match *condition {
         Condition::With(class) => plan.is_frequent(class),

@@ -26,6 +26,13 @@ pub(super) type Command = Vec<Vec<u8>>;
 /// The least size of a large value.
 const LARGE_BYTES: usize = 66 << 10;
 
+/// The size of the tokens for these keys, in a run that spills. Strings, hashes and documents can then become
+/// cold, and two elements need two leaves.
+#[rustfmt::skip]
+const SPILLED_TOKEN_BYTES: [(&str, usize); 8] = [
+    ("@r", 330), ("@t", 330), ("@H f", 330), ("@J", 330), ("@L", 1_100), ("@G", 1_100), ("@q", 1_100), ("@j", 1_100),
+];
+
 /// Commands that the judges' model knows. `@` is the tag, `%` a new token, `#` a digit, and `~` a time in
 /// milliseconds. `;` joins the commands of a transaction.
 #[rustfmt::skip]
@@ -141,9 +148,14 @@ impl Request {
     pub(super) fn new(
         template: &str,
         tags: [&str; 3],
+        spills: bool,
         dice: &mut Dice,
         tokens: &mut u64,
     ) -> Request {
+        let long = SPILLED_TOKEN_BYTES
+            .iter()
+            .find(|it| spills && template.contains(it.0));
+        let width = long.map_or(0, |it| it.1);
         let mut text = String::new();
         for sign in template.chars() {
             match sign {
@@ -154,7 +166,7 @@ impl Request {
                 '~' => text += &dice.pick(&[5, 20, 100, 2_000]).to_string(),
                 '%' => {
                     *tokens += 1;
-                    text += &format!("v{tokens}");
+                    text += &format!("v{tokens:x<width$}");
                 }
                 _ => text.push(sign),
             }

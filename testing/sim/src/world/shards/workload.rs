@@ -335,7 +335,13 @@ impl Cluster {
         dice: &mut Dice,
     ) -> Request {
         let tags = tags.map(|it| &self.plan.tags[it].0[..]);
-        Request::new(template, tags, dice, &mut self.records.token_count)
+        Request::new(
+            template,
+            tags,
+            self.plan.spills,
+            dice,
+            &mut self.records.token_count,
+        )
     }
 
     /// Returns a tag and two others.

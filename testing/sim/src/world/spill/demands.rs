@@ -1,0 +1,115 @@
+//! Judges what no reply shows: the use of pages, needless reads, and a node's conduct while its spill disk hangs.
+//!
+//! The requests are in no history, so only phases without clients may follow.
+
+use buggify::Point;
+use replica::Replica;
+
+use crate::judges::Violation;
+use crate::report::FaultClass;
+use crate::world::World;
+use crate::world::memory::SPARE_BYTES;
+
+/// The size of a string that can become cold.
+const VALUE_BYTES: usize = 400;
+
+/// More than the time between two samples of the memory.
+const SAMPLE_US: u64 = 1_500_000;
+
+impl World {
+    /// A feed outlasts a flush, and reads deleted values. So these demands are for runs without one.
+    pub(in crate::world) fn demand_spilling(&mut self, core: &[usize]) {
+        let may_refuse = self.swarm.points.contains(&Point::ForwardRefusedFull);
+        if !self.leaders_stay() || may_refuse || self.clients.has_feeds() || self.failure.is_some()
+        {
+            return;
+        }
+        let spills_all = |node: &usize| {
+            self.spilling(*node)
+                .is_some_and(|it| it.resident_bytes_max == Some(0))
+        };
+        let leads = |node: &usize| self.holds_on(*node, |it| it.raft().is_leader());
+        let Some(node) = core.iter().copied().filter(spills_all).max_by_key(leads) else {
+            return;
+        };
+        self.configure_spilling(true);
+        self.demand_reply(node, "liveness", &["FLUSHALL"], "+OK");
+        for &node in core {
+            self.demand_of(node, "spill pages", "free all pages after a flush", |it| {
+                let figures = it.store().spill().figures();
+                figures.disk_bytes + figures.memory_bytes == 0
+            });
+        }
+        let value = "v".repeat(VALUE_BYTES);
+        self.demand_reply(
+            node,
+            "liveness",
+            &["MSET", "one", &value, "two", &value],
+            "+OK",
+        );
+        self.demand_of(node, "liveness", "spill two values", |it| {
+            it.store().spilled_bytes() >= 2 * VALUE_BYTES as u64
+                && it.store().spill().figures().memory_bytes == 0
+        });
+        let fault = Some((FaultClass::SpillHung, u64::MAX));
+        self.spilling(node)
+            .inspect(|it| it.disk.state().fault = fault);
+        self.phase(&format!("the spill disk of n{} hangs", node + 1));
+        self.demand_reply(node, "spill reads", &["DEL", "one"], ":1");
+        match self.options.seed % 2 {
+            0 => self.demand_stall_report(node),
+            _ => self.demand_paused_apply(node, &value),
+        }
+        self.heal_spill(node);
+        self.demand_equality(self.election_patience_us(), core);
+        self.demand_all_ready(core);
+    }
+
+    /// A write that waits for the disk is no long command. The server hands its office over by this figure.
+    fn demand_stall_report(&mut self, node: usize) {
+        self.visit(node, &["APPEND", "two", "v"]);
+        self.demand_of(node, "spill health", "report its stall", |it| {
+            it.group().stall_us() >= it.group().patience_us()
+        });
+    }
+
+    /// A node without free memory applies nothing while bales wait for its writer.
+    fn demand_paused_apply(&mut self, node: usize, value: &str) {
+        self.demand_reply(node, "liveness", &["SET", "one", value], "+OK");
+        self.demand_of(node, "liveness", "bale a value", |it| {
+            it.store().spill().has_excess()
+        });
+        self.nodes[node].spare_bytes = 0;
+        self.wait_for(SAMPLE_US, |_| false);
+        self.visit(node, &["DEL", "two"]);
+        self.wait_for(SAMPLE_US, |_| false);
+        self.demand_of(node, "spill memory", "wait for its writer", |it| {
+            it.store().key_count(0) == 2
+        });
+        self.nodes[node].spare_bytes = SPARE_BYTES;
+    }
+
+    fn demand_reply(&mut self, node: usize, property: &'static str, request: &[&str], reply: &str) {
+        let client = self.visit(node, request);
+        self.demand_of(
+            node,
+            property,
+            &format!("answer {} with {reply}", request[0]),
+            |it| client.is_some_and(|id| it.client_output(id).trim_ascii_end() == reply.as_bytes()),
+        );
+    }
+
+    fn demand_of(
+        &mut self,
+        node: usize,
+        property: &'static str,
+        duty: &str,
+        test: impl Fn(&Replica) -> bool,
+    ) {
+        self.wait_for(super::PATIENCE_US, |world| world.holds_on(node, &test));
+        if !self.holds_on(node, test) {
+            let detail = format!("n{} does not {duty}", node + 1);
+            self.fail(Violation { property, detail });
+        }
+    }
+}

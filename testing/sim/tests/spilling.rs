@@ -1,0 +1,34 @@
+//! Runs that spill: data reaches the disk and comes back, a lost block ends its node, and a seed repeats.
+#![cfg(feature = "world")]
+
+use sim::profile::Profile;
+use sim::report::{FaultClass, RunOptions, SpillCounts};
+use sim::world;
+use sim::world::condition::{Condition, all_hold};
+
+#[test]
+fn nodes_spill_and_outlive_their_spill_disks() {
+    let conditions = [
+        Condition::Nodes(3),
+        Condition::Every(8, FaultClass::SpillLostWrite),
+        Condition::Every(8, FaultClass::MemoryShort),
+    ];
+    let mut counts = SpillCounts::default();
+    for seed in (1..)
+        .filter(|it| all_hold(&conditions, *it, Profile::Spill))
+        .take(40)
+    {
+        let options = RunOptions {
+            duration_us: 6_000_000,
+            ..RunOptions::new(seed, Profile::Spill)
+        };
+        let report = world::run(&options);
+        assert_eq!(report.failure, None, "seed {seed}");
+        counts.merge(report.spill);
+        if counts.reads >= 50 && counts.stops > 0 && counts.pauses_for_disk > 0 {
+            assert_eq!(world::run(&options).fingerprint, report.fingerprint);
+            return;
+        }
+    }
+    panic!("too little happened: {counts:?}");
+}
