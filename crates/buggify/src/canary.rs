@@ -531,6 +531,26 @@ canaries! {
     LeaseScanIgnoresWaits = 100;
     /// A holder reads a key that its last entries evict.
     LeaseScanIgnoresEviction = 100;
+    /// A write pays for the cold values that its own replica opens.
+    RealReadsCharged = 101, hidden;
+    /// A script pays steps for a pause at the gate.
+    GateTakesSteps = 101, hidden;
+    /// Later requests of a connection pass its read that waits for the spill disk.
+    WaitingReadOvertaken = 101, hidden;
+    /// A cold value returns to memory as another value of its bale.
+    WarmingTakesNeighbour = 101, hidden;
+    /// A bale's checksum is not compared, so a lost write exposes the page's earlier bale.
+    BaleNotChecked = 101, hidden;
+    /// A bale's pages are free while it still has owners.
+    PagesFreedEarly = 101, hidden;
+    /// A dropped bale keeps its pages, so a flush frees no disk.
+    PagesKept = 101, hidden;
+    /// A wait for the spill disk counts as a long command, so a leader with a hung disk stays.
+    FetchCountsAsBusy = 101, hidden;
+    /// DEL reads the cold value that it deletes.
+    DeletionFetches = 101, hidden;
+    /// A node without free memory goes on applying while bales wait for its writer.
+    ApplyOutrunsWriter = 101, hidden;
 }
 
 impl Canary {

@@ -130,6 +130,7 @@ impl Focus {
                     RarePath(Point::ResignUnasked),
                 ],
             ),
+            _ if canary.row() == 101 => Focus::of_spilling(canary),
             _ if matches!(canary.row(), 98..=100) => Focus::of_distance(canary),
             Canary::LowerTermLeaderIgnored | Canary::LiveLeaderDeposed => {
                 Focus::new(1, &[Nodes(5), FixedMembers, Without(F::Buggify)])
@@ -480,6 +481,24 @@ impl Focus {
             _ => &[LEASES, SlowNetwork, BusyClients],
         };
         Focus::new(30, conditions)
+    }
+
+    fn of_spilling(canary: Canary) -> Focus {
+        let at_end = |property| Focus::new(1, &[Nodes(3), Without(F::Buggify)]).caught_by(property);
+        match canary {
+            Canary::RealReadsCharged | Canary::GateTakesSteps => {
+                Focus::new(20, &[Nodes(3), FewSteps, BusyClients])
+            }
+            Canary::WaitingReadOvertaken => Focus::new(20, &[BusyClients, Every(8, F::SpillSlow)]),
+            Canary::BaleNotChecked => {
+                Focus::new(20, &[Every(8, F::SpillLostWrite)]).caught_by("spill damage")
+            }
+            Canary::PagesFreedEarly | Canary::PagesKept => at_end("spill pages"),
+            Canary::FetchCountsAsBusy => at_end("spill health"),
+            Canary::DeletionFetches => at_end("spill reads"),
+            Canary::ApplyOutrunsWriter => at_end("spill memory"),
+            _ => Focus::new(20, &[Nodes(3), BusyClients]),
+        }
     }
 
     /// Returns true if a violation of this property counts as a catch.

@@ -277,7 +277,7 @@ fn template_for(canary: Canary, template: &RunOptions) -> RunOptions {
     }
 }
 
-/// Returns the profile that a mistake of sharding or of slowness needs.
+/// Returns the profile that a mistake of sharding, slowness or spilling needs.
 fn profile_for(canary: Canary) -> Option<Profile> {
     match canary {
         Canary::LargeTransferResent
@@ -285,6 +285,7 @@ fn profile_for(canary: Canary) -> Option<Profile> {
         | Canary::LaneLeavesLargeBatch => Some(Profile::SlowShards),
         Canary::HungDiskLeads => Some(Profile::Slow),
         _ if matches!(canary.row(), 93 | 94) => Some(Profile::Slow),
+        _ if canary.row() == 101 => Some(Profile::Spill),
         _ => canary.needs_shards().then_some(Profile::Shards),
     }
 }
