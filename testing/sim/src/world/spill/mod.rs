@@ -34,6 +34,9 @@ const PATIENCE_US: u64 = 15_000_000;
 /// The time after which a thread looks again at a disk that hangs or has refused a write.
 const POLL_US: u64 = 100_000;
 
+/// More reads than the data of any run can need at a time.
+const READS_MAX: usize = 20_000;
+
 /// The mean time of a call on a slow disk.
 const SLOW_US: u64 = 100_000;
 
@@ -248,6 +251,12 @@ impl World {
                     POLL_US
                 },
             );
+        }
+        if state.reads_us.len() > READS_MAX {
+            self.fail(Violation {
+                property: "spill reads",
+                detail: format!("n{} asks for reads without end", node + 1),
+            });
         }
     }
 
