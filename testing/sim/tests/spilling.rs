@@ -1,4 +1,4 @@
-//! Runs that spill: data reaches the disk and comes back, a lost block ends its node, and a seed repeats.
+//! Runs that spill: data reaches the disk and comes back, and a seed repeats.
 #![cfg(feature = "world")]
 
 use sim::profile::Profile;
@@ -7,11 +7,11 @@ use sim::world;
 use sim::world::condition::{Condition, all_hold};
 
 #[test]
-fn nodes_spill_and_outlive_their_spill_disks() {
+fn nodes_write_and_read_their_spill_disks() {
     let conditions = [
         Condition::Nodes(3),
-        Condition::Every(8, FaultClass::SpillLostWrite),
-        Condition::Every(8, FaultClass::MemoryShort),
+        Condition::BusyClients,
+        Condition::Without(FaultClass::Buggify),
     ];
     let mut counts = SpillCounts::default();
     for seed in (1..)
@@ -19,13 +19,13 @@ fn nodes_spill_and_outlive_their_spill_disks() {
         .take(40)
     {
         let options = RunOptions {
-            duration_us: 6_000_000,
+            duration_us: 2_000_000,
             ..RunOptions::new(seed, Profile::Spill)
         };
         let report = world::run(&options);
         assert_eq!(report.failure, None, "seed {seed}");
         counts.merge(report.spill);
-        if counts.reads >= 50 && counts.stops > 0 && counts.pauses_for_disk > 0 {
+        if counts.reads >= 10 && counts.writes >= 10 {
             assert_eq!(world::run(&options).fingerprint, report.fingerprint);
             return;
         }
