@@ -4,7 +4,7 @@
 //! value stay below twice its count: `tests/resident.rs` checks that.
 
 use super::keyspace::EntryRef;
-use super::values::{Value, ValueRef};
+use super::values::{ColdValue, Value, ValueRef};
 
 /// Bytes counted for a key's place in the keyspace.
 const KEY_BYTES: usize = 80;
@@ -85,6 +85,20 @@ impl Count {
     ) {
         let count = match (entry.value, counter.and_then(|count| count(entry))) {
             (_, Some(count)) => count,
+            // Most large values are strings, and every SET passes here twice.
+            (ValueRef::Whole(Value::String(string)), _)
+                if string.is_longer_than(SMALL_BYTES_MAX) =>
+            {
+                let (bytes, length) = (entry_bytes(entry), string.length());
+                if entry.expire_at.is_some() {
+                    apply(&mut self.volatile_bytes, bytes);
+                }
+                if ColdValue::BYTES.contains(&length) {
+                    apply(&mut self.loose_bytes, length as u64);
+                }
+                apply(&mut self.whole_bytes, bytes);
+                return apply(&mut self.bytes, bytes);
+            }
             (ValueRef::Whole(value), _) if !entry.is_small() => Count::of_whole(entry, value),
             _ => {
                 let bytes = entry_bytes(entry);

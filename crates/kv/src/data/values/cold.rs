@@ -13,9 +13,6 @@ use crate::data::tree::{BACKLOG_BYTES_MIN, Backlog};
 use crate::spill::{Bale, Spill};
 use crate::work::meter;
 
-/// A smaller value would free little, and a larger one would take long to open.
-const ELIGIBLE_BYTES: RangeInclusive<usize> = 128..=1 << 20;
-
 #[derive(Clone, Debug)]
 pub(crate) struct ColdValue {
     batch: Arc<Batch>,
@@ -43,6 +40,9 @@ struct Head {
 }
 
 impl ColdValue {
+    /// A smaller value would free little, and a larger one would take long to open.
+    pub(crate) const BYTES: RangeInclusive<usize> = 128..=1 << 20;
+
     /// Puts [eligible](Value::is_eligible) values into one bale, and returns their cold forms in order.
     pub(crate) fn of_all<'a>(
         values: impl Iterator<Item = &'a Value>,
@@ -176,7 +176,7 @@ impl Value {
             Value::Json(json) => json.data_bytes(),
             _ => return false,
         };
-        ELIGIBLE_BYTES.contains(&bytes) && !self.is_small()
+        ColdValue::BYTES.contains(&bytes) && !self.is_small()
     }
 
     /// Returns true for a cold value of this type.
