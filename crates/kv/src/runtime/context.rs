@@ -208,7 +208,7 @@ impl<'a> ReadContext<'a> {
     /// The value of a key. Counts as a hit or a miss.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
         let value = self.entry(key)?.value;
-        charge_opening(self.state, value);
+        charge_opening(self.state, self.budget, value);
         Some(self.unpacked.get(value))
     }
 
@@ -769,7 +769,7 @@ impl<'a> WriteContext<'a> {
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Value> {
         let value = self.entry(key)?.value;
-        charge_opening(&self.state, value);
+        charge_opening(&self.state, self.budget(), value);
         Some(self.state.unpacked.get(value))
     }
 

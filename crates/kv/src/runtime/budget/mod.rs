@@ -65,6 +65,8 @@ pub(crate) struct Budget {
     command_start: Cell<Meter>,
     /// The bytes that credit has added to that meter.
     command_credit: Cell<u64>,
+    /// The part of its charges that it frees at its end.
+    command_passing_bytes: Cell<u64>,
     credit: RefCell<Credit>,
 }
 
@@ -181,6 +183,7 @@ impl Budget {
             held: Cell::default(),
             command_start: Cell::new(Meter::UNLIMITED),
             command_credit: Cell::new(0),
+            command_passing_bytes: Cell::new(0),
             credit: RefCell::default(),
         }
     }
@@ -193,7 +196,16 @@ impl Budget {
     /// Returns the bytes that were charged to a command that has ended with this meter.
     pub(crate) fn command_bytes(&self, end: Meter) -> u64 {
         let net_bytes = end.bytes_since(self.command_start());
-        self.command_credit.get().saturating_add_signed(net_bytes)
+        let bytes = self.command_credit.get().saturating_add_signed(net_bytes);
+        bytes.saturating_sub(self.command_passing_bytes.get())
+    }
+
+    /// Charges memory that the running command frees at its end.
+    pub(crate) fn charge_passing(&self, bytes: usize) {
+        if meter::is_limited() {
+            self.command_passing_bytes.update(|sum| sum + bytes as u64);
+            meter::charge_bytes(bytes);
+        }
     }
 
     /// Counts the bytes of a finished write.
@@ -235,6 +247,7 @@ impl Budget {
         self.command_start
             .set(Meter::new(self.steps_left(), self.bytes_left()));
         self.command_credit.set(0);
+        self.command_passing_bytes.set(0);
         self.command_start()
     }
 

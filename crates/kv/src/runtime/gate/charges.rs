@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::{Call, opens_value, visit_keys};
 use crate::data::tree::BACKLOG_BYTES_MIN;
 use crate::data::{Value, ValueRef, rolling};
-use crate::runtime::{CommandSpec, Group, State};
+use crate::runtime::{Budget, CommandSpec, Group, State};
 use crate::spill::{READ_BYTES_PER_STEP, READ_STEPS};
 use crate::system::{SCRIPT_STEPS_MAX, SPILL};
 use crate::work::meter;
@@ -77,12 +77,13 @@ impl DiskCharges {
 
 /// Charges for the copy that a context holds if a value is cold, so that no command opens more than fits.
 #[inline]
-pub(crate) fn charge_opening(state: &State, value: ValueRef<'_>) {
+pub(crate) fn charge_opening(state: &State, budget: Option<&Budget>, value: ValueRef<'_>) {
     if let ValueRef::Whole(value) = value
         && state.setting(&SPILL) != 0
         && value.is_eligible()
+        && let Some(budget) = budget
     {
-        meter::charge_bytes(value.data_bytes());
+        budget.charge_passing(value.data_bytes());
     }
 }
 
