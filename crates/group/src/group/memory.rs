@@ -249,6 +249,8 @@ impl Group {
         // After `spill no`, the bales count as promised, because they will return.
         let spilled_bytes = store.spilled_bytes() * u64::from(self.spills());
         let spills = self.spills() && store.spill().health().state.takes_writes();
+        // Even a deletion can warm a value. Waiting for a failed disk is then better than dying at each replay.
+        let is_last_resort = self.spills() && sample.free_bytes <= sample.reserve_bytes() / 2;
         let has_clients = self.raft.is_leader() && self.raft.has_applied_current_term();
         Holdings {
             data_bytes: store.data_bytes(),
@@ -262,7 +264,7 @@ impl Group {
             writes_snapshot: self.compaction().is_running(),
             spilled_bytes,
             spills,
-            can_spill_more: spills && store.can_spill_more(),
+            can_spill_more: (spills || is_last_resort) && store.can_spill_more(),
             catches_up: !has_clients,
         }
     }

@@ -22,6 +22,9 @@ const STEPS_PER_ORDER: u64 = 32;
 /// A sweep passes every key, so it must be able to free this much for each.
 const GAIN_BYTES_PER_KEY: u64 = 16;
 
+/// The bytes after which reads bring nothing back until the memory is sampled again.
+const WARMED_BYTES_MAX: u64 = 8 << 20;
+
 /// The progress of the sweeps.
 #[derive(Debug, Default)]
 pub(super) struct Sweeper {
@@ -31,6 +34,8 @@ pub(super) struct Sweeper {
     wanted_bytes: u64,
     /// True if that sample allows one more step, even of a sweep that promises nothing.
     may_step: bool,
+    /// The bytes that reads have brought back since that sample.
+    warmed_bytes: u64,
     /// The loose bytes that the last sweep could not take, because indexes or frozen views hold them.
     held_bytes: u64,
     /// The loose bytes that the current sweep has not met yet.
@@ -87,8 +92,8 @@ impl Store {
         let wanted_bytes = self.spill.allow(bytes);
         let (has_views, loose_bytes) = (self.state.has_views(), self.loose_bytes());
         let (is_on, sweeper) = (self.spills(), &mut self.sweeper);
-        sweeper.wanted_bytes =
-            wanted_bytes * u64::from(is_on && self.spill.health().state.takes_writes());
+        sweeper.wanted_bytes = wanted_bytes;
+        sweeper.warmed_bytes = 0;
         sweeper.may_step = true;
         sweeper.held_bytes = sweeper.held_bytes.min(loose_bytes);
         if std::mem::replace(&mut sweeper.had_views, has_views) && !has_views {
@@ -119,14 +124,18 @@ impl Store {
         match self.sweeper.warming.front() {
             _ if !self.uses_bales() || !self.may_sweep() => false,
             Some((.., fetch)) => fetch.is_ready(),
-            None => self.sweeper.wanted_bytes > 0 && self.is_worth_sweep(self.sweeper.held_bytes),
+            None => {
+                self.sweeper.wanted_bytes > 0
+                    && self.spills()
+                    && self.is_worth_sweep(self.sweeper.held_bytes)
+            }
         }
     }
 
-    /// Does a short step of the work that is due. After `spill no`, that brings
-    /// data back if `has_room`.
+    /// Does a short step of the work that is due. With `has_room`, that brings back the values that are read often,
+    /// and after `spill no` all data.
     pub fn step_spilling(&mut self, has_room: bool) {
-        if !self.may_sweep() || !self.warm_some() {
+        if !self.may_sweep() || !self.warm_some(has_room) {
             return;
         }
         let (may_step, wanted_bytes) = (
@@ -155,7 +164,7 @@ impl Store {
         while sweeps_left > 0 && self.is_worth_sweep(self.sweeper.held_bytes) {
             self.sweep(STEP_BYTES_MAX);
             sweeps_left -= usize::from(self.sweeper.cursor.is_none());
-            while !self.warm_some() {
+            while !self.warm_some(false) {
                 self.spill.read_next();
             }
             self.spill.write_all();
@@ -181,12 +190,17 @@ impl Store {
     }
 
     /// Warms the keys whose bales have been read. Returns true if no other waits.
-    fn warm_some(&mut self) -> bool {
+    fn warm_some(&mut self, has_room: bool) -> bool {
         let Some(gate) = &mut self.state.bale_gate else {
             return false;
         };
         for (database, key) in gate.uses().take_reread() {
-            self.state.database_mut(database).warm_if_read(&key);
+            if has_room && self.sweeper.warmed_bytes < WARMED_BYTES_MAX {
+                let database = self.state.database_mut(database);
+                let before = database.keys().count().baled_bytes;
+                database.warm_if_read(&key);
+                self.sweeper.warmed_bytes += before - database.keys().count().baled_bytes;
+            }
         }
         while self
             .sweeper

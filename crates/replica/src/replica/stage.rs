@@ -62,7 +62,6 @@ impl Replica {
             && self.is_within_entry()
             && store.may_sweep()
             && store.can_spill_more()
-            && store.spill().health().state.takes_writes()
     }
 
     /// Begins a turn: resumes the paused command, then applies the entries after it.

@@ -11,7 +11,7 @@ impl Group {
     #[inline]
     pub fn step_spilling(&mut self) {
         if self.machine.store.uses_bales() {
-            let has_room = self.pressure() < Pressure::Hold;
+            let has_room = self.pressure() < Pressure::Evict && !self.pauses_apply();
             self.machine.store.step_spilling(has_room);
         }
     }
