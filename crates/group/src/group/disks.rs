@@ -17,6 +17,9 @@ use super::Group;
 /// Heartbeats that a leader waits before it hands over. Equal disks fill together, and it must hear of that first.
 const HAND_OVER_HEARTBEATS: u64 = 2;
 
+/// The time for which a leader waits for its spill disk before it hands over.
+const SPILL_WAIT_US_MAX: u64 = 1_000_000;
+
 /// This node's knowledge of the members' disks.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
@@ -26,6 +29,8 @@ pub(crate) struct Disks {
     /// The highest commit index in an append that this node could not take on its full disk.
     missed_commit: LogIndex,
     next_tell_us: u64,
+    /// The first time at which a hung spill disk may cause another handover. All members' disks may hang.
+    next_hand_over_us: u64,
     /// Other members with a full disk, with the time of their report. Reports expire, because a
     /// retraction may be lost.
     full_peers: BTreeMap<NodeId, (DiskState, u64)>,
@@ -71,12 +76,20 @@ impl Group {
         if has_news && now_us >= self.disks.next_tell_us {
             self.tell_disk();
         }
+        // A leader that cannot apply renews no room and ends no time to live.
+        if self.raft.is_leader()
+            && now_us >= self.disks.next_hand_over_us
+            && self.spill_wait_us() >= SPILL_WAIT_US_MAX
+        {
+            self.disks.next_hand_over_us = now_us + self.patience_us();
+            self.hand_over_for_disk("spill disk hangs", |group, id| group.serves(id));
+        }
         if !self.consensus.disk_full {
             return;
         }
         let wait_us = HAND_OVER_HEARTBEATS * self.config.heartbeat_ms * 1000;
         if self.raft.is_leader() && now_us >= self.disks.full_since_us + wait_us {
-            self.hand_over_for_space();
+            self.hand_over_for_disk("disk is full", |_, _| true);
         }
     }
 
@@ -169,19 +182,23 @@ impl Group {
         }
     }
 
-    fn hand_over_for_space(&mut self) {
+    fn hand_over_for_disk(&mut self, fault: &str, is_fit: fn(&Group, NodeId) -> bool) {
         if !self.majority_has_space() {
             return;
         }
         let fit = self.members.iter().filter(|(id, member)| {
-            member.votes && member.stopping.is_none() && self.has_space(**id)
+            member.votes
+                && member.stopping.is_none()
+                && self.has_space(**id)
+                && **id != self.config.node
+                && is_fit(self, **id)
         });
         if let Some((&to, _)) = fit.max_by_key(|(id, it)| (self.successor_rank(**id), it.matched))
             && self.raft.transfer_leadership(Some(to)).is_ok()
         {
             tracing::warn!(
                 to = to.0,
-                "transferring leadership because this node's disk is full"
+                "transferring leadership because this node's {fault}"
             );
         }
     }

@@ -164,6 +164,10 @@ impl NodeInfo {
 }
 
 fn disk(node: &NodeInfo) -> Option<Trouble> {
+    // The wait is then that of the spill disk, which has a problem of its own.
+    if node.status.memory.iter().any(|it| it.spill.state == "hung") {
+        return None;
+    }
     let time = time_text(node.status.slow_sync_ms?);
     let (severity, finding) = match node.has_hung_disk() {
         true => (
