@@ -12,6 +12,7 @@ use crate::data::values::list::End;
 use crate::data::{Expiry, KeyEvent, List, StringValue, Value};
 use crate::runtime::{ReadContext, State, WriteContext, gate};
 use crate::syntax::{KeyPattern, errors, or_reply, parse_double, parse_integer, split_pattern};
+use crate::system::SPILL;
 use crate::work::{Row, Rows, Task, steps};
 
 /// Looks up the keys that BY and GET patterns name.
@@ -22,6 +23,8 @@ struct Lookup<'f, 's> {
     time_ms: u64,
     /// Reads the number by which an element is sorted.
     parse_weight: fn(&[u8]) -> Option<f64>,
+    /// True if a list can be larger than memory.
+    spills: bool,
 }
 
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]
@@ -36,6 +39,7 @@ pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         },
         time_ms: context.expired_by_ms(),
         parse_weight: weight_parser(context.state()),
+        spills: context.state().setting(&SPILL) != 0,
     };
     let source = context.get(args[1]);
     let (mut task, (mut rows, mut list)) = context.task::<(Rows, List)>();
@@ -71,6 +75,7 @@ pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
         },
         time_ms: context.now_ms(),
         parse_weight: weight_parser(context.state()),
+        spills: context.state().setting(&SPILL) != 0,
     };
     let source = context.get(args[1]);
     let (mut task, mut rows) = context.task::<Rows>();
@@ -169,6 +174,9 @@ impl<'a> Sort<'a> {
         };
         // A set has no order to keep. Redis sorts it as text where the order can show in the data, as in scripts.
         let keeps_order = self.keeps_order && !matches!(source, Value::Set(_));
+        if lookup.spills && matches!(source, Value::List(_)) {
+            task.once(|| rows.reserve(source.data_bytes()));
+        }
         if let Some(backlog) = source.backlog() {
             backlog.read_ahead(task, 0..source.element_count(), false);
         }

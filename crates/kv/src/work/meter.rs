@@ -138,6 +138,13 @@ pub(crate) fn charge_bytes(bytes: usize) {
     }
 }
 
+/// Stops the command if it has too little left for memory that it will be charged for later.
+pub(crate) fn require_bytes(bytes: usize) {
+    if BYTES_LEFT.get() < bytes as i64 {
+        stop(Resource::Bytes);
+    }
+}
+
 /// Charges for one element or string that is read.
 #[inline]
 pub(crate) fn charge_read(bytes: usize) {

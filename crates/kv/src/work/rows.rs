@@ -43,6 +43,12 @@ struct Slot {
 }
 
 impl Rows {
+    /// Makes room for rows of `bytes`, or stops the command at once if they would not fit.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        meter::require_bytes(bytes);
+        self.bytes.reserve_exact(bytes);
+    }
+
     /// Adds a row that holds the concatenation of `pieces`.
     pub(crate) fn push(&mut self, pieces: &[&[u8]], score: f64, tag: u64) {
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
