@@ -168,10 +168,11 @@ impl Group {
         elapsed_us >= SAMPLE_INTERVAL_US
             || (elapsed_us >= HOLD_US && self.machine.store.relief().holds_producers)
             || last.leader != (self.consensus.term, self.consensus.leader)
-            || self.pauses_apply() || self.awaits_room()
-// The others use up the room of a member that lags.
-|| (self.spills() && self.consensus.applied < self.consensus.commit)
-|| (has_worked() && may_have_filled())
+            || self.pauses_apply()
+            || self.awaits_room()
+            // The others use up the room of a member that lags.
+            || (self.spills() && self.consensus.applied < self.consensus.commit)
+            || (has_worked() && may_have_filled())
     }
 
     /// Like [`Group::climb_ladder`], for a caller that knows only the size of the process.
