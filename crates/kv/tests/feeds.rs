@@ -4,7 +4,7 @@
 
 use kv::KeyEvent;
 
-use crate::support::{Replica, spec_of};
+use crate::support::Replica;
 
 const RESERVED: &str = "-ERR the key 'f' belongs to a change feed in database 0";
 
@@ -380,14 +380,6 @@ fn newest(replica: &mut Replica) -> String {
     replica.run("XREVRANGE f + - COUNT 1")
 }
 
-fn set_room(replica: &mut Replica, bytes: u64) {
-    let data_bytes = replica.store.data_bytes();
-    let args = kv::MemoryRoom { bytes, data_bytes }.to_args();
-    let spec = spec_of(&[b"QUORATE", b"SET"]);
-    let reply = replica.write_as(spec, &args.each_ref().map(Vec::as_slice));
-    assert_eq!(reply, "+OK|");
-}
-
 #[test]
 fn pops_and_expiries_of_a_full_store_make_entries_without_values() {
     let large = "v".repeat(500_000);
@@ -407,7 +399,7 @@ fn pops_and_expiries_of_a_full_store_make_entries_without_values() {
                 &format!("HSET h large {large}; XTRIM f MAXLEN 0"),
             );
             match by_room {
-                true => set_room(&mut replica, 1 << 20),
+                true => replica.set_room(1 << 20),
                 false => run_all(&mut replica, "QUORATE SET maxmemory 2mb"),
             }
             for _ in 0..20 {
@@ -445,7 +437,7 @@ fn an_overfull_store_is_drained_and_new_entries_displace_the_oldest() {
         let push = format!("RPUSH {key}{}", " job".repeat(300));
         run_all(&mut replica, &format!("SETRANGE zeros 30000000 v; {push}"));
         match by_room {
-            true => set_room(&mut replica, 0),
+            true => replica.set_room(0),
             false => run_all(&mut replica, "QUORATE SET maxmemory 1mb"),
         }
         let before = replica.store.data_bytes();

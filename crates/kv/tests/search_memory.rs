@@ -84,6 +84,32 @@ fn assert_near(counted: u64, real: u64) {
 }
 
 #[test]
+fn a_start_with_an_index_takes_no_more_memory_than_the_running_store() {
+    let (mut replica, meter) = (Replica::new(), Meter::start());
+    replica.database = 1;
+    replica.expect(&[("FT.CREATE i SCHEMA n NUMERIC t TAG w TEXT", "+OK|")]);
+    let body = "x".repeat(600);
+    for number in 0..8_000 {
+        replica.run(&format!(
+            "HSET {number} n {number} t t{number} w w{number} body {body}"
+        ));
+        if number % 100 == 99 {
+            settle(&replica);
+        }
+    }
+    let (running_bytes, meter) = (meter.bytes(), Meter::start());
+    let mut loaded = replica.reloaded();
+    loaded.database = 1;
+    settle(&loaded);
+    let peak_bytes = meter.peak_bytes();
+    assert_eq!(ask(&mut loaded, "FT.SEARCH i * LIMIT 0 0").1, ":8000");
+    assert!(
+        peak_bytes < running_bytes / 20 * 21 + MIB,
+        "{peak_bytes} bytes for {running_bytes}"
+    );
+}
+
+#[test]
 fn cursors_count_their_real_size_and_large_idle_ones_are_disposable() {
     let (replica, meter) = (&mut large(1), Meter::start());
     // A cursor would share a value that it only loads.

@@ -1,9 +1,9 @@
 //! Commands, transactions and scripts at their limits.
 
-use kv::{Estimate, MemoryRoom, WriteOutcome};
+use kv::{Estimate, WriteOutcome};
 
 use crate::allocations::Meter;
-use crate::support::{Replica, spec_of};
+use crate::support::Replica;
 
 const NO_EFFECT: &str =
     "and was stopped: nothing that it did took effect; do less at a time, or raise that setting|";
@@ -166,33 +166,24 @@ fn a_script_shares_the_budget_with_its_commands() {
     }
 }
 
-fn set_room(replica: &mut Replica, bytes: u64) {
-    let data_bytes = replica.store.data_bytes();
-    let args = MemoryRoom { bytes, data_bytes }.to_args();
-    replica.write_as(
-        spec_of(&[b"QUORATE", b"SET"]),
-        &args.each_ref().map(Vec::as_slice),
-    );
-}
-
 #[test]
 fn old_and_new_values_together_must_fit_into_the_free_memory() {
     let mut replica = replica("command-bytes-max 1gb");
     let rewrite = "local s = string.rep('x', 1e6) for i = 1, 40 do redis.call('set', i, s) end";
     assert_eq!(eval(&mut replica, rewrite), "$-1|");
-    set_room(&mut replica, 20_000_000);
+    replica.set_room(20_000_000);
     let reply = eval(&mut replica, rewrite);
     assert!(reply.contains("(the free memory of a node)"), "{reply}");
     for source in [
         rewrite.replace("'set', i", "'set', 1"),
         rewrite.replace("'set', i, s", "'del', i"),
     ] {
-        set_room(&mut replica, 20_000_000);
+        replica.set_room(20_000_000);
         assert_eq!(eval(&mut replica, &source), "$-1|", "{source}");
     }
-    set_room(&mut replica, 1 << 30);
+    replica.set_room(1 << 30);
     replica.expect(&[("SETBIT sparse 4294967295 1", ":0|")]);
-    set_room(&mut replica, 20_000_000);
+    replica.set_room(20_000_000);
     let fill = "for i = 1, 60000 do redis.call('setbit', 'sparse', i * 70000, 1) end";
     let reply = eval(&mut replica, fill);
     assert!(reply.contains("(the free memory of a node)"), "{reply}");
@@ -213,7 +204,7 @@ fn zeros_and_copies_must_fit_into_the_free_memory_from_level_7() {
             let mut replica = replica("command-bytes-max 1gb");
             replica.store.set_feature_level(level);
             replica.run("SETRANGE large 30000000 x");
-            set_room(&mut replica, 20_000_000);
+            replica.set_room(20_000_000);
             let reply = replica.run(line);
             assert_eq!(
                 reply.contains("(the free memory of a node)"),

@@ -63,6 +63,26 @@ fn a_search_of_a_list_holds_little() {
 }
 
 #[test]
+fn a_command_that_needs_more_than_the_free_memory_is_refused() {
+    let assert_refused = |node: &mut Node, line: &str| {
+        node.replica.set_room(4 << 20);
+        let done = node
+            .disk
+            .execute(&mut node.replica, &request(line), Mode::Alone);
+        let refusal = done
+            .stop
+            .unwrap_or_else(|| String::from_utf8_lossy(&done.reply).into());
+        assert!(refusal.contains("the free memory"), "{refusal:.200}");
+    };
+    let mut node = filled("'rpush','k',i..x");
+    for line in ["SORT k ALPHA LIMIT 0 1", "SORT_RO k ALPHA LIMIT 0 1"] {
+        assert_small(|| assert_refused(&mut node, line));
+    }
+    let keys = String::from_iter((100..100 + COUNT).map(|it| format!(" {it}")));
+    assert_refused(&mut filled("'set',i,i..x"), &format!("BITOP OR all{keys}"));
+}
+
+#[test]
 fn replies_that_exceed_one_fetch_do_not_stall() {
     for (fill, lines) in [
         (

@@ -109,6 +109,15 @@ impl Replica {
         }
     }
 
+    /// Logs the free memory of the members.
+    pub(crate) fn set_room(&mut self, bytes: u64) {
+        let data_bytes = self.store.data_bytes();
+        let args = kv::MemoryRoom { bytes, data_bytes }.to_args();
+        let spec = spec_of(&[b"QUORATE", b"SET"]);
+        let reply = self.write_as(spec, &args.each_ref().map(Vec::as_slice));
+        assert_eq!(reply, "+OK|");
+    }
+
     /// Begins an entry at the current time.
     pub(crate) fn begin_entry(&mut self) {
         self.index += 1;
