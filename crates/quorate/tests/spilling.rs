@@ -107,25 +107,30 @@ fn a_node_holds_more_than_its_memory_and_starts_with_it() {
             .set("request-timeout", "60s")
             .for_large_writes(),
     );
-    fill(cluster.node(1), 0..300);
+    fill(cluster.node(1), ROWS);
     // One small entry brings back more values than fit.
     let mut connection = cluster.node(1).connect();
-    for row in 300..500 {
-        connection.call(&[
-            "SETRANGE",
+    connection.set_patience(4 * harness::PATIENCE);
+    let set = "return redis.call('set', KEYS[1], ARGV[1]:rep(800))";
+    for row in 100..300 {
+        let reply = connection.call(&[
+            "EVAL",
+            set,
+            "1",
             &format!("key:{row}"),
-            "0",
-            &payload(row).repeat(12),
+            &payload(row)[..999],
         ]);
+        assert_eq!(text(&reply), "OK");
     }
-    let script = "for row = 0, 499 do redis.call('setrange', 'key:' .. row, 0, row) end return 1";
+    await_spilled(cluster.node(1));
+    let script = "for row = 0, 299 do redis.call('setrange', 'key:' .. row, 0, row) end return 1";
     assert_eq!(text(&connection.call(&["EVAL", script, "0"])), "1");
     let refusal = text(&cluster.node(1).ask(&["CONFIG", "SET", "spill", "no"]));
     assert!(refusal.contains("MiB of memory for the data"), "{refusal}");
     cluster.node_mut(1).kill();
     cluster.node_mut(1).start();
     cluster.await_ready(&[1]);
-    assert_whole(cluster.node(1), (0..300).step_by(17));
+    assert_whole(cluster.node(1), ROWS.step_by(9));
     assert_eq!(cluster.node(1).machine().memory_kills(), 0);
     cluster.node(1).ask(&["FLUSHALL"]);
     wait_until("the files are gone", || {
