@@ -113,6 +113,8 @@ pub struct Gateway {
     is_stopping: bool,
     /// The paused script, with the time at which it first paused.
     busy: Option<(PausedCommand, u64)>,
+    /// The time since which that script has not waited for the spill disk. `None` while it waits.
+    script_runs_since_us: Option<u64>,
     pause: Option<Pause>,
     /// True if the node has a direct port, or is meant to be part of a new shard.
     pub(crate) expects_shards: bool,
@@ -220,6 +222,7 @@ impl Gateway {
             has_logged_waiting_settings: false,
             is_stopping: false,
             busy: None,
+            script_runs_since_us: None,
             pause: None,
             shutdown: None,
             applied: Vec::new(),
@@ -462,7 +465,15 @@ impl Gateway {
                 self.sessions.wake_stalled();
             }
             self.busy = paused.map(|command| (command, self.now.mono_us));
+            self.script_runs_since_us = Some(self.now.mono_us);
         }
+    }
+
+    /// Records whether the paused script waits for the spill disk. A slow disk is no reason to kill it.
+    #[doc(hidden)]
+    pub fn note_spill_wait(&mut self, is_waiting: bool) {
+        let since_us = self.script_runs_since_us.unwrap_or(self.now.mono_us);
+        self.script_runs_since_us = (!is_waiting).then_some(since_us);
     }
 
     /// Returns the paused script, with the milliseconds since it first paused.
@@ -481,7 +492,7 @@ impl Gateway {
 
     /// Returns the reply to requests while a script takes longer than busy-reply-threshold.
     pub(crate) fn busy_error(&self) -> Option<&'static str> {
-        let (command, since_us) = self.busy?;
+        let (command, since_us) = (self.busy?.0, self.script_runs_since_us?);
         let threshold_us = self.settings.busy_reply_threshold_ms.saturating_mul(1_000);
         let is_late = threshold_us > 0 && self.now.mono_us - since_us >= threshold_us;
         is_late.then_some(match command.is_function {

@@ -209,6 +209,31 @@ fn a_leader_whose_reads_hang_answers_others_and_hands_over() {
 }
 
 #[test]
+fn a_script_that_waits_for_the_disk_makes_no_node_busy() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let cluster = Cluster::start(&eager(1));
+    let node = cluster.node(1);
+    fill(node, ROWS);
+    await_spilled(node);
+    assert_eq!(
+        text(&node.ask(&["CONFIG", "SET", "busy-reply-threshold", "1000"])),
+        "OK"
+    );
+    node.machine().set_reads(".spill", Reads::Hung);
+    let script = "for row = 20, 60 do redis.call('lset', 'list', row, 'x') end return 1";
+    let mut writer = node.connect();
+    writer.send(&encode(&["EVAL", script, "0"])).unwrap();
+    wait_until("the disk has hung beyond the threshold", || {
+        field(node, "state") == "hung"
+    });
+    assert_eq!(text(&node.ask(&["PING"])), "PONG");
+    node.machine().set_reads(".spill", Reads::Healthy);
+    assert_eq!(text(&writer.receive().unwrap()), "1");
+}
+
+#[test]
 fn data_stays_in_memory_while_the_disk_fails_and_returns_after_spill_no() {
     if lacks(Need::Bed) {
         return;

@@ -57,6 +57,7 @@ impl Replica {
             }
         }
         self.node().note_busy();
+        self.gateway.note_spill_wait(self.awaits_spill_disk());
         if !self.is_busy() {
             self.gateway.send_invalidations();
         }
