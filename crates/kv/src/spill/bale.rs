@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -32,23 +32,33 @@ pub(crate) struct Bale {
     state: Mutex<(Place, Weak<Slot>)>,
 }
 
-#[derive(Clone)]
 enum Place {
-    Memory(Arc<[u8]>),
+    Memory(Arc<Vec<u8>>),
     File(FileRange),
 }
 
 /// The room for a bale's contents. Whoever holds a ready slot can open its bale without the disk.
 pub(crate) struct Slot {
-    /// The bale's place when the slot was made.
-    source: Place,
+    source: Mutex<Source>,
+    /// True once the source needs no disk. If a caller has seen it false, the read wakes the reactor.
+    is_ready: AtomicBool,
+    is_watched: AtomicBool,
     /// Contents never change, so no panic can leave them broken.
     contents: OnceLock<AssertUnwindSafe<Contents>>,
     pub(super) bytes: usize,
     open_bytes: Arc<AtomicU64>,
-    is_requested: AtomicBool,
     is_awaited: AtomicBool,
     is_entered: AtomicBool,
+}
+
+/// The way of a slot's contents, in order. Those who request and open a bale allocate its memory, because the
+/// allocator would keep megabytes for each reading thread.
+enum Source {
+    File(FileRange),
+    /// The thread that reads the block takes this buffer.
+    Requested(FileRange, Option<Vec<u8>>),
+    Block(Arc<Vec<u8>>),
+    Opened,
 }
 
 impl Bale {
@@ -70,7 +80,7 @@ impl Bale {
             extra_bytes,
             checksum: xxh3_64(&block),
             decode,
-            state: Mutex::new((Place::Memory(block[..].into()), Weak::new())),
+            state: Mutex::new((Place::Memory(Arc::new(block[..].to_vec())), Weak::new())),
         });
         spill.add(&bale, block.len());
         bale
@@ -86,7 +96,7 @@ impl Bale {
     /// Has another thread read the bale, if that is needed. Without the cache, the caller must hold the slot.
     pub(crate) fn request(self: &Arc<Self>, uses_cache: bool) -> Arc<Slot> {
         let slot = self.slot(uses_cache);
-        if !slot.is_ready() && !slot.is_requested.swap(true, Relaxed) {
+        if slot.prepare_read() {
             lock(&self.spill.requests).push_back(Arc::downgrade(self));
             self.spill.disk().wake_reader();
         }
@@ -105,13 +115,21 @@ impl Bale {
     }
 
     /// Reads the bale for those who still hold its slot.
-    pub(super) fn fill_slot(&self) {
-        let slot = lock(&self.state).1.upgrade();
-        slot.inspect(|slot| self.fill(slot));
+    pub(super) fn read_requested(&self) {
+        let Some(slot) = lock(&self.state).1.upgrade() else {
+            return;
+        };
+        let (range, buffer) = match &mut *lock(&slot.source) {
+            Source::Requested(range, buffer) => (*range, buffer.take()),
+            _ => return,
+        };
+        if let Some(buffer) = buffer {
+            self.read(&slot, range, buffer);
+        }
     }
 
     /// Returns the compressed block, if it is in memory.
-    pub(super) fn block(&self) -> Option<Arc<[u8]>> {
+    pub(super) fn block(&self) -> Option<Arc<Vec<u8>>> {
         match &lock(&self.state).0 {
             Place::Memory(block) => Some(Arc::clone(block)),
             Place::File(_) => None,
@@ -141,11 +159,15 @@ impl Bale {
             .open_bytes
             .fetch_add(self.bytes() as u64, Relaxed);
         let slot = Arc::new(Slot {
-            source: state.0.clone(),
+            source: Mutex::new(match &state.0 {
+                Place::Memory(block) => Source::Block(Arc::clone(block)),
+                Place::File(range) => Source::File(*range),
+            }),
+            is_ready: AtomicBool::new(matches!(state.0, Place::Memory(_))),
+            is_watched: AtomicBool::new(false),
             contents: OnceLock::new(),
             bytes: self.bytes(),
             open_bytes: Arc::clone(&self.spill.open_bytes),
-            is_requested: AtomicBool::new(false),
             is_awaited: AtomicBool::new(false),
             is_entered: AtomicBool::new(false),
         });
@@ -162,25 +184,36 @@ impl Bale {
         if slot.contents.get().is_some() {
             return;
         }
-        let block = match &slot.source {
-            Place::Memory(block) => &block[..],
-            Place::File(range) => &self.read(*range),
+        let found = match &mut *lock(&slot.source) {
+            Source::File(range) | Source::Requested(range, _) => Err(*range),
+            Source::Block(block) => Ok(Arc::clone(block)),
+            Source::Opened => return,
         };
+        let block = found.unwrap_or_else(|range| self.read(slot, range, Vec::new()));
         count_uncharged((self.bytes / PACKED_BYTES_PER_STEP / 2) as u64);
-        let bytes = lz4_flex::block::decompress(block, self.bytes);
+        let bytes = lz4_flex::block::decompress(&block, self.bytes);
         let contents = (self.decode)(bytes.expect("the block is as it was compressed"));
         let _ = slot.contents.set(AssertUnwindSafe(contents));
+        *lock(&slot.source) = Source::Opened;
     }
 
-    fn read(&self, range: FileRange) -> Vec<u8> {
+    fn read(&self, slot: &Slot, range: FileRange, buffer: Vec<u8>) -> Arc<Vec<u8>> {
         count_uncharged(READ_STEPS);
         self.spill.read_count.fetch_add(1, Relaxed);
         let disk = self.spill.disk();
-        match disk.read(range) {
-            Ok(block) if xxh3_64(&block) == self.checksum => block,
+        let block = match disk.read(range, buffer) {
+            Ok(block) if xxh3_64(&block) == self.checksum => Arc::new(block),
             Ok(_) => disk.stop(range, "its checksum is wrong"),
             Err(reason) => disk.stop(range, &reason),
+        };
+        if let source @ (Source::File(_) | Source::Requested(..)) = &mut *lock(&slot.source) {
+            *source = Source::Block(Arc::clone(&block));
         }
+        slot.is_ready.store(true, SeqCst);
+        if slot.is_watched.load(SeqCst) {
+            disk.wake_reactor();
+        }
+        block
     }
 }
 
@@ -208,7 +241,10 @@ impl fmt::Debug for Bale {
 
 impl Slot {
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.source, Place::Memory(_)) || self.contents.get().is_some()
+        self.is_ready.load(SeqCst) || {
+            self.is_watched.store(true, SeqCst);
+            self.is_ready.load(SeqCst)
+        }
     }
 
     /// Returns true for the first consumer that reaches this slot. That one reads ahead.
@@ -220,6 +256,16 @@ impl Slot {
     pub(crate) fn contents<T: Any>(&self) -> &T {
         let contents = self.contents.get().and_then(|it| it.0.downcast_ref());
         contents.expect("the bale's owner has opened it")
+    }
+
+    /// Returns false if the block is there, or requested already.
+    fn prepare_read(&self) -> bool {
+        let mut source = lock(&self.source);
+        let Source::File(range) = *source else {
+            return false;
+        };
+        *source = Source::Requested(range, Some(Vec::with_capacity(range.buffer_bytes())));
+        true
     }
 }
 

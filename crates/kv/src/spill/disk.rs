@@ -10,14 +10,17 @@ pub trait SpillDisk: Debug + Send + Sync + RefUnwindSafe {
     /// Writes blocks, and creates their files. Returns false unless the disk has taken all.
     fn write(&self, blocks: &[(FileRange, &[u8])]) -> bool;
 
-    /// Reads a block. The caller checks its bytes.
-    fn read(&self, range: FileRange) -> Result<Vec<u8>, String>;
+    /// Reads a block, into an empty buffer that may have room for it. The caller checks its bytes.
+    fn read(&self, range: FileRange, buffer: Vec<u8>) -> Result<Vec<u8>, String>;
 
     /// Removes a file, if it exists.
     fn remove(&self, file: u32);
 
-    /// Asks for one call of [`Spill::read_next`](super::Spill::read_next), and then for a turn.
+    /// Asks for one call of [`Spill::read_next`](super::Spill::read_next).
     fn wake_reader(&self);
+
+    /// Asks for a turn, because a read has ended for which some work may wait.
+    fn wake_reactor(&self);
 
     /// Asks for calls of [`Spill::write_next`](super::Spill::write_next) until it returns false.
     fn wake_writer(&self);

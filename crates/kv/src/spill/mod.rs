@@ -139,7 +139,7 @@ impl Spill {
             return false;
         };
         if let Some(bale) = request.upgrade() {
-            bale.fill_slot();
+            bale.read_requested();
         }
         true
     }

@@ -24,6 +24,11 @@ impl FileRange {
     pub fn page_bytes(self) -> u32 {
         self.length.next_multiple_of(PAGE_BYTES)
     }
+
+    /// Returns the size of a buffer in which those pages can be aligned for a direct read.
+    pub fn buffer_bytes(self) -> usize {
+        (self.page_bytes() + PAGE_BYTES) as usize
+    }
 }
 
 #[derive(Debug, Default)]

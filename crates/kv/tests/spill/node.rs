@@ -24,6 +24,7 @@ pub(super) struct Files {
     pub(super) is_full: bool,
     pub(super) loses_writes: bool,
     pub(super) read_count: usize,
+    pub(super) wake_count: usize,
     /// The reads outside of [`Disk::serve`].
     pub(super) stall_count: usize,
     is_serving: bool,
@@ -99,7 +100,7 @@ impl SpillDisk for Disk {
         !files.is_full
     }
 
-    fn read(&self, range: FileRange) -> Result<Vec<u8>, String> {
+    fn read(&self, range: FileRange, _: Vec<u8>) -> Result<Vec<u8>, String> {
         let files = &mut *self.files();
         files.read_count += 1;
         files.stall_count += usize::from(!files.is_serving);
@@ -112,6 +113,10 @@ impl SpillDisk for Disk {
     }
 
     fn wake_reader(&self) {}
+
+    fn wake_reactor(&self) {
+        self.files().wake_count += 1;
+    }
 
     fn wake_writer(&self) {}
 

@@ -85,6 +85,20 @@ fn consumers_that_displace_each_other_from_the_cache_do_not_read_ahead_at_every_
 }
 
 #[test]
+fn only_an_awaited_read_wakes_the_reactor() {
+    let mut node = Node::new(0);
+    node.fill("SET k# @", 100, 10_000);
+    node.cool();
+    for _ in node.store().freeze().blocks() {
+        node.disk.serve(&node.spill);
+    }
+    assert!(node.disk.take_counts().0 >= 100);
+    assert_eq!(node.disk.files().wake_count, 0);
+    node.run("GET k1");
+    assert_eq!(node.disk.files().wake_count, 1);
+}
+
+#[test]
 fn a_trim_that_waits_for_a_slow_group_reads_nothing() {
     let mut node = Node::new(END_BYTES);
     node.run("XGROUP CREATE k g 0 MKSTREAM");

@@ -14,7 +14,7 @@ use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
 /// Direct I/O needs addresses, offsets and lengths that are multiples of the device's block size.
 const BLOCK_BYTES: usize = 4096;
 
-/// The most bytes of one direct read, which bounds its buffer.
+/// The most bytes of one direct read that is not aligned, and so needs a buffer.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// The largest unit of the page cache. The kernel drops only the units that a range covers whole.
@@ -54,6 +54,9 @@ impl UncachedReads {
 
 fn read_directly(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
     let skipped = (offset % BLOCK_BYTES as u64) as usize;
+    if (skipped | buffer.as_ptr().addr() | buffer.len()).is_multiple_of(BLOCK_BYTES) {
+        return file.read_at(buffer, offset);
+    }
     let len = (skipped + buffer.len().min(READ_BYTES_MAX)).next_multiple_of(BLOCK_BYTES);
     let mut memory = vec![0_u8; len + BLOCK_BYTES];
     let address = memory.as_ptr().addr();

@@ -65,13 +65,18 @@ impl Files {
     }
 
     /// Opens the file for this read alone, so that large data takes no descriptors from clients.
-    pub(super) fn read(&self, range: FileRange) -> io::Result<Vec<u8>> {
-        let mut block = vec![0; range.length as usize];
+    pub(super) fn read(&self, range: FileRange, buffer: &mut Vec<u8>) -> io::Result<()> {
         let file = StdVfs.open_uncached(&self.path(range.file))?;
-        match file.read_full_at(range.offset.into(), &mut block)? == block.len() {
-            true => Ok(block),
-            false => Err(io::ErrorKind::UnexpectedEof.into()),
+        buffer.resize(range.buffer_bytes(), 0);
+        let (address, length) = (buffer.as_ptr().addr(), range.length as usize);
+        let start = address.next_multiple_of(PADDING.len()) - address;
+        let pages = &mut buffer[start..][..range.page_bytes() as usize];
+        if file.read_full_at(range.offset.into(), pages)? < length {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        buffer.copy_within(start..start + length, 0);
+        buffer.truncate(length);
+        Ok(())
     }
 
     pub(super) fn remove(&self, file: u32) {

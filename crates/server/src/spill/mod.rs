@@ -103,7 +103,7 @@ impl SpillDirectory {
         self.spill.lend()
     }
 
-    /// Names this thread as the reactor, which must wake after each read.
+    /// Names this thread as the reactor, which wakes after the reads that it waits for.
     pub(crate) fn serve(&self, waker: Arc<Waker>) {
         self.threads
             .reactor

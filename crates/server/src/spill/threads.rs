@@ -17,9 +17,9 @@ use super::files::Files;
 use crate::os::{EXIT_FAILURE, allocator, host, stderr};
 
 /// The most reads at a time.
-const READERS_MAX: usize = 16;
+const READERS_MAX: usize = 32;
 
-const STACK_BYTES: usize = 256 << 10;
+const STACK_BYTES: usize = 128 << 10;
 
 /// The time between two checks of the space and of hung calls, and between two attempts at a write.
 const POLL: Duration = Duration::from_millis(500);
@@ -30,6 +30,9 @@ const DESCRIPTOR_POLL: Duration = Duration::from_millis(10);
 /// The usual time of a read from which the disk is slow, and the time of any call from which it hangs.
 const SLOW_US: u64 = 20_000;
 const HUNG_US: u64 = 2_000_000;
+
+/// A larger read is timed as several.
+const USUAL_READ_BYTES_MAX: u32 = 256 << 10;
 
 /// The times for which the status names slow reads, and the damage that has ended the previous process.
 const SLOW_SHOWN: Duration = Duration::from_secs(10);
@@ -161,8 +164,6 @@ impl Threads {
             drop(queue);
             let Some(spill) = self.spill() else { return };
             spill.read_next();
-            // Without this, the reactor goes on at its next tick.
-            let _ = self.reactor.get().map(|(_, waker)| waker.wake());
         }
     }
 
@@ -223,14 +224,14 @@ impl SpillDisk for Threads {
         written.is_ok()
     }
 
-    fn read(&self, range: FileRange) -> Result<Vec<u8>, String> {
+    fn read(&self, range: FileRange, mut buffer: Vec<u8>) -> Result<Vec<u8>, String> {
         let is_stall = self
             .reactor
             .get()
             .is_some_and(|it| it.0 == thread::current().id());
         let number = lock(&self.calls).begin_read(is_stall);
         let read = loop {
-            match self.settings.files.read(range) {
+            match self.settings.files.read(range, &mut buffer) {
                 Err(error)
                     if matches!(
                         Errno::from_io_error(&error),
@@ -242,8 +243,8 @@ impl SpillDisk for Threads {
                 read => break read,
             }
         };
-        lock(&self.calls).end_read(number);
-        read.map_err(|error| error.to_string())
+        lock(&self.calls).end_read(number, range);
+        read.map(|()| buffer).map_err(|error| error.to_string())
     }
 
     fn remove(&self, file: u32) {
@@ -262,6 +263,11 @@ impl SpillDisk for Threads {
             // The first reader exists since the first write.
             let _ = self.spawn("spill-read", Threads::serve_reads);
         }
+    }
+
+    fn wake_reactor(&self) {
+        // Without this, the reactor goes on at its next tick.
+        let _ = self.reactor.get().map(|(_, waker)| waker.wake());
     }
 
     fn wake_writer(&self) {
@@ -324,12 +330,13 @@ impl Calls {
         self.read_count
     }
 
-    fn end_read(&mut self, number: u64) {
+    fn end_read(&mut self, number: u64, range: FileRange) {
         const WEIGHT: u64 = 16;
         let took_us = self
             .reads
             .remove(&number)
             .map_or(0, |it| it.elapsed().as_micros() as u64);
+        let took_us = took_us / u64::from(range.length.div_ceil(USUAL_READ_BYTES_MAX));
         // One late read makes no slow disk.
         let took_us = took_us.min(4 * self.health.read_us.max(SLOW_US));
         self.health.read_us = (self.health.read_us * (WEIGHT - 1) + took_us) / WEIGHT;

@@ -33,6 +33,7 @@ pub(super) struct State {
     /// The calls that the node has asked for, and that have no event yet.
     pub(super) new_read_count: usize,
     pub(super) wants_writer: bool,
+    pub(super) wants_turn: bool,
     /// The starts of the running calls.
     pub(super) reads_us: VecDeque<u64>,
     pub(super) write_us: Option<u64>,
@@ -110,7 +111,7 @@ impl SpillDisk for Disk {
         is_taken
     }
 
-    fn read(&self, range: FileRange) -> Result<Vec<u8>, String> {
+    fn read(&self, range: FileRange, _: Vec<u8>) -> Result<Vec<u8>, String> {
         let mut state = self.state();
         let written = Ok(state.block(range, |it| &it.written));
         if !state.shows_damage {
@@ -130,6 +131,10 @@ impl SpillDisk for Disk {
 
     fn wake_reader(&self) {
         self.state().new_read_count += 1;
+    }
+
+    fn wake_reactor(&self) {
+        self.state().wants_turn = true;
     }
 
     fn wake_writer(&self) {

@@ -297,7 +297,9 @@ impl World {
             self.report.spill.reads += 1;
             disk.state().reads_us.pop_front();
             self.with_spill_files(node, |_| spill.read_next());
-            self.input(node, |_, _| {});
+            if std::mem::take(&mut disk.state().wants_turn) {
+                self.input(node, |_, _| {});
+            }
         }
     }
 }
