@@ -39,7 +39,12 @@ impl dyn Backlog {
     }
 
     pub(crate) fn fetch_at(&self, index: usize, fetch: &mut Fetch) {
-        self.fetch(index..index.saturating_add(1), false, fetch);
+        // The search begins at the nearer end.
+        self.fetch(
+            index..index.saturating_add(1),
+            index > self.len() / 2,
+            fetch,
+        );
     }
 
     /// Adds the bales of the encoded pieces from a mark on, until they have some bytes.

@@ -328,7 +328,7 @@ impl<L: Layout> Child<L> {
         self.heap_bytes = size_of::<([usize; 4], Baled<L>, Bale)>();
     }
 
-    /// Returns false once `visit` has. The subtree's first element has the index `start`.
+    /// Returns false once `visit` has, or the range is passed. The subtree's first element has the index `start`.
     fn visit_bales(
         &self,
         start: usize,
@@ -338,7 +338,8 @@ impl<L: Layout> Child<L> {
     ) -> bool {
         let (end, mut passed) = (start + self.sum.count, 0);
         match &self.node {
-            _ if end <= range.start || range.end <= start => true,
+            _ if end <= range.start => !is_reverse,
+            _ if range.end <= start => is_reverse,
             Node::Baled(baled) => visit(&baled.bale, start..end),
             Node::Inner(inner) if inner.baled_bytes() > 0 => in_order(inner.children(), is_reverse)
                 .all(|child| {
