@@ -92,6 +92,20 @@ fn an_index_finds_cold_documents() {
 }
 
 #[test]
+fn an_index_counts_its_copies_of_cold_documents() {
+    let Pair {
+        mut cold,
+        mut resident,
+    } = cold_pair();
+    let [copying, sharing] = [&mut cold.replica, &mut resident].map(|replica| {
+        replica.run("FT.CREATE h PREFIX 1 h SCHEMA n NUMERIC");
+        assert_eq!(ask(replica, "FT.SEARCH h * LIMIT 0 0"), "*1 :40");
+        replica.store.index_totals().bytes
+    });
+    assert!(copying > sharing + 40 * 1_400, "{copying}, {sharing}");
+}
+
+#[test]
 fn a_feed_gets_cold_values() {
     let mut pair = cold_pair();
     pair.run("QUORATE FEED CREATE feed VALUES 1mb");

@@ -120,7 +120,7 @@ impl Ladder {
         // This node waits for its own disk, and asks nothing of the cluster unless it is full already.
         let awaits_disk = holdings.can_spill_more && measured < full_at + margin;
         let usable = match holdings.can_spill_more && measured > full_at {
-            true => measured.max(goal),
+            true => measured.max(full_at + margin),
             false => measured,
         };
         let steps = [

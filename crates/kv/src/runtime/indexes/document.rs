@@ -1,6 +1,8 @@
-//! Lets an index read its copy of an entry. The copy shares a large value with the keyspace.
+//! Lets an index read its copy of an entry. The copy shares a large value with the keyspace, unless that is cold.
 
-use search::{Budget, Definition, Document, Error, Item, Path, Source};
+use std::sync::Arc;
+
+use search::{Budget, Definition, Document, Error, Item, Path, SharedDocument, Source};
 
 use crate::data::values::json::{Children, Json, Stop};
 use crate::data::{Entry, EntryRef, HashValue, JsonValue, Value, entry_bytes};
@@ -21,32 +23,45 @@ pub(crate) fn is_path(text: &[u8]) -> bool {
     Selector::parse(text).is_ok()
 }
 
-impl Document for Entry {
+/// Opens a cold value, which may wait for the disk.
+pub(super) fn to_document(mut entry: Entry) -> SharedDocument {
+    if entry.view().value.cold().is_none() {
+        return Arc::new(IndexedEntry::<false>(entry));
+    }
+    entry.value.warm();
+    Arc::new(IndexedEntry::<true>(entry))
+}
+
+/// An entry in an index. A field for `WAS_COLD` would enlarge every document.
+#[derive(Debug)]
+struct IndexedEntry<const WAS_COLD: bool>(Entry);
+
+impl<const WAS_COLD: bool> Document for IndexedEntry<WAS_COLD> {
     fn key(&self) -> &[u8] {
-        &self.key
+        &self.0.key
     }
 
     fn version(&self) -> u64 {
-        self.version
+        self.0.version
     }
 
     fn is_expired(&self, time_ms: u64) -> bool {
-        self.view().is_expired(time_ms)
+        self.0.view().is_expired(time_ms)
     }
 
     fn next_expiry(&self, time_ms: u64) -> Option<u64> {
-        let of_key = self.view().expire_at().filter(|it| *it > time_ms);
+        let of_key = self.0.view().expire_at().filter(|it| *it > time_ms);
         of_key
             .into_iter()
-            .chain(self.value.next_expiry(time_ms))
+            .chain(self.0.value.next_expiry(time_ms))
             .min()
     }
 
     fn own_bytes(&self) -> usize {
         size_of::<Entry>()
-            + match self.view().is_small() {
-                true => entry_bytes(self.view()) as usize,
-                false => self.key.heap_bytes(),
+            + match WAS_COLD || self.0.view().is_small() {
+                true => entry_bytes(self.0.view()) as usize,
+                false => self.0.key.heap_bytes(),
             }
     }
 
@@ -57,7 +72,7 @@ impl Document for Entry {
         budget: &mut Budget,
         visit: &mut dyn FnMut(Item<'_>),
     ) -> Result<(), Error> {
-        let Value::Json(json) = &self.value else {
+        let Value::Json(json) = &self.0.value else {
             return self.print(path, time_ms, budget, &mut |it| visit(Item::Text(it)));
         };
         let found = find(json, path, budget)?;
@@ -71,7 +86,7 @@ impl Document for Entry {
         budget: &mut Budget,
         visit: &mut dyn FnMut(&[u8]),
     ) -> Result<(), Error> {
-        match &self.value {
+        match &self.0.value {
             Value::Hash(hash) => {
                 budget.charge(4)?;
                 hash.at(time_ms)
@@ -95,7 +110,7 @@ impl Document for Entry {
         budget: &mut Budget,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), Error> {
-        match &self.value {
+        match &self.0.value {
             Value::Hash(hash) => hash.at(time_ms).iter().try_for_each(|(name, value)| {
                 budget.charge(2 + (name.len() + value.len()) / 64)?;
                 visit(name, value);

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use search::{Budget, Definition, Figures, Index, SharedDocument, View};
+use search::{Budget, Definition, Figures, Index, View};
 
 use super::answer::{Answering, Input, Query};
 use super::changes::{Changes, note_size};
-use super::document::covers;
+use super::document::{covers, to_document};
 use super::job::QueryTicket;
 use crate::data::{Entry, FrozenKeyspace, FrozenSegment, Key};
 use crate::system::scripts::guard;
@@ -112,7 +112,7 @@ impl Build {
                 Some(segment) => {
                     let entry = segment.entry(self.rank);
                     (self.rank, self.passed_count) = (self.rank + 1, self.passed_count + 1);
-                    return Some(covers(definition, entry).then(|| entry.to_entry()));
+                    return Some(covers(definition, entry).then(|| entry.to_stored()));
                 }
             }
         }
@@ -206,12 +206,7 @@ impl Upkeep {
             note_size(entry, &mut self.usual_bytes);
         }
         let mut budget = self.budget;
-        index.set(
-            &key,
-            entry.map(|it| Arc::new(it) as SharedDocument),
-            time_ms,
-            &mut budget,
-        );
+        index.set(&key, entry.map(to_document), time_ms, &mut budget);
         budget.steps_taken()
     }
 

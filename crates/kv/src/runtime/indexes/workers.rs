@@ -191,7 +191,7 @@ impl Workers {
             {
                 if let Some(worker) = self.all.get_mut(&id).filter(|it| !it.is_retired) {
                     let entry = entry.filter(|it| covers(&worker.definition, *it));
-                    worker.change(key.clone(), entry.map(|it| it.to_entry()), state.time_ms());
+                    worker.change(key.clone(), entry.map(|it| it.to_stored()), state.time_ms());
                     self.woken.insert(id);
                 }
             }
