@@ -117,7 +117,8 @@ impl Replica {
             return snapshot.into();
         }
         let last = snapshot.meta.last.index;
-        let skipped = last.0 - self.group.consensus().applied.0;
+        // A paused entry was counted when it began.
+        let skipped = last.0 - self.group.consensus().applied.0 - u64::from(self.is_within_entry());
         self.give_up_paused();
         let retired = self.group.install(snapshot);
         self.apply_position.finish(last);
