@@ -311,7 +311,7 @@ settings! {
     "feature-level-max" feature_level_max: u32, "LEVEL", "0";
 
     /// Rate limit for writing a snapshot. While the log is busy, a snapshot also uses at most a
-    /// tenth of the disk's time. Both limits are lifted when disk space is low, or when the
+    /// tenth of the disk's time. Both limits are lifted when disk space is low, during a repair, or when the
     /// snapshot's copies take much memory.
     "snapshot-bytes-per-second" snapshot_bytes_per_second: ByteSize, "SIZE", "64MiB";
 

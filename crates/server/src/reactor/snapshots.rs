@@ -15,7 +15,7 @@ const RECLAIM_IDLE_INTERVAL_US: u64 = 10_000_000;
 /// The reactor's snapshot state.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotState {
-    /// A reused buffer.
+    /// The completions that must wait for a later turn.
     completions: Vec<Completion>,
     /// Followers that wait for the snapshot being written.
     waiting: Vec<SendSnapshot>,
@@ -30,7 +30,16 @@ impl Reactor {
     pub(super) fn complete_snapshots(&mut self, now: Now) {
         let mut completions = std::mem::take(&mut self.snapshot_state.completions);
         self.parts.snapshots.completions(&mut completions);
-        for completion in completions.drain(..) {
+        // A paused command would keep the old keys beside the new, and a node that spills pauses often.
+        let (replica, group) = (&self.parts.replica, self.parts.replica.group());
+        let waits = |it: &Completion| {
+            matches!(it, Completion::Arrived { .. })
+                && replica.is_busy()
+                && group.store().uses_bales()
+                && !group.awaits_verdict()
+        };
+        let count = completions.iter().take_while(|it| !waits(it)).count();
+        for completion in completions.drain(..count) {
             self.complete_snapshot(now, completion);
         }
         self.snapshot_state.completions = completions;
@@ -150,7 +159,8 @@ impl Reactor {
             data_bytes: store.data_bytes().saturating_sub(store.spilled_bytes()),
             is_short: replica.group().pressure() >= replica::Pressure::Compact,
         };
-        snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes, memory);
+        let repairs = replica.group().repair_needs_snapshot();
+        snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes, memory, repairs);
     }
 
     fn send_snapshot(&mut self, now: Now, send: SendSnapshot) {

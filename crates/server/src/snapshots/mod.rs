@@ -348,8 +348,14 @@ impl Snapshots {
     }
 
     /// Lifts the write rate limit while disk space is low, the log exceeds its bound, the snapshot's
-    /// copies take much memory, or a load waits.
-    pub(crate) fn judge_urgency(&mut self, is_disk_low: bool, log_disk_bytes: u64, memory: Memory) {
+    /// copies take much memory, or a load or a repair waits.
+    pub(crate) fn judge_urgency(
+        &mut self,
+        is_disk_low: bool,
+        log_disk_bytes: u64,
+        memory: Memory,
+        repairs: bool,
+    ) {
         let share = self
             .statistics
             .uncompressed_bytes
@@ -360,7 +366,7 @@ impl Snapshots {
         let is_writing = self.statistics.is_writing;
         let is_needed = is_writing && (self.is_awaited || memory.is_short);
         let has_copies = is_writing && memory.has_many_copies(self.resident_bytes_before);
-        let is_urgent = is_disk_low || log_disk_bytes > bound || is_needed || has_copies;
+        let is_urgent = is_disk_low || log_disk_bytes > bound || is_needed || has_copies || repairs;
         self.urgency.lifts_rate.store(is_urgent, Ordering::Relaxed);
         self.urgency
             .lifts_priority

@@ -253,7 +253,7 @@ mod tests {
             let mut place = Place::new();
             place
                 .snapshots
-                .judge_urgency(is_disk_low, 0, Default::default());
+                .judge_urgency(is_disk_low, 0, Default::default(), false);
             let file = SnapshotFile {
                 idle_max,
                 ..place.file()
