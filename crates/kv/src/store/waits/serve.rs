@@ -8,7 +8,7 @@ use crate::commands::by_id;
 use crate::data::Key;
 use crate::runtime::{
     CommandId, CommandSpec, Cursor, Effects, Estimate, Handler, PopId, Propagation, WaitEvent,
-    WaitingClient, WriteContext, feeds,
+    WaitingClient, WriteContext, feeds, gate,
 };
 use crate::store::Store;
 use crate::system::{CONFIRM_BLOCKING_POPS, DATABASE_COUNT, Parcel, Record, WaitId, tables};
@@ -298,6 +298,9 @@ impl Store {
             return Tried::Ended;
         };
         let (database, args) = (record.database, &record.args[..]);
+        if may_pause && !gate::admits(&self.state, (spec, database, args)) {
+            return Tried::Paused;
+        }
         if !self.state.is_paused() {
             let estimate = Estimate::of(&self.state, spec, database, args);
             self.state.begin_unit(&estimate, u64::MAX);
