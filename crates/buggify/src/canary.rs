@@ -551,6 +551,16 @@ canaries! {
     DeletionFetches = 101, hidden;
     /// A node without free memory goes on applying while bales wait for its writer.
     ApplyOutrunsWriter = 101, hidden;
+    /// A cold value counts fewer bytes than it did in memory.
+    ColdValueLosesSize = 101, hidden;
+    /// A blocked command reads its bales on the reactor when it is served.
+    ServedWaitSkipsGate = 101, hidden;
+    /// A key that waits to leave a sparse bale gets the value that it had then.
+    RepackingRestoresOldValue = 101, hidden;
+    /// A failed read of a bale does not stop the node, so `pcall` can swallow it.
+    FailedReadOnlyUnwinds = 101, hidden;
+    /// A reader opens bales through the stored root of a backlog, which keeps their contents.
+    ReaderKeepsBales = 101, hidden;
 }
 
 impl Canary {

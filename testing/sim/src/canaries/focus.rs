@@ -489,14 +489,19 @@ impl Focus {
             Canary::RealReadsCharged | Canary::GateTakesSteps => {
                 Focus::new(20, &[Nodes(3), FewSteps, BusyClients])
             }
-            Canary::WaitingReadOvertaken => Focus::new(20, &[BusyClients, Every(8, F::SpillSlow)]),
+            Canary::FailedReadOnlyUnwinds => {
+                Focus::new(20, &[Every(8, F::SpillFailing)]).caught_by("spill damage")
+            }
+            Canary::WaitingReadOvertaken | Canary::RepackingRestoresOldValue => {
+                Focus::new(20, &[BusyClients, Every(8, F::SpillSlow)])
+            }
             Canary::BaleNotChecked => {
                 Focus::new(20, &[Every(8, F::SpillLostWrite)]).caught_by("spill damage")
             }
             Canary::PagesFreedEarly | Canary::PagesKept => at_end("spill pages"),
             Canary::FetchCountsAsBusy => at_end("spill health"),
-            Canary::DeletionFetches => at_end("spill reads"),
-            Canary::ApplyOutrunsWriter => at_end("spill memory"),
+            Canary::DeletionFetches | Canary::ServedWaitSkipsGate => at_end("spill reads"),
+            Canary::ApplyOutrunsWriter | Canary::ReaderKeepsBales => at_end("spill memory"),
             _ => Focus::new(20, &[Nodes(3), BusyClients]),
         }
     }

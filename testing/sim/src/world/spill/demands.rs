@@ -13,6 +13,10 @@ use crate::world::memory::SPARE_BYTES;
 /// The size of a string that can become cold.
 const VALUE_BYTES: usize = 400;
 
+/// A list of these jobs needs two leaves, so it can have bales.
+const JOB_BYTES: usize = 700;
+const JOB_COUNT: usize = 4;
+
 /// More than the time between two samples of the memory.
 const SAMPLE_US: u64 = 1_500_000;
 
@@ -40,6 +44,17 @@ impl World {
                 figures.disk_bytes + figures.memory_bytes == 0
             });
         }
+        if self.options.seed % 3 == 2 {
+            self.demand_of_backlog(node);
+        } else {
+            self.demand_of_values(node);
+        }
+        self.heal_spill(node);
+        self.demand_equality(self.election_patience_us(), core);
+        self.demand_all_ready(core);
+    }
+
+    fn demand_of_values(&mut self, node: usize) {
         let value = "v".repeat(VALUE_BYTES);
         self.demand_reply(
             node,
@@ -51,18 +66,57 @@ impl World {
             it.store().spilled_bytes() >= 2 * VALUE_BYTES as u64
                 && it.store().spill().figures().memory_bytes == 0
         });
+        self.hang_spill_disk(node);
+        self.demand_reply(node, "spill reads", &["DEL", "one"], ":1");
+        match self.options.seed % 3 {
+            0 => self.demand_stall_report(node),
+            _ => self.demand_paused_apply(node, &value),
+        }
+    }
+
+    /// A reader keeps no bale open, and a blocked pop waits for the disk like any other write.
+    fn demand_of_backlog(&mut self, node: usize) {
+        let job = "j".repeat(JOB_BYTES);
+        for length in 1..=JOB_COUNT {
+            self.demand_reply(
+                node,
+                "liveness",
+                &["RPUSH", "jobs", &job],
+                &format!(":{length}"),
+            );
+        }
+        let is_on_disk = |it: &Replica| {
+            it.store().spilled_bytes() > 0 && it.store().spill().figures().memory_bytes == 0
+        };
+        self.demand_reply(node, "liveness", &["EXISTS", "jobs"], ":1");
+        self.demand_of(node, "liveness", "spill a list", is_on_disk);
+        self.demand_reply(
+            node,
+            "liveness",
+            &["LINDEX", "jobs", "1"],
+            &format!("${JOB_BYTES}\r\n{job}"),
+        );
+        // The store holds the bales of its last command.
+        self.demand_reply(node, "liveness", &["EXISTS", "jobs"], ":1");
+        self.demand_of(
+            node,
+            "spill memory",
+            "close a bale after its use",
+            is_on_disk,
+        );
+        self.hang_spill_disk(node);
+        self.visit(node, &["BLPOP", "ready", "0"]);
+        self.visit(node, &["RENAME", "jobs", "ready"]);
+        self.demand_of(node, "spill reads", "pause a blocked pop", |it| {
+            it.store().awaits_bales()
+        });
+    }
+
+    fn hang_spill_disk(&mut self, node: usize) {
         let fault = Some((FaultClass::SpillHung, u64::MAX));
         self.spilling(node)
             .inspect(|it| it.disk.state().fault = fault);
         self.phase(&format!("the spill disk of n{} hangs", node + 1));
-        self.demand_reply(node, "spill reads", &["DEL", "one"], ":1");
-        match self.options.seed % 2 {
-            0 => self.demand_stall_report(node),
-            _ => self.demand_paused_apply(node, &value),
-        }
-        self.heal_spill(node);
-        self.demand_equality(self.election_patience_us(), core);
-        self.demand_all_ready(core);
     }
 
     /// A write that waits for the disk is no long command. The server hands its office over by this figure.
