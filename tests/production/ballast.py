@@ -14,7 +14,7 @@ from collections.abc import Iterator
 
 from clients import Client, Failed
 from nodes import Failure, wait_until
-from pressure import figure
+from pressure import figure, save_all
 from uses import Steps, Versions
 from zones import BALLAST_BYTES, MIB, Node, Zones
 
@@ -59,6 +59,8 @@ class Ballast:
         self.level()
         zones.ballast_bytes = max(figure(node, "used_memory") for node in zones.nodes)
         self.clients[zones.nodes[0]].config_set("maxmemory", zones.maxmemory())
+        # The log of the fill would count as growth.
+        save_all(zones)
 
     def level(self) -> None:
         """Gives each shard the same number of blocks. The balancer only comes within a tenth of that."""

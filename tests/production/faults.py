@@ -132,7 +132,9 @@ class Scene:
         # A node stops at its fourth repair in an hour.
         node = min(self.members, key=lambda it: (it.is_spared, it.flip_count))
         damaged = flip(node, self.write_marker(node))
-        wait_until(f"{node} to replace its damaged log", lambda: not node.find_in_log(damaged), seconds=30, pause_seconds=1)
+        # The repair may need two snapshots, which then have the ballast.
+        seconds = 90 if node.spills else 30
+        wait_until(f"{node} to replace its damaged log", lambda: not node.find_in_log(damaged), seconds=seconds, pause_seconds=1)
 
     def flip_while_stopped(self) -> None:
         node = next(it for it in self.followers if not it.is_spared)
