@@ -106,6 +106,23 @@ fn replies_that_exceed_one_fetch_do_not_stall() {
 }
 
 #[test]
+fn a_long_list_of_pending_entries_does_not_stall() {
+    let mut node = filled("'xadd','k',i,'f',i..x");
+    node.run("XGROUP CREATE k g 0");
+    for _ in 0..3 {
+        node.run("XREADGROUP GROUP g c COUNT 500 STREAMS k >");
+    }
+    node.run("XDEL k 150 151");
+    for line in [
+        "XREADGROUP GROUP g c STREAMS k 0",
+        "XAUTOCLAIM k g d 0 0 COUNT 2000 JUSTID",
+    ] {
+        assert!(node.run(line).contains("|1599-0|"), "{line}");
+        assert_eq!(node.disk.take_counts().1, 0, "{line}");
+    }
+}
+
+#[test]
 fn the_changes_of_a_claim_leave_no_bale_open() {
     let mut node = Node::new(0);
     node.run("XGROUP CREATE k g 0 MKSTREAM");

@@ -340,6 +340,11 @@ pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
     let Group { number: group, .. } = or_return!(find(context, args, out));
     let (mut task, mut walked) = context.task::<Walked>();
     let examined_max = usize::try_from(count * LOOKED_AT_PER_CLAIM).unwrap_or(usize::MAX);
+    read_ids_ahead(context, &mut task, (args[1], examined_max), |stream, at| {
+        let mut places = stream.groups().pending_places(group, first, StreamId::MAX);
+        let place = places.nth(at - walked.gone.len())?;
+        Some(stream.groups().pending(place..place + 1).next()?.1)
+    });
     task.repeat_until(0..examined_max, steps::CHANGE, |part| {
         update_as_consumer(context, args, group, |stream, consumer| {
             if part.start == 0 {
@@ -369,6 +374,22 @@ pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
     if let Some(Walked { claimed, gone, .. }) = task.finish(context.work(), walked) {
         let ids = claimed.into_iter().chain(gone);
         context.propagate(|it| changes::deliveries(it, args[1], args[2], ids));
+    }
+}
+
+/// Makes the task's next loop wait for the bales of the entries that it looks up, one for each of its `count` elements.
+pub(super) fn read_ids_ahead(
+    context: &WriteContext<'_>,
+    task: &mut Task,
+    (key, count): (&[u8], usize),
+    id_at: impl Fn(&Stream, usize) -> Option<StreamId>,
+) {
+    let database = context.state().database(context.database_number());
+    if database.keys().count().baled_bytes > 0
+        && let Some(stream) = database.raw(key).and_then(|it| it.value.whole::<Stream>())
+        && stream.backlog().is_some()
+    {
+        task.read_each_ahead(count, |at| stream.bale_of(id_at(stream, at)?).cloned());
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use resp::Encoder;
 
 use super::changes;
-use super::claims::{next_count, no_group, reply_by_id, touch};
+use super::claims::{next_count, no_group, read_ids_ahead, reply_by_id, touch};
 use super::idle::Idle;
 use super::ranges::reply_in_parts;
 use super::read::{begin_stream, begin_streams};
@@ -179,6 +179,11 @@ fn read(
             _ => usize::MAX,
         };
         let count = count.min(request.count - idle.len());
+        if let Asked::PendingBehind(id) = asked {
+            read_ids_ahead(context, &mut task, (key, count), |stream, at| {
+                nth_owned(stream, member, id, at)
+            });
+        }
         task.repeat_until(0..count, steps::CHANGE, |part| {
             deliver(context, key, part.len(), member, asked, found);
             found.as_ref().map_or(0, Found::len) < part.end
@@ -197,6 +202,22 @@ fn read(
         }
     }
     Ok(task.finish(context.work(), shares))
+}
+
+/// Returns one of a consumer's pending entries after an id.
+fn nth_owned(
+    stream: &Stream,
+    member: &Member<'_>,
+    behind: StreamId,
+    at: usize,
+) -> Option<StreamId> {
+    let groups = stream.groups();
+    let group = groups.get(member.group)?.number;
+    let consumer = groups.consumer(group, member.consumer)?.number;
+    let place = groups
+        .owned_places(group, consumer, behind.next()?)
+        .nth(at)?;
+    groups.owned(place..place + 1).next()
 }
 
 /// Checks that all groups exist, and parses the ids.
