@@ -3,6 +3,7 @@
 use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use harness::{Cluster, Need, Node, Plan, Reads, encode, lacks, poll, quorate, wait_until};
 use resp::Value;
@@ -206,6 +207,28 @@ fn a_leader_whose_reads_hang_answers_others_and_hands_over() {
         matches!(reader.receive().unwrap(), Value::Array(all) if all.iter().map(text).eq((20..=60).map(payload)))
     );
     assert_eq!(text(&reader.receive().unwrap()), "100");
+}
+
+#[test]
+fn a_leader_that_slow_reads_leave_behind_hands_over() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let cluster = Cluster::start(&eager(3));
+    fill(cluster.node(1), ROWS);
+    let id = cluster.leader();
+    let (leader, other) = (cluster.node(id), cluster.node(cluster.others(id)[0]));
+    await_spilled(leader);
+    leader
+        .machine()
+        .set_reads(".spill", Reads::Slow(Duration::from_millis(500)));
+    let script = "for row = 10, 90 do redis.call('lset', 'list', row, 'x') end return 1";
+    assert_eq!(text(&other.ask(&["EVAL", script, "0"])), "1");
+    wait_until("another node leads", || {
+        !text(&other.ask(&["INFO", "raft"])).contains(&format!("raft_leader_id:{id}"))
+    });
+    leader.machine().set_reads(".spill", Reads::Healthy);
+    assert_eq!(text(&leader.ask(&["LINDEX", "list", "90"])), "x");
 }
 
 #[test]

@@ -79,10 +79,10 @@ impl Group {
         // A leader that cannot apply renews no room and ends no time to live.
         if self.raft.is_leader()
             && now_us >= self.disks.next_hand_over_us
-            && self.spill_wait_us() >= SPILL_WAIT_US_MAX
+            && self.is_held_by_spill_disk()
         {
             self.disks.next_hand_over_us = now_us + self.patience_us();
-            self.hand_over_for_disk("spill disk hangs", |group, id| group.serves(id));
+            self.hand_over_for_disk("spill disk is too slow", |group, id| group.serves(id));
         }
         if !self.consensus.disk_full {
             return;
@@ -180,6 +180,14 @@ impl Group {
                 self.messages.push((id, PeerMessage::DiskState(state)));
             }
         }
+    }
+
+    /// Returns true if one call hangs, or if many slow ones have left this node behind. Members that are as slow have
+    /// said so by then.
+    fn is_held_by_spill_disk(&self) -> bool {
+        self.spill_wait_us() >= SPILL_WAIT_US_MAX
+            || (self.store().awaits_bales()
+                && self.request_delay_us() >= self.patience_us() + SPILL_WAIT_US_MAX)
     }
 
     fn hand_over_for_disk(&mut self, fault: &str, is_fit: fn(&Group, NodeId) -> bool) {
