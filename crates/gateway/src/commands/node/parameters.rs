@@ -182,7 +182,7 @@ impl Parameter {
             Kind::Shared(setting) => {
                 let ends_spilling = setting.parse(text)? == 0 && setting.name == kv::SPILL.name;
                 if ends_spilling
-                    && let mib @ 1.. = node.group.bytes_lacking_without_spill().div_ceil(1 << 20)
+                    && let mib @ 1.. = node.bytes_lacking_without_spill().div_ceil(1 << 20)
                 {
                     return Err(format!("a member lacks {mib} MiB of memory for the data, so nothing was changed; delete data or add memory first").into());
                 }

@@ -26,9 +26,16 @@ impl Group {
     }
 
     /// Returns the memory that the smallest member would lack without bales, if its other memory is like this node's.
-    pub fn bytes_lacking_without_spill(&self) -> u64 {
-        let (baled_bytes, sample) = (self.store().baled_bytes(), self.memory_sample());
-        let Some(sample) = sample.filter(|it| it.is_in_force() && self.spills()) else {
+    /// The members of the largest shard count as having the same memory.
+    pub fn bytes_lacking_without_spill(&self, shard_bytes_max: u64) -> u64 {
+        let baled_bytes = self.store().baled_bytes()
+            + shard_bytes_max
+                .min(u64::MAX / 4)
+                .saturating_sub(self.store().data_bytes());
+        let Some(sample) = self
+            .memory_sample()
+            .filter(|it| it.is_in_force() && self.spills())
+        else {
             return 0;
         };
         let smallest = self
