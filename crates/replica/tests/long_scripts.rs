@@ -202,6 +202,11 @@ fn a_snapshot_of_another_node_ends_a_script_that_is_paused() {
     let stored = world.node(leader).stored.clone().expect("a snapshot");
     world.install(node, stored);
     assert!(!paused(&mut world, node));
+    let metrics = world.replica(node).metrics();
+    assert_eq!(
+        metrics.entries_applied + metrics.entries_by_snapshot,
+        metrics.applied_index
+    );
     world.frozen.clear();
     world.heal();
     let replies = rest(&mut world, client, 5);
