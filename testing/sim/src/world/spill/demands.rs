@@ -76,6 +76,9 @@ impl World {
 
     /// A reader keeps no bale open, and a blocked pop waits for the disk like any other write.
     fn demand_of_backlog(&mut self, node: usize) {
+        self.demand_of(node, "liveness", "turn spilling on", |it| {
+            it.store().setting(&kv::SPILL) != 0
+        });
         let job = "j".repeat(JOB_BYTES);
         for length in 1..=JOB_COUNT {
             self.demand_reply(
@@ -105,7 +108,7 @@ impl World {
             is_on_disk,
         );
         self.hang_spill_disk(node);
-        self.visit(node, &["BLPOP", "ready", "0"]);
+        self.visit(node, &["BRPOPLPUSH", "ready", "taken", "0"]);
         self.visit(node, &["RENAME", "jobs", "ready"]);
         self.demand_of(node, "spill reads", "pause a blocked pop", |it| {
             it.store().awaits_bales()
