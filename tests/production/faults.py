@@ -1,6 +1,7 @@
 """The faults, and the harm that each may do."""
 
 import dataclasses
+import math
 import os
 from collections.abc import Callable
 
@@ -12,6 +13,8 @@ from pressure import Pressure, save_all
 from zones import MEMORY_BYTES, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
+# A node stops when its spill disk has hung for this long.
+SPILL_PATIENCE_SECONDS = 3 * REQUEST_TIMEOUT_SECONDS
 
 
 @dataclasses.dataclass
@@ -28,6 +31,10 @@ class Harm:
     electing: set[int] = dataclasses.field(default_factory=set)
     # The longest call at any other node. It must not sit out a timeout.
     pause_seconds: float = REQUEST_TIMEOUT_SECONDS - 0.5
+    # The further time of a call at a node that cannot answer.
+    timeout_seconds: float = 2 * REQUEST_TIMEOUT_SECONDS
+    # A longer fault would do more harm.
+    seconds_max: float = math.inf
     # A word that a problem of the status must contain.
     cause: str = ""
 
@@ -60,6 +67,19 @@ class Scene:
         self.harm.cause = "disk"
         for node in nodes:
             self.zones.bed.set_disk(node.machine, disk)
+        if self.zones.spills:
+            self.harm.seconds_max = SPILL_PATIENCE_SECONDS - REQUEST_TIMEOUT_SECONDS
+
+    def hang_spill_disk(self) -> None:
+        self.lose([node := self.mortal_leader()])
+        self.harm.closes_connections, self.harm.timeout_seconds = True, SPILL_PATIENCE_SECONDS
+        self.zones.bed.set_reads(node.machine, ".spill", "hung")
+        process = node.process
+        assert process
+        wait_until(f"{node} to stop", lambda: process.poll() is not None, seconds=2 * SPILL_PATIENCE_SECONDS, pause_seconds=0.2)
+        node.kill()
+        if "spill has not answered" not in process.log.read_text(errors="replace")[-2000:]:
+            raise Failure(f"{node} has not named its spill disk: {process.last_words()}")
 
     def cut_off(self, nodes: list[Node]) -> None:
         self.lose(nodes)
@@ -173,6 +193,7 @@ FAULTS: dict[str, Callable[[Scene], None]] = {
     "hung-majority": lambda it: it.stop_disks(it.followers, "hung"),
     "frozen-leader": lambda it: it.stop_disks([it.leader], "frozen"),
     "frozen-follower": lambda it: it.stop_disks(it.followers[:1], "frozen"),
+    "hung-spill-disk": Scene.hang_spill_disk,
     "far-zones": lambda it: it.zones.link_zones(round_trip_ms=70),
     "large-value": Scene.send_large_value,
     "cut-leader": lambda it: it.cut_off([it.leader]),

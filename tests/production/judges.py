@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from clients import Call
 from faults import Harm
-from zones import REQUEST_TIMEOUT_SECONDS, Node
+from zones import Node
 
 UNAVAILABLE = {"NOQUORUM", "UNCERTAIN", "LOADING", "CLUSTERDOWN", "TRYAGAIN"}
 
@@ -21,7 +21,7 @@ def calls(seen: list[Call], harm: Harm) -> Iterator[str]:
         may_close = harm.closes_connections and call.node in harm.down or is_hit and call.command == "BRPOP"
         if code and not (is_hit and code in UNAVAILABLE or may_close and code == "CLOSED"):
             wrong[f"error: {code}"].append(call)
-        elif call.seconds > harm.pause_seconds + 2 * REQUEST_TIMEOUT_SECONDS * is_hit:
+        elif call.seconds > harm.pause_seconds + harm.timeout_seconds * is_hit:
             wrong["pause: a late reply"].append(call)
     for kind, own in wrong.items():
         worst = max(own, key=lambda call: call.seconds)

@@ -70,13 +70,13 @@ class Trial:
         """Causes one fault, heals it and judges it. Returns false if the cluster does not recover."""
         scene = Scene(self.zones, self.source.sample(self.source.choice(self.zones.shards), 3), queues)
         self.phase = f"{name} (leader: {scene.leader})"
-        terms, harm, ends = self.zones.terms(), scene.harm, time.monotonic() + seconds
+        terms, harm, began = self.zones.terms(), scene.harm, time.monotonic()
         try:
             FAULTS[name](scene)
         except (Failure, Failed, OSError) as failure:
             self.report(f"progress: {failure}")
         wrong = await_none(lambda: judges.signals(scene.members, harm), SIGNAL_SECONDS)
-        if (left := ends - time.monotonic()) > 0:
+        if (left := began + min(seconds, harm.seconds_max) - time.monotonic()) > 0:
             time.sleep(left)
             wrong = wrong or [f"later, {it}" for it in judges.signals(scene.members, harm)]
         self.report(*(f"health: {it}" for it in wrong))

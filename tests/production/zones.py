@@ -123,7 +123,6 @@ class Zones:
             settings["admin-bind"] = at(node.admin_port)
             if spills:
                 settings |= SPILL_SETTINGS
-                self.bed.set_reads(node.machine, ".spill", READ_MS)
             if shard_count > 1:
                 settings["direct-bind"] = at(node.direct_port)
             if node.shard > 1:
@@ -147,6 +146,8 @@ class Zones:
         for node in self.nodes:
             self.bed.set_disk(node.machine, SYNC_MS)
             self.bed.limit_memory(node.machine, self.memory_bytes)
+            if self.spills:
+                self.bed.set_reads(node.machine, ".spill", READ_MS)
             if not node.process:
                 node.start()
 
