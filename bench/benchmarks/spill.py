@@ -1,12 +1,12 @@
 """Measures one node with `spill yes`, beside the same program with enough memory and without the switch, and beside Kvrocks.
 
-  bench/run spill                       all rows, in three trials
+  bench/run spill                       all rows, in three trials; rewrites bench/results/spill.md
   bench/run spill backlog --trials 1    these rows
   bench/run spill --smoke               little data, which need not reach the disk; Kvrocks only if it is installed
 
   jobs      a list of Celery's jobs as large as the limit, with enough memory on both sides: its memory, filling and draining
   backlog   a list of ten times the limit: filling, draining, and the latency of other clients during the drain
-  hot       strings of four times the limit: GET of a few keys
+  hot       twice that limit and reserve, and strings of four times the limit: GET of a few keys
   cold      the same strings: GET of any key, beside Kvrocks with equal memory and synced writes
 
 Kvrocks has no setting for direct reads. So the test bed delays each read of either store, also one that the page cache answers.
@@ -31,16 +31,19 @@ from pathlib import Path
 from typing import Any
 
 from bed import Bed
-from comparison import machine, report, works
+from comparison import machine, pages, report, works
 from comparison.ratios import rotated, with_spread
 from comparison.single import batches, feed, is_saving, template, text
 from nodes import Connection, Failure, Process, encoded, wait_until
 
 MIB = 1 << 20
 ROWS = ["jobs", "backlog", "hot", "cold"]
+PAGE = "bench/results/spill.md"
 SPILLING, RESIDENT, KVROCKS = "spilling", "in memory", "Kvrocks"
 KVROCKS_VERSION = "2.14.0"
 VALUE_BYTES = 1024
+# The bytes that `used_memory` counts for a key beside its value.
+KEY_BYTES = 96
 # The sizes of the data, as multiples of the limit.
 BACKLOG_SIZE, VALUES_SIZE, HOT_SIZE = 10, 4, 0.02
 GET_TURNS, GET_CONNECTIONS = 5, 32
@@ -223,7 +226,14 @@ def strings(count: int) -> Iterator[bytes]:
                        for part in parts)
 
 
+def for_values(options: argparse.Namespace) -> argparse.Namespace:
+    """Doubles the memory. All keys stay in it, beside about 100 MiB that any node needs."""
+    unit_count = 2 * options.unit_count * VALUE_BYTES // (VALUE_BYTES + KEY_BYTES)
+    return argparse.Namespace(**vars(options) | {"limit": 2 * options.limit, "reserve": 2 * options.reserve, "unit_count": unit_count})
+
+
 def measure_values(options: argparse.Namespace, trial: int, figures: Figures) -> None:
+    options = for_values(options)
     count, hot_count = VALUES_SIZE * options.unit_count, int(HOT_SIZE * options.unit_count)
     with contextlib.ExitStack() as own:
         ours = Store(own, SPILLING, options)
@@ -296,9 +306,12 @@ def main() -> None:
     if "cold" in options.rows:
         described["versions"][KVROCKS] = machine.output(options.kvrocks, "--version").split()[2]
     method = (
-        f"Each side was one server. The limit was {options.limit} MiB, with a reserve of {options.reserve} MiB. "
-        f"The backlog had {BACKLOG_SIZE * options.unit_count:,} jobs, and there were {VALUES_SIZE * options.unit_count:,} keys; "
+        f"Each side was one server. The limit was {options.limit} MiB, with a reserve of {options.reserve} MiB, and twice that for the keys. "
+        f"The backlog had {BACKLOG_SIZE * options.unit_count:,} jobs, and there were {VALUES_SIZE * for_values(options).unit_count:,} keys; "
         f"each job or value had {VALUE_BYTES:,} random letters. After the fill, a read took {options.read_ms:g} ms more. "
         f"A turn lasted {options.seconds:g} s. A ratio is the median of the pairs' ratios, with `--trials {options.trials}`."
     )
-    print(*report.origin(described, "bench/run spill"), *report.paragraph(method), *figures.table(), sep="\n")
+    lines = [*report.origin(described, "bench/run spill"), *report.paragraph(method), *figures.table()]
+    print(*lines, sep="\n")
+    if options.rows == ROWS and not options.smoke:
+        pages.replace_parts(machine.ROOT / PAGE, {"spill": lines})
