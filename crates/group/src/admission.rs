@@ -1,8 +1,9 @@
 //! Admission: decides in the handshake whether two nodes may exchange Raft messages.
 //!
 //! Each node identifies itself in a [`Hello`], and checks the other by the same rules. The acceptor
-//! calls [`judge_hello`], and the dialler [`judge_welcome`]. Both are pure functions, which the
-//! server and the simulator share.
+//! applies [`judge_hello`], and the dialler [`judge_welcome`]. Both are pure functions, which the
+//! server and the simulator share. Only the dialler knows which address it has reached, so the
+//! acceptor takes a greeting as a claim: see `claims`.
 //!
 //! # Evidence comes first
 //!
@@ -33,6 +34,8 @@
 //! - A node at an address that should lead to **another node**.
 //! - A node of a **protocol version** that this release does not speak, older or newer.
 
+#[doc(hidden)]
+pub mod claims;
 mod refusal;
 pub mod runs;
 #[cfg(test)]
@@ -202,8 +205,7 @@ impl Denial {
 /// Decides whether the acceptor admits the dialler. `known` is the dialler's newest run that this
 /// node has met. `live` is a recently active connection from the same node id.
 ///
-/// Returns the dialler's run if it is new. The caller must record it durably before admitting the
-/// dialler.
+/// Returns the dialler's run if it is new. It must be recorded durably before any message flows.
 ///
 /// # Errors
 /// Fails if either node must refuse the other.

@@ -137,7 +137,7 @@ pub struct Group {
     archiving: Option<Box<Archiving>>,
     /// The reason why the node must stop, if it must.
     pub(crate) fatal: Option<String>,
-    /// Proof that this node has lost entries that it acknowledged.
+    /// Proof that this node has lost entries that it acknowledged, or has another history than its leader.
     outdated: Option<Refused>,
 }
 
@@ -395,6 +395,10 @@ impl Group {
 
     /// Handles a message of the Raft algorithm.
     pub fn step(&mut self, from: NodeId, message: Message) {
+        if let Some(index) = self.rewritten_entry(&message) {
+            self.outdated = Some(Refused::two_histories(self.config.node.0, index, from.0));
+            return;
+        }
         self.note_handover(&message);
         let message = self.admit_while_emptied(message);
         let envelope = Envelope {
@@ -412,6 +416,13 @@ impl Group {
                     last,
                 };
                 self.outdated = Some(Refused::data_lost(self.config.node.0, lost, from.0));
+            }
+            Err(raft::StepError::ConflictBelowCommit { found, .. }) => {
+                self.outdated = Some(Refused::two_histories(
+                    self.config.node.0,
+                    found.index,
+                    from.0,
+                ));
             }
             Err(error) => tracing::warn!(%from, %error, "refused a message"),
         }

@@ -14,6 +14,13 @@ fn copy_all(from: &Path, to: &Path) {
     assert!(copied.expect("cp runs").success());
 }
 
+/// Copies the directory of a running node as of one moment.
+fn snapshot_volume(cluster: &Cluster, id: usize, to: &Path) {
+    cluster.node(id).freeze();
+    copy_all(cluster.node(id).data_dir(), to);
+    cluster.node(id).thaw();
+}
+
 /// The exit code and the last line of a node that stops by itself.
 fn stopped(cluster: &mut Cluster, id: usize) -> (Option<i32>, String) {
     let exit = poll("the node stops", || cluster.node_mut(id).exit());
@@ -205,9 +212,7 @@ fn a_copy_from_the_middle_of_the_last_run_is_found_out() {
     let leader = cluster.leader();
     let id = cluster.others(leader)[0];
     let copy = cluster.directory().join("copy");
-    cluster.node(id).freeze();
-    copy_all(cluster.node(id).data_dir(), &copy);
-    cluster.node(id).thaw();
+    snapshot_volume(&cluster, id, &copy);
     let mut client = cluster.node(leader).connect();
     assert_eq!(text(&client.call(&["SET", "balance", "100"])), "OK");
     assert_eq!(client.call(&["WAIT", "2", "0"]), resp::Value::Integer(2));
@@ -240,4 +245,112 @@ fn an_added_node_that_lists_all_members_enters_their_cluster() {
         assert_eq!(text(&added.ask(&["GET", "key"])), "value");
         added.kill();
     }
+}
+
+#[test]
+fn a_copy_beside_its_original_stops_and_harms_no_member() {
+    let mut cluster = Cluster::of_three();
+    cluster.node(3).ask(&["SET", "order", "paid"]);
+    for has_own_address in [false, true] {
+        let (ports, drill) = (free_ports(2), tempfile::tempdir().expect("a directory"));
+        let (recorded, own) = (
+            cluster.node(3).peer_address(),
+            format!("127.0.0.1:{}", ports[1]),
+        );
+        let announced = if has_own_address {
+            own.clone()
+        } else {
+            recorded.to_owned()
+        };
+        let settings = vec![
+            ("node-id", "3".to_owned()),
+            ("peer-bind", own),
+            ("advertise-peer", announced),
+        ];
+        let mut copy = harness::Node::new(3, ports[0], drill.path(), settings);
+        snapshot_volume(&cluster, 3, copy.data_dir());
+        // Each start raises the copy's incarnation beyond the original's.
+        for is_first in [true, false] {
+            copy.start();
+            let exit = poll("the copy stops", || copy.exit());
+            let reason = match has_own_address && !is_first {
+                true => "as its file COPY says",
+                false => "while the original runs",
+            };
+            let line = exit.stderr.lines().last().unwrap_or_default();
+            assert!(exit.code == Some(2) && line.contains(reason), "{line}");
+        }
+        let [from, to] =
+            [copy.data_dir(), &drill.path().join("new")].map(|it| it.display().to_string());
+        let (is_recovered, said) = quorate(&[
+            "recover",
+            "--force-new-cluster",
+            "--data-dir",
+            &from,
+            "--to",
+            &to,
+            "--yes",
+        ]);
+        assert!(is_recovered, "{said}");
+    }
+    cluster.node_mut(3).kill();
+    cluster.node_mut(3).start();
+    cluster.await_ready(&[1, 2, 3]);
+    assert_eq!(text(&cluster.node(3).ask(&["GET", "order"])), "paid");
+}
+
+/// Restores the volumes of nodes 1 and 2 from an earlier moment than that of node 3, and starts them first.
+fn restore_unequal_volumes(meanwhile: impl FnOnce(&Cluster)) {
+    let mut cluster = Cluster::start(&Plan::of(3).set("election-timeout", "1s"));
+    let volumes = [1, 2].map(|id| (id, cluster.directory().join(format!("volume-{id}"))));
+    for (id, volume) in &volumes {
+        snapshot_volume(&cluster, *id, volume);
+    }
+    meanwhile(&cluster);
+    for _ in 0..50 {
+        cluster.node(3).ask(&["SET", "owner", "before the restore"]);
+    }
+    let term = |cluster: &Cluster, id| cluster.node(id).info().expect("it answers").term;
+    let last_term = term(&cluster, 3);
+    (1..=3).for_each(|id| cluster.node(id).freeze());
+    (1..=3).for_each(|id| cluster.node_mut(id).kill());
+    for (id, volume) in &volumes {
+        cluster.node_mut(*id).set_data_dir(volume);
+        cluster.node_mut(*id).start();
+    }
+    cluster.await_ready(&[1, 2]);
+    // With a higher term, node 3 could become the leader, and the other two would stop instead.
+    while term(&cluster, 1) < last_term {
+        hand_over(&cluster, &[1, 2]);
+    }
+    cluster.node(1).ask(&["SET", "owner", "after the restore"]);
+    cluster.node_mut(3).start();
+    let (code, line) = stopped(&mut cluster, 3);
+    assert!(
+        code == Some(2) && line.contains("have two histories"),
+        "{line}"
+    );
+    assert_eq!(
+        text(&cluster.node(2).ask(&["GET", "owner"])),
+        "after the restore"
+    );
+}
+
+/// Makes another of these nodes the leader.
+fn hand_over(cluster: &Cluster, ids: &[usize]) {
+    let leader = cluster.leader_among(ids);
+    let next = ids.iter().find(|id| **id != leader).expect("two nodes");
+    let seed = format!("127.0.0.1:{}", cluster.node(leader).port);
+    let (is_done, said) = quorate(&["transfer", &next.to_string(), "--cluster", &seed]);
+    assert!(is_done, "{said}");
+}
+
+#[test]
+fn a_node_with_a_later_volume_than_the_majority_stops() {
+    restore_unequal_volumes(|_| {});
+}
+
+#[test]
+fn a_node_with_a_later_volume_stops_even_if_both_histories_have_used_one_term() {
+    restore_unequal_volumes(|cluster| hand_over(cluster, &[1, 2, 3]));
 }

@@ -10,18 +10,20 @@ use crate::raft::{Raft, State};
 use crate::types::{Entry, EntryId, LogIndex, NodeId, Round, Session};
 
 impl Raft {
-    /// Refuses an append that would change a committed entry. A correct leader never sends one,
+    /// Refuses a leader that has other entries than the committed ones. A correct leader never does,
     /// because it holds every committed entry (Leader Completeness, section 5.4.3).
     pub(crate) fn refuse_conflict_below_commit(
         &self,
-        append: &AppendEntries,
+        of_leader: impl IntoIterator<Item = EntryId>,
     ) -> Result<(), StepError> {
-        let commit = self.log.commit();
-        let known = std::iter::once(append.prev).chain(append.entries.iter().map(|entry| entry.id));
-        for found in known.take_while(|id| id.index <= commit) {
-            if let Some(committed) = self.log.id(found.index)
-                && committed != found
-            {
+        let (base, commit) = (self.log.base(), self.log.commit());
+        for found in of_leader.into_iter().take_while(|id| id.index <= commit) {
+            let conflict = match self.log.id(found.index) {
+                Some(own) => (own != found).then_some(own),
+                // The entry is compacted, but terms never fall within a log.
+                None => (found.term > base.term).then_some(base),
+            };
+            if let Some(committed) = conflict {
                 return Err(StepError::ConflictBelowCommit { found, committed });
             }
         }

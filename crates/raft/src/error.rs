@@ -43,8 +43,8 @@ pub enum StepError {
         previous: EntryId,
         found: EntryId,
     },
-    /// An append contradicts an entry that is committed here.
-    #[error("append has {found} where {committed} is committed")]
+    /// An append or a read index contradicts an entry that is committed here.
+    #[error("the leader has {found} where {committed} is committed")]
     ConflictBelowCommit { found: EntryId, committed: EntryId },
     /// A heartbeat commits entries that this node does not have. This node or the leader has lost
     /// its disk but kept its id.

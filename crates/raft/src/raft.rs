@@ -453,7 +453,15 @@ impl Raft {
             });
         }
         match message {
-            Message::AppendEntries(append) => self.refuse_conflict_below_commit(append),
+            Message::AppendEntries(append) => {
+                let ids = append.entries.iter().map(|entry| entry.id);
+                self.refuse_conflict_below_commit(std::iter::once(append.prev).chain(ids))
+            }
+            // A read index names an entry of the leader's own term. It may arrive before any append.
+            Message::ReadIndexResponse(response) => {
+                let (term, index) = (response.term, response.index);
+                self.refuse_conflict_below_commit([EntryId { term, index }])
+            }
             Message::Heartbeat(heartbeat) if heartbeat.commit > self.log.last().index => {
                 let (commit, last) = (heartbeat.commit, self.log.last().index);
                 Err(StepError::CommitBeyondLog { commit, last })

@@ -775,3 +775,51 @@ fn s5_6_a_candidate_or_leader_without_a_majority_makes_no_progress_and_no_harm()
     }
     assert!(cluster.leader().is_some());
 }
+
+/// Section 5.4.3 holds only while disks keep their data. A majority on old disks elects such a leader.
+#[test]
+fn a_leader_without_the_committed_entries_is_refused_also_after_their_compaction() {
+    for is_compacted in [false, true] {
+        let mut server = Server::new(3, &[]);
+        let append = |term, count| AppendEntries {
+            term: Term(term),
+            prev: EntryId::ZERO,
+            commit: LogIndex(count),
+            round: Round(0),
+            session: Session(0),
+            entries: Vec::from_iter((1..=count).map(|index| Entry {
+                id: EntryId::new(term, index),
+                kind: EntryKind::Noop,
+                time_ms: 0,
+                payload: Bytes::new(),
+            })),
+        };
+        server.receive(2, append(1, 3));
+        if is_compacted {
+            server.raft.applied(LogIndex(3));
+            server
+                .raft
+                .snapshot_taken(server.raft.snapshot_meta(0), LogIndex(3));
+            server.drain();
+        }
+        let read_index = raft::ReadIndexResponse {
+            term: Term(2),
+            request: 1,
+            index: LogIndex(1),
+        };
+        for message in [append(2, 1).into(), read_index.into()] {
+            let (cluster, group) = (ClusterId(0), GroupId(0));
+            let refused = server.raft.step(Envelope {
+                cluster,
+                group,
+                from: NodeId(3),
+                to: NodeId(1),
+                message,
+            });
+            assert!(
+                matches!(refused, Err(raft::StepError::ConflictBelowCommit { .. })),
+                "{refused:?}"
+            );
+        }
+    }
+}

@@ -87,7 +87,7 @@ pub enum ServeError {
     /// The disk failed while the node ran.
     #[error("{0}{advice}", advice = after_failure(.0))]
     Disk(DiskError),
-    /// Another member knows a newer run of this node than its data directory does.
+    /// The data directory is an old one or a copy, or has another history than the leader's.
     #[error("{0}")]
     Outdated(Refused),
     /// The log lists peers, but the configuration has no peer address to listen on.

@@ -89,6 +89,30 @@ impl Scene {
         let answer = wire.greeting();
         (wire, answer)
     }
+
+    /// Answers node 1's dials until it has recorded this run, which it shows by its first frame.
+    fn answer_dial(&self, welcome: &Hello) -> Wire {
+        let listener = &self.others[welcome.node.0 as usize - 2];
+        loop {
+            let mut wire = Wire::new(listener.accept().expect("node 1 dials").0);
+            assert!(matches!(wire.greeting(), Greeting::Hello(_)));
+            wire.greet(&Greeting::Welcome(welcome.clone()));
+            // A dial may have timed out in the listener's queue.
+            if let Some(body) = wire.frame() {
+                let first = decode_message(self.scope(), body).expect("a message");
+                assert!(!matches!(first, Incoming::Refused(_)), "{first:?}");
+                return wire;
+            }
+        }
+    }
+
+    /// Lets node 1 meet a process at the member's address, and then greets as that process.
+    fn greet_as_member(&self, change: impl Fn(&mut Hello)) -> (Wire, Greeting) {
+        let mut welcome = self.hello();
+        change(&mut welcome);
+        self.answer_dial(&welcome);
+        self.greet(change)
+    }
 }
 
 /// A greeting of node 2 to node 1, of no cluster.
@@ -217,7 +241,7 @@ fn each_stranger_is_told_why_it_is_refused() {
 #[test]
 fn a_second_process_with_the_id_of_a_live_one_is_refused_and_a_redial_is_not() {
     let scene = Scene::new();
-    let (mut first, answer) = scene.greet(|_| {});
+    let (mut first, answer) = scene.greet_as_member(|_| {});
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     let (_, answer) = scene.greet(|hello| hello.process = 43);
     assert_eq!(reason(&answer), Some(RefusalReason::DuplicateNode));
@@ -230,7 +254,7 @@ fn a_second_process_with_the_id_of_a_live_one_is_refused_and_a_redial_is_not() {
 #[test]
 fn an_id_is_free_again_when_its_process_has_gone() {
     let scene = Scene::new();
-    let (first, answer) = scene.greet(|_| {});
+    let (first, answer) = scene.greet_as_member(|_| {});
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     drop(first);
     wait_until("another process is admitted", || {
@@ -245,7 +269,7 @@ fn an_id_is_free_again_when_its_process_has_gone() {
 #[test]
 fn a_peer_that_has_gone_back_is_refused_in_both_directions() {
     let scene = Scene::new();
-    let (first, answer) = scene.greet(|hello| hello.incarnation = 5);
+    let (first, answer) = scene.greet_as_member(|hello| hello.incarnation = 5);
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     // A newer run that is refused for another reason is not remembered.
     let (_, answer) = scene.greet(|hello| {
@@ -282,6 +306,33 @@ fn a_peer_that_has_gone_back_is_refused_in_both_directions() {
 }
 
 #[test]
+fn a_greeting_alone_neither_excludes_a_member_nor_stops_the_node() {
+    let scene = Scene::new();
+    let (mut copy, answer) = scene.greet(|hello| (hello.incarnation, hello.process) = (9, 43));
+    let Greeting::Welcome(welcome) = answer else {
+        panic!("refused: {answer:?}");
+    };
+    let mut bytes = Vec::new();
+    encode_ping(scene.scope(), 7, &mut bytes);
+    let refused = server::peer::handshake::Refused {
+        reason: RefusalReason::DataLost,
+        text: "node 1 has lost everything".into(),
+    };
+    server::peer::codec::encode_refusal(scene.scope(), &refused, &mut bytes);
+    copy.send(&bytes);
+    let later = wal::PeerRun {
+        incarnation: welcome.incarnation + 1,
+        ..welcome.run()
+    };
+    let (_, answer) = scene.greet(|hello| hello.remembered = Some(later));
+    assert_eq!(reason(&answer), Some(RefusalReason::OtherHistory));
+
+    let (_, answer) = scene.greet_as_member(|_| {});
+    assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
+    assert!(copy.is_closed(), "its ping was never read");
+}
+
+#[test]
 fn a_node_that_is_told_that_its_data_is_lost_stops() {
     let mut scene = Scene::new();
     let (stream, _) = scene.others[1].accept().expect("node 1 dials node 3");
@@ -300,7 +351,7 @@ fn a_node_that_is_told_that_its_data_is_lost_stops() {
 #[test]
 fn a_welcomed_peer_gets_pongs() {
     let scene = Scene::new();
-    let (mut wire, answer) = scene.greet(|_| {});
+    let (mut wire, answer) = scene.greet_as_member(|_| {});
     let Greeting::Welcome(welcome) = answer else {
         panic!("refused: {answer:?}");
     };
@@ -331,7 +382,8 @@ fn unknown_kind(scope: Scope) -> Vec<u8> {
 #[test]
 fn what_a_newer_peer_says_and_this_release_does_not_know_costs_nothing_but_itself() {
     let scene = Scene::new();
-    let (mut wire, answer) = scene.greet(|hello| hello.protocol_version = PROTOCOL_VERSION + 1);
+    let (mut wire, answer) =
+        scene.greet_as_member(|hello| hello.protocol_version = PROTOCOL_VERSION + 1);
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     let mut bytes = unknown_kind(scene.scope());
     encode_ping(scene.scope(), 7, &mut bytes);
@@ -339,7 +391,7 @@ fn what_a_newer_peer_says_and_this_release_does_not_know_costs_nothing_but_itsel
     let body = wire.frame().expect("an answer");
     assert_eq!(decode_message(scene.scope(), body), Ok(Incoming::Pong(7)));
     // A peer with the same protocol version must not send unknown kinds.
-    let (mut wire, answer) = scene.greet(|hello| hello.node = NodeId(3));
+    let (mut wire, answer) = scene.greet_as_member(|hello| hello.node = NodeId(3));
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     wire.send(&unknown_kind(scene.scope()));
     assert!(wire.is_closed());
@@ -354,13 +406,13 @@ fn hostile_bytes_end_their_own_connection_and_nothing_else() {
         wire.send(bytes);
         assert!(wire.is_closed());
     }
-    let (mut wire, answer) = scene.greet(|_| {});
+    let (mut wire, answer) = scene.greet_as_member(|_| {});
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     wire.send(&[0xff; 64]);
     assert!(wire.is_closed());
 
     // A frame with a good checksum, of another cluster.
-    let (mut wire, _) = scene.greet(|hello| hello.node = NodeId(3));
+    let (mut wire, _) = scene.greet_as_member(|hello| hello.node = NodeId(3));
     let mut scope = scene.scope();
     scope.cluster.0 ^= 1;
     let mut bytes = Vec::new();
@@ -436,7 +488,7 @@ fn a_peer_that_falls_silent_is_given_up_and_dialled_anew() {
 #[test]
 fn a_connection_for_a_snapshot_stands_beside_the_one_for_messages() {
     let scene = Scene::new();
-    let (mut messages, answer) = scene.greet(|_| {});
+    let (mut messages, answer) = scene.greet_as_member(|_| {});
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
     let dial = || {
         let (wire, answer) = scene.greet(|hello| hello.purpose = Purpose::Snapshot);

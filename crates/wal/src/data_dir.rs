@@ -5,6 +5,7 @@
 //! IDENTITY    cluster id, node id, incarnation, directory id; checksummed
 //! CHARTER     who the node is, if it joined, was recovered or restored; checksummed; often absent
 //! PEERS       the newest run of each other member that this node has met; checksummed
+//! COPY        a line of text; present if a member has found this directory to be a copy
 //! wal/        the log
 //! snapshots/  snapshots
 //! ```
@@ -22,6 +23,8 @@ use vfs::{Lock, SECTOR_BYTES, Vfs};
 use crate::{Identity, KnownPeers, OpenError, Options, Recovery, Wal};
 
 const LOCK_NAME: &str = "LOCK";
+const COPY_NAME: &str = "COPY";
+const COPY_NEW_NAME: &str = "COPY.new";
 const IDENTITY_NAME: &str = "IDENTITY";
 const IDENTITY_NEW_NAME: &str = "IDENTITY.new";
 /// The name of the log's directory.
@@ -116,6 +119,13 @@ pub enum DataDirError {
          node stopped", path.display()
     )]
     Outdated { path: PathBuf },
+    /// Caller: a member has met this node while its original was running.
+    #[doc(hidden)]
+    #[error(
+        "{}: is a copy of a running member's data directory, as its file COPY says; delete the \
+         directory, or give it to `quorate recover --force-new-cluster`", path.display()
+    )]
+    Copy { path: PathBuf },
     /// Caller: the node was removed from the cluster.
     #[error(
         "{}: belongs to node {node}, which was removed from the cluster; to add this machine \
@@ -152,6 +162,10 @@ impl DataDir {
         // Check before creating the lock file, so that a refusal changes nothing. Check again under
         // the lock.
         check_owner(path, read_identity(vfs.as_ref(), path)?, cluster, node)?;
+        if vfs.exists(&path.join(COPY_NAME)).map_err(failed(path))? {
+            let path = path.to_path_buf();
+            return Err(DataDirError::Copy { path });
+        }
         vfs::create_dir_durable(vfs.as_ref(), path).map_err(failed(path))?;
         let lock = lock(vfs.as_ref(), path)?;
         let found = read_identity(vfs.as_ref(), path)?;
@@ -265,6 +279,13 @@ impl DataDir {
         write_identity(self.vfs.as_ref(), &self.path, &identity)?;
         self.identity = identity;
         Ok(())
+    }
+
+    /// Makes every later start on this directory fail, but leaves it to the tools that read it.
+    #[doc(hidden)]
+    pub fn set_copy(&mut self, reason: &str) -> Result<(), DataDirError> {
+        let (vfs, line) = (self.vfs.as_ref(), format!("{reason}\n"));
+        replace_file(vfs, &self.path, COPY_NAME, COPY_NEW_NAME, line.as_bytes())
     }
 
     /// Makes every later start on this directory fail with [`DataDirError::Removed`].

@@ -38,6 +38,14 @@ pub enum RefusalReason {
     /// It belongs to another cluster of the same name and id, and nobody can tell which one is right. Or the
     /// refusing node itself has lost its data.
     OtherHistory = 14,
+    /// It runs on a copy of a living member's directory, and announces the same address. It stops, but
+    /// may start again, because that address may soon lead to it.
+    #[doc(hidden)]
+    Copy = 15,
+    /// The same, but it announces another address. It must not start again, or it would pass for a
+    /// member that has moved as soon as the original is down.
+    #[doc(hidden)]
+    CopyElsewhere = 16,
 }
 
 impl RefusalReason {
@@ -58,8 +66,19 @@ impl RefusalReason {
             12 => RefusalReason::FeatureLevel,
             13 => RefusalReason::SecondCluster,
             14 => RefusalReason::OtherHistory,
+            15 => RefusalReason::Copy,
+            16 => RefusalReason::CopyElsewhere,
             _ => RefusalReason::Malformed,
         }
+    }
+
+    /// Returns true if the refused node must stop, because its data directory is not the member's.
+    #[doc(hidden)]
+    pub fn rejects_directory(self) -> bool {
+        matches!(
+            self,
+            Self::DataLost | Self::SecondCluster | Self::Copy | Self::CopyElsewhere
+        )
     }
 }
 
@@ -80,6 +99,21 @@ impl Refused {
                 "node {node} has {lost}; it has lost votes and acknowledged log entries, says \
                  node {witness}: mount or restore its newest data directory; if that is lost for \
                  good, {}",
+                replace_advice(node)
+            ),
+        }
+    }
+
+    /// Stops a node because its leader has another entry in place of a committed one. Either history may be
+    /// the wanted one, so the data directory stays usable.
+    pub(crate) fn two_histories(node: u64, index: raft::LogIndex, leader: u64) -> Refused {
+        Refused {
+            reason: RefusalReason::OtherHistory,
+            text: format!(
+                "node {node} and its leader, node {leader}, have two histories that differ at the \
+                 committed entry {index}, as after volumes were restored from different moments: \
+                 to keep this node's data, stop all nodes and give this directory to `quorate \
+                 recover --force-new-cluster`; to keep the leader's, {}",
                 replace_advice(node)
             ),
         }

@@ -1,3 +1,4 @@
+use super::claims::{Original, Standing, judge_claim};
 use super::*;
 
 fn node(id: u64, target: u64) -> Hello {
@@ -340,7 +341,7 @@ fn no_refusal_advises_to_remove_data() {
 
 #[test]
 fn reasons_survive_the_wire_and_unknown_ones_are_tolerated() {
-    for code in 1..=14 {
+    for code in 1..=16 {
         assert_eq!(RefusalReason::from_code(code) as u32, code);
     }
     assert_eq!(RefusalReason::from_code(77), RefusalReason::Malformed);
@@ -372,4 +373,66 @@ fn a_cluster_of_one_is_found_out_by_a_member_that_never_met_it() {
         };
         assert_eq!(judged, (stops, reason), "{histories:?}");
     }
+}
+
+/// Returns the greeting of node 2 after another start, on its directory or on a copy.
+fn next_start() -> Hello {
+    Hello {
+        incarnation: 2,
+        process: 9,
+        ..node(2, 1)
+    }
+}
+
+/// Judges a greeting at node 1, which has met the first run of node 2.
+fn claim(original: Option<Original<'_>>, hello: &Hello) -> Result<Standing, Denial> {
+    let known = Some(node(2, 1).run());
+    judge_claim(&node(1, 2), &member_list(), known, None, original, hello)
+}
+
+#[test]
+fn a_new_run_is_a_copy_only_if_the_original_answers_after_its_greeting() {
+    let at = |peer_addr, has_answered| {
+        Some(Original {
+            peer_addr,
+            has_answered,
+        })
+    };
+    let (same, next) = ("127.0.0.1:7379", next_start());
+    assert_eq!(claim(at(same, true), &node(2, 1)), Ok(Standing::Member));
+    assert_eq!(claim(None, &next), Ok(Standing::Claimant));
+    assert_eq!(claim(at(same, false), &next), Ok(Standing::Contested));
+    for (address, reason) in [
+        (same, RefusalReason::Copy),
+        ("db2:7379", RefusalReason::CopyElsewhere),
+    ] {
+        let denial = claim(at(address, true), &next).expect_err("a copy");
+        assert_eq!(refused(denial).reason, reason);
+    }
+}
+
+#[test]
+fn a_claimant_stops_only_a_node_that_cannot_dial_it() {
+    let remembered = Some(PeerRun {
+        incarnation: 2,
+        ..node(1, 2).run()
+    });
+    let accuse = |hello| {
+        claim(
+            None,
+            &Hello {
+                remembered,
+                ..hello
+            },
+        )
+        .expect_err("a conflict")
+    };
+    assert!(!refused(accuse(next_start())).reason.rejects_directory());
+    assert!(matches!(accuse(node(2, 1)), Denial::Stop(_)));
+    let forgotten = Hello {
+        remembered,
+        ..node(7, 1)
+    };
+    let judged = judge_claim(&node(1, 7), &member_list(), None, None, None, &forgotten);
+    assert!(matches!(judged, Err(Denial::Stop(_))));
 }

@@ -1,6 +1,6 @@
-//! Exchanges state hashes with the other members: see [`crate::consistency`].
+//! Checks that the other members have the same history. For the state hashes, see [`crate::consistency`].
 
-use raft::{LogIndex, NodeId};
+use raft::{LogIndex, Message, NodeId};
 
 use crate::consistency::{SCHEME, StateHash, Verdict};
 use crate::message::PeerMessage;
@@ -8,6 +8,20 @@ use crate::message::PeerMessage;
 use super::Group;
 
 impl Group {
+    /// Returns the index of a committed entry that the leader has written after this node's whole log.
+    ///
+    /// Members that return from old volumes may use a term again, and Raft then takes their entries
+    /// for this node's. But the time never falls within one log.
+    pub(super) fn rewritten_entry(&self, message: &Message) -> Option<LogIndex> {
+        let Message::AppendEntries(append) = message else {
+            return None;
+        };
+        let commit = self.raft.commit();
+        let mut committed = append.entries.iter().take_while(|it| it.id.index <= commit);
+        let later = committed.find(|it| it.time_ms > self.raft.last_time_ms())?;
+        (append.term >= self.raft.term()).then_some(later.id.index)
+    }
+
     /// Hashes the state and sends the hash to the members, if `index` is a multiple of the
     /// interval.
     pub(crate) fn check_state(&mut self, index: LogIndex) {

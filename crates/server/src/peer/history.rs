@@ -1,6 +1,6 @@
 //! Records the runs of peers on disk.
 //!
-//! A new run must be durable before its handshake ends, or this node could admit an older run after
+//! A new run must be durable before any message flows, or this node could admit an older run after
 //! a power loss. A thread writes it while the greeting waits, and the greeting is then judged again.
 //! Only one run is written at a time, so an older one cannot overtake a newer one.
 
@@ -70,8 +70,8 @@ impl History {
         })))
     }
 
-    /// Begins a turn. Returns true if a write has ended, so that waiting greetings may go on.
-    pub(super) fn complete(&mut self) -> bool {
+    /// Begins a turn, and takes the result of a write that has ended.
+    pub(super) fn complete(&mut self) {
         self.failed = None;
         let ended = self
             .writing
@@ -80,10 +80,9 @@ impl History {
         match ended {
             Some((run, Ok(Ok(())))) => _ = self.runs.insert(run.node, run),
             Some((run, Ok(Err(error)))) => self.failed = Some((run, error)),
-            _ => return false,
+            _ => return,
         }
         self.writing = None;
-        true
     }
 
     /// Returns the newest durable run of a member.

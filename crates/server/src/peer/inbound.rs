@@ -13,9 +13,7 @@ use tracing::debug;
 use super::PeerContext;
 use super::codec::{self, DecodeError, Greeting, Incoming};
 use super::frame::FRAME_BYTES_MAX;
-use super::handshake::{
-    Denial, HANDSHAKE_BYTES_MAX, Hello, LivePeer, Purpose, Refused, judge_hello,
-};
+use super::handshake::{HANDSHAKE_BYTES_MAX, Hello, LivePeer, Purpose, Refused};
 use super::history::History;
 use super::stream::{Detached, Fill, Stream, invalid_data, next_greeting};
 use super::transfer::TRANSFER_FRAME_BYTES_MAX;
@@ -29,8 +27,8 @@ pub(super) struct Inbound {
     stream: Stream,
     pub(super) address: SocketAddr,
     phase: Phase,
-    /// The dialler's greeting, while it waits for the [`History`].
-    pub(super) unrecorded: Option<Hello>,
+    /// The dialler's greeting, while it waits for this node's own dial.
+    pub(super) waiting: Option<Box<Hello>>,
     pub(super) last_heard_us: u64,
     /// The number in the last pong, and its time.
     pong: (u64, u64),
@@ -43,6 +41,8 @@ pub(super) struct Inbound {
 enum Phase {
     /// Waiting for the dialler's greeting.
     Greeting { until_us: u64 },
+    /// The dialler was welcomed, but not admitted yet. Its messages wait in the socket.
+    Claimed { until_us: u64 },
     /// The dialler was admitted.
     Up {
         node: NodeId,
@@ -60,7 +60,7 @@ enum Phase {
 #[derive(Debug)]
 pub(super) enum Outcome {
     Quiet,
-    /// The dialler asks to be admitted. Call [`Inbound::judge`].
+    /// The dialler asks to be admitted.
     Hello(Box<Hello>),
     /// The dialler has refused this node.
     Refused(Refused),
@@ -74,7 +74,7 @@ impl Inbound {
             phase: Phase::Greeting {
                 until_us: now_us + GREETING_TIMEOUT_US,
             },
-            unrecorded: None,
+            waiting: None,
             last_heard_us: now_us,
             pong: (0, now_us),
             report: Vec::new(),
@@ -86,14 +86,14 @@ impl Inbound {
     pub(super) fn node(&self) -> Option<NodeId> {
         match self.phase {
             Phase::Up { node, .. } => Some(node),
-            Phase::Greeting { .. } | Phase::Snapshot | Phase::Ending => None,
+            _ => None,
         }
     }
 
-    /// Returns the deadline of its greeting, if that has not come yet.
+    /// Returns the deadline of its handshake, if that has not ended yet.
     pub(super) fn greeting_due_us(&self) -> Option<u64> {
         match self.phase {
-            Phase::Greeting { until_us } => Some(until_us),
+            Phase::Greeting { until_us } | Phase::Claimed { until_us } => Some(until_us),
             Phase::Up { .. } | Phase::Snapshot | Phase::Ending => None,
         }
     }
@@ -102,8 +102,17 @@ impl Inbound {
     pub(super) fn live(&self) -> Option<LivePeer> {
         match self.phase {
             Phase::Up { process, .. } => Some(LivePeer { process }),
-            Phase::Greeting { .. } | Phase::Snapshot | Phase::Ending => None,
+            _ => None,
         }
+    }
+
+    pub(super) fn is_claimed(&self) -> bool {
+        matches!(self.phase, Phase::Claimed { .. })
+    }
+
+    /// Returns the greeting of a dialler that was welcomed, but not admitted yet.
+    pub(super) fn claim(&self) -> Option<&Hello> {
+        self.waiting.as_deref().filter(|_| self.is_claimed())
     }
 
     /// Records a poll event.
@@ -113,7 +122,7 @@ impl Inbound {
 
     /// Returns true if input can be read without waiting for a poll event.
     pub(super) fn has_input(&self) -> bool {
-        self.stream.is_readable()
+        self.stream.is_readable() && !self.is_claimed()
     }
 
     /// Returns true if output is queued and the socket is writable.
@@ -125,7 +134,7 @@ impl Inbound {
     /// Returns true if the greeting or idle timeout has passed.
     pub(super) fn is_overdue(&self, context: &PeerContext, now_us: u64) -> bool {
         match self.phase {
-            Phase::Greeting { until_us } => until_us <= now_us,
+            Phase::Greeting { until_us } | Phase::Claimed { until_us } => until_us <= now_us,
             Phase::Up { .. } => now_us.saturating_sub(self.last_heard_us) > context.idle_timeout_us,
             Phase::Snapshot | Phase::Ending => true,
         }
@@ -148,12 +157,17 @@ impl Inbound {
         scratch: &mut [u8],
         deliver: &mut impl FnMut(NodeId, PeerMessage),
     ) -> io::Result<Outcome> {
+        if self.is_claimed() {
+            return self.stream.flush().map(|()| Outcome::Quiet);
+        }
         let bytes_before = self.stream.received_bytes;
         let fill = self.stream.fill(scratch)?;
         let mut outcome = Outcome::Quiet;
         match self.phase {
             Phase::Greeting { .. } => match next_greeting(&mut self.stream.reader)? {
-                Some(Greeting::Hello(hello)) => outcome = Outcome::Hello(Box::new(hello)),
+                Some(Greeting::Hello(hello)) if self.waiting.is_none() => {
+                    outcome = Outcome::Hello(Box::new(hello))
+                }
                 Some(_) => return Err(invalid_data("an unexpected greeting")),
                 None => {}
             },
@@ -163,7 +177,7 @@ impl Inbound {
                     self.note_bytes(context, now_us);
                 }
             }
-            Phase::Snapshot | Phase::Ending => {}
+            Phase::Claimed { .. } | Phase::Snapshot | Phase::Ending => {}
         }
         if fill == Fill::End {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -172,61 +186,53 @@ impl Inbound {
         Ok(outcome)
     }
 
-    /// Admits or refuses the dialler, and sends the verdict. Returns `None` if that must wait.
-    pub(super) fn judge(
+    /// Sends this node's greeting.
+    pub(super) fn welcome(
         &mut self,
         context: &PeerContext,
-        known: &mut History,
+        known: &History,
         now_us: u64,
-        live: Option<LivePeer>,
         hello: &Hello,
-    ) -> Option<Result<(), Denial>> {
-        let (ours, run) = (&context.hello, known.run(hello.node.0));
-        let verdict = judge_hello(ours, &context.members, run, live, hello);
-        let verdict = known.remember(ours, verdict);
-        self.unrecorded = verdict.is_none().then(|| hello.clone());
-        let verdict = verdict?;
-        let answer = match &verdict {
-            Ok(()) => {
-                self.last_heard_us = now_us;
-                let (bytes_max, phase) = match hello.purpose {
-                    Purpose::Messages => (
-                        FRAME_BYTES_MAX,
-                        Phase::Up {
-                            node: hello.node,
-                            process: hello.process,
-                            is_newer: hello.protocol_version > context.hello.protocol_version,
-                        },
-                    ),
-                    Purpose::Snapshot => (TRANSFER_FRAME_BYTES_MAX, Phase::Snapshot),
-                    Purpose::Question | Purpose::Link => (HANDSHAKE_BYTES_MAX, Phase::Ending),
-                };
-                self.stream.reader.set_body_bytes_max(bytes_max);
-                self.phase = phase;
-                Greeting::Welcome(Hello {
-                    target: hello.node,
-                    purpose: hello.purpose,
-                    remembered: run,
-                    ..context.hello.clone()
-                })
-            }
-            Err(denial) => {
-                self.phase = Phase::Ending;
-                Greeting::Refused(denial.answer(ours))
-            }
+    ) {
+        // The dialler gives up after the same time, because it gets no pong.
+        let until_us = now_us + context.idle_timeout_us;
+        self.phase = Phase::Claimed { until_us };
+        self.send(&Greeting::Welcome(Hello {
+            target: hello.node,
+            purpose: hello.purpose,
+            remembered: known.run(hello.node.0),
+            ..context.hello.clone()
+        }));
+    }
+
+    /// Opens the connection of a welcomed dialler for its purpose.
+    pub(super) fn admit(&mut self, context: &PeerContext, now_us: u64, hello: &Hello) {
+        self.last_heard_us = now_us;
+        let (bytes_max, phase) = match hello.purpose {
+            Purpose::Messages => (
+                FRAME_BYTES_MAX,
+                Phase::Up {
+                    node: hello.node,
+                    process: hello.process,
+                    is_newer: hello.protocol_version > context.hello.protocol_version,
+                },
+            ),
+            Purpose::Snapshot => (TRANSFER_FRAME_BYTES_MAX, Phase::Snapshot),
+            Purpose::Question | Purpose::Link => (HANDSHAKE_BYTES_MAX, Phase::Ending),
         };
-        codec::encode_greeting(&answer, true, self.stream.out());
-        // The next read sees any error again and ends the connection.
-        let _ = self.stream.flush();
-        Some(verdict)
+        self.stream.reader.set_body_bytes_max(bytes_max);
+        self.phase = phase;
+    }
+
+    pub(super) fn refuse(&mut self, refused: Refused) {
+        self.phase = Phase::Ending;
+        self.send(&Greeting::Refused(refused));
     }
 
     /// Answers the question of a node without data.
     pub(super) fn answer(&mut self, answer: Answer) {
         self.phase = Phase::Ending;
-        codec::encode_greeting(&Greeting::Answer(answer), true, self.stream.out());
-        // The next read sees any error again and ends the connection.
-        let _ = self.stream.flush();
+        self.send(&Greeting::Answer(answer));
     }
 
     /// Removes an admitted snapshot connection from the reactor.
@@ -242,6 +248,12 @@ impl Inbound {
     pub(super) fn close(mut self, registry: &Registry) {
         self.stream.transport.close();
         let _ = self.stream.transport.deregister(registry);
+    }
+
+    fn send(&mut self, greeting: &Greeting) {
+        codec::encode_greeting(greeting, true, self.stream.out());
+        // The next read sees any error again and ends the connection.
+        let _ = self.stream.flush();
     }
 
     /// Counts bytes as contact, and repeats the last pong if the next ping is late.

@@ -5,8 +5,9 @@
 //! accepts. This needs no rule for who dials or for simultaneous dials. Each sender has its own
 //! queue, backoff and probe, so one slow peer cannot delay another.
 //!
-//! A node announces its peer address when it connects, and the other node dials back to that
-//! address. A member that has moved is thus reached before the roster names its new address.
+//! A node reads a new process's messages only after its own dial has met that process: see `greetings`.
+//! If the recorded address fails, it tries the one that the process has announced. A member that has
+//! moved is thus reached before the roster names its new address.
 //!
 //! # Detecting failures
 //! When a process dies, its kernel closes its connections and refuses new ones. The replica gets
@@ -30,6 +31,7 @@ pub mod transfer;
 mod burst;
 mod compression;
 mod dialler;
+mod greetings;
 mod history;
 mod inbound;
 mod large;
@@ -47,7 +49,6 @@ use std::sync::Arc;
 use mio::net::TcpStream;
 use mio::{Registry, Waker};
 use raft::NodeId;
-use replica::founding::{Answer, KnownCluster, KnownMember};
 use replica::{Disconnect, Membership, PeerInfo, PeerMessage};
 use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
@@ -63,7 +64,7 @@ use crate::os::descriptors;
 use self::codec::Scope;
 use self::compression::BatchCompressor;
 use self::handshake::{
-    Denial, Hello, MemberList, PROTOCOL_VERSION_SNAPSHOT, Purpose, RefusalReason, Refused,
+    Hello, MemberList, PROTOCOL_VERSION_SNAPSHOT, Purpose, RefusalReason, Refused,
 };
 use self::history::History;
 use self::inbound::Inbound;
@@ -77,7 +78,7 @@ pub(crate) use self::stream::{Detached, next_greeting};
 /// The minimum interval between log lines for the same refusal.
 const REFUSAL_LOG_INTERVAL_US: u64 = 30_000_000;
 
-/// The maximum number of accepted connections that have not yet sent a greeting.
+/// The maximum number of accepted connections that are not admitted yet.
 const STRANGERS_MAX: usize = 32;
 
 #[derive(Debug)]
@@ -162,8 +163,7 @@ pub(crate) enum PeerEvent {
     Snapshot(NodeId, Detached),
     /// A connection on which this peer asks for a snapshot, because its data is damaged.
     SnapshotRequest(NodeId, Detached),
-    /// A member remembers a newer run of this node than its data directory does. This node must
-    /// stop.
+    /// A member has proof that this node's data directory is an old one or a copy. This node must stop.
     Outdated(Refused),
     /// A member reports that this node was removed. This node must stop.
     Removed(Refused),
@@ -357,11 +357,7 @@ impl Peers {
             Disconnect::Lost,
             "it is not a member at this address any more",
         );
-        let inbound = self
-            .inbound
-            .iter()
-            .position(|inbound| inbound.as_ref().and_then(Inbound::node) == Some(node));
-        if let Some(inbound) = inbound {
+        if let Some(inbound) = self.admitted(node) {
             self.forget_inbound(inbound);
         }
     }
@@ -422,7 +418,7 @@ impl Peers {
         now_us: u64,
         scratch: &mut [u8],
     ) -> std::vec::Drain<'_, PeerEvent> {
-        let has_recorded = self.known.complete();
+        self.known.complete();
         if self.context.lookup_ended.take() {
             self.tick(now_us);
         }
@@ -446,9 +442,7 @@ impl Peers {
                 }
             }
         }
-        if has_recorded {
-            self.greet_waiting(now_us);
-        }
+        self.greet_waiting(now_us);
         self.links
             .receive(&self.context, now_us, scratch, &mut self.events);
         self.events.drain(..)
@@ -467,6 +461,7 @@ impl Peers {
                 .as_ref()
                 .is_some_and(|inbound| inbound.is_overdue(&self.context, now_us));
             if is_overdue {
+                self.report_lapsed_claim(index, now_us);
                 self.end_inbound(index, Disconnect::Lost);
             }
         }
@@ -624,6 +619,13 @@ impl Peers {
             outbound::Outcome::Up(hello) => {
                 peer.info = peer_info(&hello);
                 peer.logged = None;
+                let is_replaced = |it: &Inbound| {
+                    it.node() == Some(hello.node)
+                        && it.live().is_some_and(|it| it.process != hello.process)
+                };
+                if let Some(earlier) = self.find_inbound(is_replaced) {
+                    self.forget_inbound(earlier);
+                }
                 self.up(index);
             }
             outbound::Outcome::Refused(refused) => self.refused(index, now_us, &refused),
@@ -649,9 +651,7 @@ impl Peers {
     /// Otherwise it could form a majority with a member that also lacks the data.
     fn on_refusal(&mut self, refused: Refused) {
         match refused.reason {
-            RefusalReason::DataLost | RefusalReason::SecondCluster => {
-                self.events.push(PeerEvent::Outdated(refused));
-            }
+            reason if reason.rejects_directory() => self.events.push(PeerEvent::Outdated(refused)),
             RefusalReason::Removed => self.events.push(PeerEvent::Removed(refused)),
             RefusalReason::FeatureLevel => self.events.push(PeerEvent::Unfit(refused)),
             _ => {}
@@ -681,13 +681,10 @@ impl Peers {
         }
         match outcome {
             Ok(inbound::Outcome::Quiet) => {}
-            Ok(inbound::Outcome::Hello(hello)) => self.greet(index, now_us, &hello),
+            Ok(inbound::Outcome::Hello(hello)) => self.greet(index, now_us, hello),
             Ok(inbound::Outcome::Refused(refused)) => {
-                let address = inbound.address.to_string();
-                let place = inbound.node().and_then(|node| place(&self.peers, node));
-                let mut nowhere = None;
-                let logged = place.map_or(&mut nowhere, |place| &mut self.peers[place].logged);
-                log_refusal(logged, now_us, &refused, &address);
+                let (address, node) = (inbound.address.to_string(), inbound.node());
+                self.log_refusal(node, now_us, &refused, &address);
                 self.end_inbound(index, Disconnect::Lost);
                 self.on_refusal(refused);
             }
@@ -707,90 +704,22 @@ impl Peers {
         }
     }
 
-    /// Judges the greetings again that have waited for the [`History`].
-    fn greet_waiting(&mut self, now_us: u64) {
-        for index in 0..self.inbound.len() {
-            if let Some(hello) = self.inbound[index]
-                .as_mut()
-                .and_then(|it| it.unrecorded.take())
-            {
-                self.greet(index, now_us, &hello);
-            }
-        }
-    }
-
-    /// Handles the greeting of an inbound connection.
-    fn greet(&mut self, index: usize, now_us: u64, hello: &Hello) {
-        if let Some(inbound) = self.inbound[index].take_if(|_| hello.purpose == Purpose::Link) {
-            return self
-                .links
-                .accept(&self.context, inbound.into_link(), hello, now_us);
-        }
-        let earlier = self
-            .inbound
+    fn find_inbound(&self, is_wanted: impl Fn(&Inbound) -> bool) -> Option<usize> {
+        self.inbound
             .iter()
-            .position(|other| other.as_ref().and_then(Inbound::node) == Some(hello.node));
-        let live = earlier.and_then(|index| self.inbound[index].as_ref()?.live());
-        let Some(inbound) = &mut self.inbound[index] else {
-            return;
-        };
-        let asks_for_snapshot = handshake::asks_for_snapshot(hello);
-        if hello.purpose == Purpose::Question && !asks_for_snapshot {
-            inbound.answer(answer(&self.context, &self.known));
-            return;
-        }
-        let address = inbound.address.to_string();
-        let peer = place(&self.peers, hello.node);
-        let Some(verdict) = inbound.judge(&self.context, &mut self.known, now_us, live, hello)
-        else {
-            return;
-        };
-        if let Err(denial) = verdict {
-            let (Denial::Refuse(refused) | Denial::Stop(refused)) = &denial;
-            let mut nowhere = None;
-            let logged = peer.map_or(&mut nowhere, |peer| &mut self.peers[peer].logged);
-            log_refusal(logged, now_us, refused, &address);
-            if let Denial::Stop(refused) = denial {
-                self.events.push(PeerEvent::Outdated(refused));
-            }
-            return;
-        }
-        if hello.purpose == Purpose::Snapshot {
-            return self.hand_over(index, hello.node, PeerEvent::Snapshot);
-        }
-        if asks_for_snapshot {
-            return self.hand_over(index, hello.node, PeerEvent::SnapshotRequest);
-        }
-        // The same process has reconnected. Close its old connection silently.
-        if let Some(earlier) = earlier {
-            self.forget_inbound(earlier);
-        }
-        if peer.is_none() {
-            // An admitted node may be a member, even the leader, that this node has not heard of.
-            self.add_peer(hello.node, &hello.peer_addr);
-        }
-        if let Some(index) = self.place(hello.node) {
-            let peer = &mut self.peers[index];
-            peer.info = peer_info(hello);
-            if peer.outbound.dialler.is_up() {
-                self.up(index);
-            } else {
-                // The peer is alive, so skip the backoff.
-                peer.outbound.moved_to(&hello.peer_addr);
-                peer.outbound.dialler.dial_soon();
-            }
-        }
+            .position(|it| it.as_ref().is_some_and(&is_wanted))
     }
 
-    /// Passes a snapshot connection on to its thread, to keep its load off the reactor.
-    fn hand_over(&mut self, index: usize, node: NodeId, event: fn(NodeId, Detached) -> PeerEvent) {
-        let Some(inbound) = self.inbound[index].take() else {
-            return;
-        };
-        match inbound.detach(&self.context.registry) {
-            Ok(detached) => self.events.push(event(node, detached)),
-            Err(error) => warn!(peer = node.0, %error, "cannot accept a snapshot's connection"),
-        }
+    /// Returns the index of the connection on which a peer's messages arrive.
+    fn admitted(&self, node: NodeId) -> Option<usize> {
+        self.find_inbound(|it| it.node() == Some(node))
+    }
+
+    fn log_refusal(&mut self, node: Option<NodeId>, now_us: u64, refused: &Refused, address: &str) {
+        let mut nowhere = None;
+        let place = node.and_then(|node| self.place(node));
+        let logged = place.map_or(&mut nowhere, |place| &mut self.peers[place].logged);
+        log_refusal(logged, now_us, refused, address);
     }
 
     fn forget_inbound(&mut self, index: usize) -> Option<NodeId> {
@@ -854,28 +783,6 @@ fn place(peers: &[Peer], node: NodeId) -> Option<usize> {
     peers
         .iter()
         .position(|peer| peer.outbound.node == node && !peer.outbound.is_ended())
-}
-
-/// Returns this node's answer to a node without data.
-fn answer(context: &PeerContext, known: &History) -> Answer {
-    let own = &context.hello;
-    let members = context.addresses.iter().map(|(id, address)| {
-        let member = KnownMember {
-            peer_addr: address.clone(),
-            was_met: *id == own.node || known.run(id.0).is_some(),
-        };
-        (*id, member)
-    });
-    Answer {
-        node: own.node,
-        cluster_name: own.cluster_name.clone(),
-        cluster: Some(KnownCluster {
-            id: own.cluster,
-            members: members.collect(),
-            ids_used_below: context.members.ids_used_below,
-            client_addr: own.client_addr.clone(),
-        }),
-    }
 }
 
 fn peer_info(hello: &Hello) -> PeerInfo {

@@ -42,6 +42,8 @@ pub(super) struct Outbound {
     unrecorded: Option<Hello>,
     last_heard_us: u64,
     last_ping_us: u64,
+    /// True if the next tick must ping, however recent the last ping is.
+    is_ping_due: bool,
     /// The time of the last ping that was answered.
     answered_ping_us: u64,
     compression: LinkPolicy,
@@ -82,6 +84,7 @@ impl Outbound {
             unrecorded: None,
             last_heard_us: 0,
             last_ping_us: 0,
+            is_ping_due: false,
             answered_ping_us: 0,
             compression: LinkPolicy::Never,
             tls_failures: TlsFailures::default(),
@@ -122,6 +125,16 @@ impl Outbound {
         }
     }
 
+    /// Makes the next tick ping, unless a ping has left after this time.
+    pub(super) fn ping_after(&mut self, time_us: u64) {
+        self.is_ping_due |= self.last_ping_us <= time_us;
+    }
+
+    /// Returns true if the peer has answered a ping that left after this time.
+    pub(super) fn has_answered_after(&self, time_us: u64) -> bool {
+        self.answered_ping_us > time_us
+    }
+
     /// Dials, times out or pings when due. Pass any error to [`Outbound::fail`].
     pub(super) fn tick(&mut self, context: &PeerContext, now_us: u64) -> io::Result<()> {
         self.dialler.tick(context, now_us)?;
@@ -129,7 +142,9 @@ impl Outbound {
             if now_us.saturating_sub(self.last_heard_us) > context.idle_timeout_us {
                 return Err(io::Error::other("no reply to pings"));
             }
-            if now_us.saturating_sub(self.last_ping_us) >= context.ping_interval_us {
+            if std::mem::take(&mut self.is_ping_due)
+                || now_us.saturating_sub(self.last_ping_us) >= context.ping_interval_us
+            {
                 self.last_ping_us = now_us;
                 super::reports::encode_ping(context, now_us, stream.out());
             }

@@ -87,8 +87,13 @@ fn what_a_peer_that_has_moved_says_counts_for_its_new_place() {
     let (near, from) = listener.accept().expect("accepted");
     near.set_nonblocking(true).expect("set");
     peers.accept(TcpStream::from_std(near), from, 0);
-    peers.greet(0, 0, &hello(2, 1));
-    while !peers.known.complete() {
+    peers.greet(0, 0, Box::new(hello(2, 1)));
+    while peers
+        .known
+        .remember(&hello(1, 2), Ok(Some(hello(2, 1).run())))
+        .is_none()
+    {
+        peers.known.complete();
         std::thread::yield_now();
     }
     peers.greet_waiting(0);

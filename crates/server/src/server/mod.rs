@@ -296,14 +296,16 @@ fn mark_if_final<T>(
     data_dir: &mut DataDir,
     result: Result<T, ServeError>,
 ) -> Result<T, ServeError> {
-    if let Err(ServeError::Outdated(refused)) = &result
-        && refused.reason == RefusalReason::DataLost
-    {
-        error!("this node stops, and its data directory is not used again");
-        data_dir.set_outdated()?;
-    }
-    if let Err(ServeError::Removed(_)) = &result {
-        data_dir.set_removed()?;
+    match &result {
+        Err(ServeError::Outdated(refused)) if refused.reason == RefusalReason::DataLost => {
+            error!("this node stops, and its data directory is not used again");
+            data_dir.set_outdated()?;
+        }
+        Err(ServeError::Outdated(refused)) if refused.reason == RefusalReason::CopyElsewhere => {
+            data_dir.set_copy(&refused.text)?;
+        }
+        Err(ServeError::Removed(_)) => data_dir.set_removed()?,
+        _ => {}
     }
     result
 }

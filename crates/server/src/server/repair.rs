@@ -187,9 +187,7 @@ fn passing_reason(error: FetchError) -> Result<String, ServeError> {
     match error {
         FetchError::Failed(reason) => Ok(reason),
         FetchError::Refused(refused) => match refused.reason {
-            RefusalReason::DataLost | RefusalReason::SecondCluster => {
-                Err(ServeError::Outdated(refused))
-            }
+            reason if reason.rejects_directory() => Err(ServeError::Outdated(refused)),
             RefusalReason::Removed => Err(ServeError::Removed(refused.text)),
             RefusalReason::FeatureLevel => Err(ServeError::FeatureLevel(refused.text)),
             _ => Ok(refused.text),

@@ -1,13 +1,14 @@
 //! The handshake between two nodes, and its consequences.
 //!
 //! `replica::admission` holds the rules, as on a server. This module plays the server's shell. It
-//! stores a peer's run before admitting the peer, and stops a node that a member refuses
+//! stores the run that answers a dial, and stops a node that a member refuses
 //! permanently.
 
 use raft::{ClusterId, NodeId};
+use replica::admission::claims::judge_claim;
 use replica::admission::{
     Denial, Hello, MemberList, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose, RefusalReason,
-    Refused, judge_hello, judge_welcome,
+    Refused, judge_welcome,
 };
 use replica::{FeatureLevels, PeerInfo};
 use vfs::Crash;
@@ -73,12 +74,14 @@ impl Node {
 }
 
 impl World {
-    /// Runs a handshake from each of the two nodes that dials the other. One handshake is enough,
-    /// since a node that was let in is dialled back.
+    /// Runs a handshake from each of the two nodes that dials the other. A node that was welcomed
+    /// is dialled back, and messages flow once both dials have succeeded.
     pub(super) fn meet(&mut self, one: usize, other: usize) {
         for (dialler, acceptor) in [(one, other), (other, one)] {
             for expected in Vec::from_iter(self.nodes[dialler].expects_at(&self.nodes[acceptor])) {
-                if self.greet(dialler, acceptor, expected) {
+                let claimed = self.nodes[dialler].id;
+                if self.greet(dialler, acceptor, expected) && self.greet(acceptor, dialler, claimed)
+                {
                     return self.connected(one, other);
                 }
                 if self.nodes[one].process.is_none() || self.nodes[other].process.is_none() {
@@ -97,8 +100,9 @@ impl World {
         };
         // The dialler's previous connection ended with its process.
         let known = answers.known_run(&hello);
-        let judged = judge_hello(&welcome, &answers.member_list(), known, None, &hello);
-        if let Err(denial) = judged.and_then(|run| self.remember(acceptor, run)) {
+        if let Err(denial) =
+            judge_claim(&welcome, &answers.member_list(), known, None, None, &hello)
+        {
             self.denied(acceptor, dialler, &welcome, denial);
             return false;
         }
@@ -151,9 +155,7 @@ impl World {
     /// A node learns that a member refuses it. Some reasons are final.
     fn on_refusal(&mut self, node: usize, refused: &Refused) {
         match refused.reason {
-            RefusalReason::DataLost | RefusalReason::SecondCluster => {
-                self.turned_away(node, &refused.text);
-            }
+            reason if reason.rejects_directory() => self.turned_away(node, &refused.text),
             RefusalReason::Removed => self.retire(node, &refused.text),
             _ => {}
         }
