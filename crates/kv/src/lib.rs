@@ -134,6 +134,8 @@ pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 pub mod export {
     pub use crate::store::{Affected, BlockKeys, Contents, Export, KeyReader, Payload, Survey};
     pub use crate::store::{CutError, InFlight, LentValues, LoanRecords};
+    #[doc(hidden)]
+    pub use crate::store::{SavedFeed, Setup};
     pub use rdb::{Sink, Target};
 }
 

@@ -23,7 +23,7 @@ const SHORT_LISTS: &[(&str, &str)] = &[
     ),
     (
         "import",
-        "from time match replace keep follow cutover users cluster host port certs-dir user pass-file",
+        "from time match db dry-run replace keep follow cutover users cluster host port certs-dir user pass-file",
     ),
 ];
 

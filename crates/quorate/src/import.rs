@@ -10,11 +10,13 @@ mod follow;
 mod indexes;
 mod live;
 mod origin;
+mod preview;
 mod record;
 mod requests;
 mod routes;
 mod saved;
 mod selection;
+mod setup;
 mod tally;
 mod target;
 mod upload;
@@ -34,6 +36,7 @@ use self::{
     files::Files,
     live::Masters,
     origin::{Origin, TlsArguments},
+    preview::Preview,
     selection::Selection,
     tally::Tally,
     target::{Existing, Target, run_id},
@@ -57,7 +60,7 @@ const NO_PAST: &str =
     mut_arg("cluster", |cluster| cluster.visible_alias("to")),
     after_help = "Keys keep their expiry and their database. Function libraries are copied too. Values of \
     modules other than JSON and Bloom filters are counted and skipped. A database that holds keys needs --replace or --keep.\n\n\
-    To bring deleted keys back from an archive: quorate import s3://BUCKET/PREFIX --time 11:59 --match 'user:*' --keep\n\n\
+    To bring deleted keys back from an archive: quorate import s3://BUCKET/PREFIX --time 11:59 --db 0 --match 'user:*' --keep\n\n\
     Files are checked to their end before the first key is sent. For a Redis Cluster, --from reads all masters. \
     Stop the writers first, or use --follow.\n\n\
     Repeat an interrupted import with --replace or --keep. The exit code is 0 if the copy is complete. It is 1 if \
@@ -80,6 +83,15 @@ pub(crate) struct ImportArguments {
     /// several patterns.
     #[arg(long = "match", value_name = "PATTERN")]
     patterns: Vec<OsString>,
+    /// Import only this database, and no function libraries. With --match, the /DB of the cluster's URL means the same.
+    #[arg(long, visible_alias = "database", value_name = "NUMBER", conflicts_with_all = ["follow", "users"])]
+    db: Option<u32>,
+    /// Put this text before the name of each key, and import only keys.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["follow", "users"])]
+    prefix: Option<OsString>,
+    /// List the keys that would be written, and change nothing.
+    #[arg(long, conflicts_with = "follow")]
+    dry_run: bool,
     #[command(flatten)]
     cluster: ClusterArguments,
     /// Overwrite keys, libraries and users that exist.
@@ -126,10 +138,14 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
         _ => Existing::Refuse,
     };
     let patience = Duration::from_secs(arguments.patience);
-    let (addresses, login) = arguments.cluster.resolve_for_keys()?;
+    let (addresses, login, of_url) = arguments.cluster.resolve_with_database()?;
+    let database = selected_database(arguments, of_url)?;
     let cluster = Cluster::new(addresses, login);
     let mut target = Target::new(cluster, existing, patience, arguments.rate);
-    let selection = Selection::new(&arguments.patterns);
+    let selection = Selection::new(&arguments.patterns, database, arguments.prefix.as_ref());
+    target.selection = selection.clone();
+    target.preview = arguments.dry_run.then(|| Preview::new(arguments.format));
+    target.tally.is_preview = arguments.dry_run;
     let started = match (&arguments.file, &origin) {
         (Some(path), _) => from_path(path, arguments, &selection, &mut target)?,
         (None, Some(origin)) => {
@@ -139,13 +155,32 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     };
     target.report_evictions();
     if !selection.is_everything() && target.tally.all() == 0 {
-        eprintln!("quorate: warning: no key of the source matches --match");
+        eprintln!("quorate: warning: no key of the source matches --match and --db");
     }
     let summary = target.tally.summary(started.elapsed()).to_string();
     arguments
         .format
         .print(summary.trim_end(), target.tally.to_json())?;
     verdict(&target.tally, arguments)
+}
+
+/// Returns the only database to import, if there is one. Many URLs end with /0 by habit, so that alone
+/// does not limit a whole import.
+fn selected_database(
+    arguments: &ImportArguments,
+    of_url: Option<u32>,
+) -> Result<Option<u32>, Failure> {
+    match (arguments.db, of_url) {
+        (None, Some(number)) if !arguments.patterns.is_empty() => {
+            eprintln!("note: the URL names database {number}, so --match looks only there");
+            Ok(of_url)
+        }
+        (given, Some(number @ 1..)) if given != of_url => Err(Failure::usage(format!(
+            "keys keep their database, so remove /{number} or db={number} from the URL, or import only \
+             that database with --db {number}; nothing was imported"
+        ))),
+        (given, _) => Ok(given),
+    }
 }
 
 /// Refuses flags that cannot work together, with the reason.
@@ -157,6 +192,8 @@ fn check_flags(arguments: &ImportArguments) -> Result<(), Failure> {
         "--from-sni cannot work with --follow, because the leader verifies the host: put the certificate's name into --from"
     } else if has_patterns && arguments.users {
         "--match brings only keys, so copy the users in another import"
+    } else if arguments.prefix.as_ref().is_some_and(|it| it.is_empty()) {
+        "--prefix is empty, so the keys would keep their names"
     } else if arguments.point.shard().is_some() && arguments.from.is_some() {
         "--shard needs a backup or an archive of Quorate"
     } else if arguments.point.is_given() && arguments.from.is_some() {
@@ -250,7 +287,11 @@ fn from_redis(
             *databases.entry(database).or_default() += keys;
         }
     }
-    let keys = selection.is_everything().then(|| databases.values().sum());
+    databases.retain(|database, _| selection.has_database(*database));
+    let keys = selection
+        .patterns()
+        .is_empty()
+        .then(|| databases.values().sum());
     let users = match selection.is_everything() {
         true => users_to_copy(&mut masters, copies_users)?,
         false => Vec::new(),
@@ -274,7 +315,7 @@ fn from_redis(
         }
         source.report_writes(before, &mut target.tally)?;
         // A command of a module would count as a write, so this one comes last.
-        if selection.is_everything() {
+        if selection.takes_whole_databases() {
             indexes.extend(source.search_indexes(&mut target.tally)?);
         }
     }

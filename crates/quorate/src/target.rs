@@ -56,9 +56,18 @@ pub(crate) struct ClusterArguments {
 impl ClusterArguments {
     /// Returns the addresses and the login, for a tool that touches no keys. A URL's database does not matter.
     pub(crate) fn resolve(&self) -> Result<(Vec<Address>, Login), Failure> {
-        let (addresses, mut login) = self.named(true)?;
+        self.resolve_with_database()
+            .map(|(addresses, login, _)| (addresses, login))
+    }
+
+    /// Like [`Self::resolve`], but also returns the database that a URL names.
+    pub(crate) fn resolve_with_database(
+        &self,
+    ) -> Result<(Vec<Address>, Login, Option<u32>), Failure> {
+        let (addresses, mut login, database) = self.named_with_database(true)?;
         login.database = 0;
-        self.or_local_node(addresses, login)
+        let (addresses, login) = self.or_local_node(addresses, login)?;
+        Ok((addresses, login, database))
     }
 
     /// Returns the addresses and the login, for a tool that works on the keys of all databases.
@@ -93,6 +102,14 @@ impl ClusterArguments {
     /// Returns the addresses that the flags or else the environment name, and the login. A flag wins over the same
     /// part of a URL. These addresses may belong to another cluster, so they never get the local node's password.
     pub(crate) fn named(&self, reads_variable: bool) -> Result<(Vec<Address>, Login), Failure> {
+        self.named_with_database(reads_variable)
+            .map(|(addresses, login, _)| (addresses, login))
+    }
+
+    fn named_with_database(
+        &self,
+        reads_variable: bool,
+    ) -> Result<(Vec<Address>, Login, Option<u32>), Failure> {
         let listed =
             variable(ADDRESSES_VARIABLE).filter(|_| reads_variable && !self.names_one_node());
         // People also give -h a whole address or URL. An IPv6 address has several colons.
@@ -137,7 +154,8 @@ impl ClusterArguments {
         let is_plain = self.socket.is_some() || url.is_some_and(|it| !it.is_tls);
         let of_environment = variable(CERTS_VARIABLE).filter(|_| !is_plain);
         let certs_dir = (self.certs_dir.clone()).or(of_environment.map(PathBuf::from));
-        Ok((addresses, self.login.login(url, certs_dir.as_deref())?))
+        let login = self.login.login(url, certs_dir.as_deref())?;
+        Ok((addresses, login, url.and_then(|it| it.database)))
     }
 
     /// Returns true if the flags name one node, as those of redis-cli do.

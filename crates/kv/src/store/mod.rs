@@ -55,7 +55,7 @@ pub use self::cover::CoverNote;
 #[allow(deprecated)]
 pub use self::deprecated::{all, lookup_full_name, lookup_subcommand};
 pub use self::execute::Suspended;
-pub use self::export::{Affected, Contents, Export, Payload, Survey};
+pub use self::export::{Affected, Contents, Export, Payload, SavedFeed, Setup, Survey};
 pub use self::export::{CutError, InFlight, LentValues, LoanRecords};
 pub use self::footprint::PendingWrites;
 pub use self::monitoring::{Allocations, FeedFigures};

@@ -91,6 +91,28 @@ impl FeedDefinition {
         Ok((FeedDefinition { database, ..feed }, replaces))
     }
 
+    /// Returns options from which [`FeedDefinition::parse`] makes this definition.
+    pub(crate) fn options(&self) -> Vec<Vec<u8>> {
+        let patterns = self.patterns.iter().map(|it| ("MATCH", it.clone()));
+        let events = self.events.map(|events| match events.to_string() {
+            // `parse` keeps `A` apart from the list of all its letters.
+            all if all.contains('A') => ("EVENTS", EVENT_LETTERS[1..].to_vec()),
+            letters => ("EVENTS", letters.into_bytes()),
+        });
+        let numbers = [
+            ("MAXLEN", self.length_max),
+            ("MAXAGE", self.age_seconds_max),
+            ("MAXBYTES", self.bytes_max),
+            ("VALUES", self.value_bytes_max),
+        ];
+        let numbers = numbers.into_iter().filter(|(_, number)| *number > 0);
+        let numbers = numbers.map(|(name, number)| (name, number.to_string().into_bytes()));
+        let options = patterns.chain(events).chain(numbers);
+        options
+            .flat_map(|(name, value)| [name.into(), value])
+            .collect()
+    }
+
     /// Returns the name of the feed whose stream has this key.
     pub(crate) fn name_of<'a>(&self, stream: &'a [u8]) -> &'a [u8] {
         let name = match stream {
@@ -332,6 +354,21 @@ fn matches(pattern: &[u8], key: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_options_of_a_definition_give_the_same_one() {
+        for line in [
+            "",
+            "MATCH * EVENTS g$lshzxetd",
+            "MATCH b MATCH a EVENTS ex MAXLEN 1 MAXAGE 2 MAXBYTES 3mb VALUES 1kb",
+        ] {
+            let given = Vec::from_iter(line.split_whitespace().map(str::as_bytes));
+            let (feed, _) = FeedDefinition::parse(3, &given).expect("valid options");
+            let options = feed.options();
+            let options = Vec::from_iter(options.iter().map(Vec::as_slice));
+            assert_eq!(FeedDefinition::parse(3, &options), Ok((feed, false)));
+        }
+    }
 
     #[test]
     fn an_earlier_release_reads_the_same_events_beside_the_databases() {

@@ -16,18 +16,19 @@ pub(super) fn send_libraries(target: &mut Target, sources: &[Vec<u8>]) -> Result
             Existing::Replace => &[b"FUNCTION", b"LOAD", b"REPLACE", source],
             _ => &[b"FUNCTION", b"LOAD", source],
         };
-        let Answer::Refused(reason) = target.insist(words)? else {
+        let answer = match target.is_preview() && target.existing() != Existing::Replace {
+            true => foresee_load(target, source)?,
+            false => target.define(words)?,
+        };
+        let Answer::Refused(reason) = answer else {
             target.tally.libraries += 1;
             continue;
         };
-        let line = source.split(|byte| matches!(byte, b'\r' | b'\n')).next();
-        let title = line.unwrap_or_default().escape_ascii();
-        let title = String::from_iter(title.take(TITLE_BYTES_MAX).map(char::from));
-        let what = format!("the function library \"{title}\"");
+        let what = library_title(source);
         let exists = reason.starts_with("ERR Library ") && reason.ends_with("already exists");
         if !exists {
             target.tally.omit(format!("{what}: {reason}"));
-        } else if has_library(target, source)? {
+        } else if own_libraries(target)?.contains(source) {
             // An earlier attempt or import has loaded it.
             target.tally.libraries += 1;
         } else if target.existing() == Existing::Keep {
@@ -40,12 +41,53 @@ pub(super) fn send_libraries(target: &mut Target, sources: &[Vec<u8>]) -> Result
     Ok(())
 }
 
-fn has_library(target: &mut Target, source: &[u8]) -> Result<bool, Failure> {
+/// Names the libraries that the cluster lacks.
+pub(super) fn name_absent_libraries(
+    target: &mut Target,
+    sources: &[Vec<u8>],
+) -> Result<(), Failure> {
+    let own = own_libraries(target)?;
+    for source in sources.iter().filter(|it| !own.contains(it)) {
+        let what = library_title(source);
+        target.tally.leave_out(format!(
+            "{what}: an import without --match, --db and --prefix brings it"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the answer that FUNCTION LOAD would give.
+fn foresee_load(target: &mut Target, source: &[u8]) -> Result<Answer, Failure> {
+    let own = own_libraries(target)?;
+    Ok(
+        match own.iter().any(|it| first_line(it) == first_line(source)) {
+            true => Answer::Refused("ERR Library already exists".into()),
+            false => Answer::Reply(Value::Null),
+        },
+    )
+}
+
+/// Returns the line that names a library.
+fn first_line(source: &[u8]) -> &[u8] {
+    source
+        .split(|byte| matches!(byte, b'\r' | b'\n'))
+        .next()
+        .unwrap_or_default()
+}
+
+fn library_title(source: &[u8]) -> String {
+    let title = first_line(source).escape_ascii().take(TITLE_BYTES_MAX);
+    format!(
+        "the function library \"{}\"",
+        String::from_iter(title.map(char::from))
+    )
+}
+
+/// Returns the sources of the cluster's libraries, if this user may read them.
+fn own_libraries(target: &mut Target) -> Result<Vec<Vec<u8>>, Failure> {
     Ok(match target.insist(&[b"FUNCTION", b"DUMP"])? {
-        Answer::Reply(dump) => {
-            libraries_in(&dump).is_some_and(|all| all.iter().any(|it| it == source))
-        }
-        Answer::Refused(_) => false,
+        Answer::Reply(dump) => libraries_in(&dump).unwrap_or_default(),
+        Answer::Refused(_) => Vec::new(),
     })
 }
 
@@ -77,7 +119,7 @@ pub(super) fn send_users(target: &mut Target, lines: &[Vec<u8>]) -> Result<(), F
         match target.existing() {
             Existing::Keep if exists => target.tally.keep(what),
             Existing::Refuse if exists => target.tally.omit(format!("{what}: it exists, {TAKEN}")),
-            _ => match target.insist(&set_user(name, rules))? {
+            _ => match target.define(&set_user(name, rules))? {
                 Answer::Reply(_) => target.tally.users += 1,
                 Answer::Refused(reason) => target.tally.omit(format!("{what}: {reason}")),
             },

@@ -142,11 +142,13 @@ impl Files {
         self.read_base("the imported keys remain", |reader, item| {
             match item {
                 Item::Key(key) if self.touched.includes(&key) => skip_value(reader, &key)?,
-                Item::Key(key) if !self.selection.includes(&key.name) => skip_value(reader, &key)?,
+                Item::Key(key) if !self.selection.includes(key.database, &key.name) => {
+                    skip_value(reader, &key)?
+                }
                 Item::Key(key) => import_key(reader, &key, target)?,
                 Item::Library(_) if self.touched.includes_libraries() => {}
                 Item::Library(source) => libraries.push(source),
-                Item::Skipped(_) if !self.selection.is_everything() => {}
+                Item::Skipped(_) if !self.selection.takes_whole_databases() => {}
                 Item::Skipped(MODULE_DATA) if reader.search_indexes().is_some() => {}
                 Item::Skipped(MODULE_DATA) => target.tally.omit_module_data(reader.module_data()),
                 Item::Skipped(kind) => target.tally.skip_type(kind),
@@ -158,6 +160,8 @@ impl Files {
         target.flush()?;
         if self.selection.is_everything() {
             definitions::send_libraries(target, &libraries)?;
+        }
+        if self.selection.takes_whole_databases() {
             indexes::send(target, &replay.search_indexes())?;
         }
         if let Some(part) = self.layout.parts().iter().find(|part| part.has_grown()) {
@@ -181,7 +185,7 @@ impl Files {
         }
         while let Some(item) = reader.next_item().map_err(damaged)? {
             if let Item::Key(key) = item {
-                if self.selection.includes(&key.name) {
+                if self.selection.includes(key.database, &key.name) {
                     self.base_key_count += 1;
                     self.base_databases.insert(key.database);
                 }
@@ -318,7 +322,7 @@ impl Files {
 }
 
 /// Verifies a key's value and discards it.
-fn skip_value(reader: &mut Reader<impl BufRead>, key: &Key) -> Result<(), RdbError> {
+pub(super) fn skip_value(reader: &mut Reader<impl BufRead>, key: &Key) -> Result<(), RdbError> {
     reader.value(key, &mut |_| Ok(())).map(drop)
 }
 

@@ -11,9 +11,12 @@ use super::definitions::TAKEN;
 use super::target::{Answer, Existing, Target};
 use crate::failure::Failure;
 
-/// Creates indexes. Call it after the keys, so that each node builds an index once.
+/// Creates the indexes of the selected databases. Call it after the keys, so that each node builds an index once.
 pub(super) fn send(target: &mut Target, indexes: &[SearchIndex]) -> Result<(), Failure> {
     for index in indexes {
+        if !target.selection.has_database(index.database.into()) {
+            continue;
+        }
         let what = SearchIndex::title(&index.name);
         target.select(index.database.into())?;
         match create(target, index)? {
@@ -57,13 +60,13 @@ fn create(target: &mut Target, index: &SearchIndex) -> Result<Outcome, Failure> 
             _ if check_definition(&own.request()) == Ok(wanted) => return Ok(Ok(true)),
             // The name may be an alias, whose index must stay.
             Existing::Replace if own.name != index.name => {
-                _ = target.insist(&[b"FT.ALIASDEL", &index.name])?
+                _ = target.define(&[b"FT.ALIASDEL", &index.name])?
             }
-            Existing::Replace => _ = target.insist(&[b"FT.DROPINDEX", &index.name])?,
+            Existing::Replace => _ = target.define(&[b"FT.DROPINDEX", &index.name])?,
             existing => return Ok(keep_or_refuse(existing)),
         }
     }
-    Ok(match target.insist(&request)? {
+    Ok(match target.define(&request)? {
         Answer::Refused(reason) if !(target.has_repeated() && reason == "Index already exists") => {
             Err(reason)
         }
@@ -76,7 +79,7 @@ fn add_alias(target: &mut Target, alias: &[u8], index: &[u8]) -> Result<Outcome,
     if is_taken && target.existing() != Existing::Replace {
         return Ok(keep_or_refuse(target.existing()));
     }
-    Ok(match target.insist(&[b"FT.ALIASUPDATE", alias, index])? {
+    Ok(match target.define(&[b"FT.ALIASUPDATE", alias, index])? {
         Answer::Reply(_) => Ok(true),
         Answer::Refused(reason) => Err(reason),
     })
@@ -90,7 +93,7 @@ fn keep_or_refuse(existing: Existing) -> Outcome {
 }
 
 /// Returns the cluster's index of this name or alias.
-fn look_up(target: &mut Target, name: &[u8]) -> Result<Option<SearchIndex>, Failure> {
+pub(super) fn look_up(target: &mut Target, name: &[u8]) -> Result<Option<SearchIndex>, Failure> {
     Ok(match target.insist(&[b"FT.INFO", name])? {
         Answer::Reply(info) => described_by(&info).map(|(index, _)| index),
         Answer::Refused(_) => None,

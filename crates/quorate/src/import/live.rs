@@ -181,7 +181,7 @@ impl Source {
             if next == b"0" {
                 self.check_count(database, (before, start), listing, &mut target.tally)?;
             }
-            keys.retain(|key| selection.includes(key));
+            keys.retain(|key| selection.includes(database, key));
             let mut page = self.insist(database, |source| source.survey(keys.clone()))?;
             show(target);
             for (kind, key) in page.skipped {
@@ -197,7 +197,8 @@ impl Source {
                 for reason in read.skipped {
                     target.tally.skip_for(&reason);
                 }
-                for record in read.records {
+                for mut record in read.records {
+                    record.key = selection.name_of(record.key);
                     target.put(record)?;
                     show(target);
                 }

@@ -35,6 +35,8 @@ pub(super) enum Outcome {
     Done,
     /// The key exists and shall be kept.
     Exists,
+    /// The answer to a preview's EXISTS.
+    Found(bool),
     /// The key belongs to another shard, and nothing was done.
     Moved(String),
     /// A temporary failure.
@@ -81,6 +83,7 @@ fn encode_set(out: &mut Vec<u8>, pending: &Pending, value: &[u8], existing: Exis
 pub(super) fn outcome(reply: &Value, record: &Record, asks_for_old: bool) -> Outcome {
     match (reply, asks_for_old) {
         (Value::Simple(_), _) => return Outcome::Done,
+        (Value::Integer(count), _) => return Outcome::Found(*count > 0),
         // Without GET nil says that the key exists; with it, that there was none.
         (Value::Null, true) => return Outcome::Done,
         (Value::Null, false) => return Outcome::Exists,

@@ -15,15 +15,19 @@ use kv::{
     Frozen,
     export::{Contents, Export, Survey},
 };
-use rdb::reader::{Item, Reader};
+use rdb::{
+    Element,
+    reader::{Item, Reader},
+};
 use server::inspect::time_text;
 use shards::{ShardId, State};
 
 use super::{
-    definitions,
-    files::{Stopped, import_key},
-    indexes, progress_line,
+    files::{Stopped, import_key, skip_value},
+    progress_line,
     selection::Selection,
+    setup::{self, FeedGroups},
+    tally::FEED,
     target::Target,
 };
 use crate::{
@@ -61,12 +65,12 @@ pub(super) fn import(
     target.tally.expects_feeds = true;
     let (keys, survey) = survey(saved, point, selection).map_err(nothing_imported)?;
     mention_lone_shard(&survey);
-    let counts = survey.key_counts();
+    let mut counts = survey.key_counts();
+    counts.retain(|database, _| selection.has_database((*database).into()));
     target.prepare(&counts.keys().copied().map(u32::from).collect())?;
     let started = Instant::now();
-    send(keys, &survey, counts.values().sum(), started, target)?;
-    send_libraries(&survey, target)?;
-    indexes::send(target, &survey.search_indexes())?;
+    let groups = send(keys, &survey, counts.values().sum(), started, target)?;
+    setup::send(target, &survey, &groups)?;
     Ok(started)
 }
 
@@ -179,11 +183,7 @@ fn survey(
 }
 
 fn begin_survey(time_ms: u64, selection: &Selection) -> Survey {
-    let contents = Contents {
-        has_libraries: selection.is_everything(),
-        ..Contents::ALL
-    };
-    Survey::new(contents, time_ms).matching(selection.patterns().to_vec())
+    Survey::new(Contents::ALL, time_ms).matching(selection.patterns().to_vec())
 }
 
 /// Sends the keys of a survey.
@@ -193,7 +193,7 @@ fn send(
     key_count: u64,
     started: Instant,
     target: &mut Target,
-) -> Result<(), Failure> {
+) -> Result<FeedGroups, Failure> {
     let pipe = std::io::pipe();
     let (output, input) =
         pipe.map_err(|error| Failure::running(format!("cannot create a pipe: {error}")))?;
@@ -203,7 +203,7 @@ fn send(
             let _lent = spill.lend();
             export(keys, survey, input)
         });
-        let sent = send_keys(output, key_count, target, started);
+        let sent = send_keys(output, survey, key_count, target, started);
         (sent, exporter.join().expect("a panic ends the process"))
     });
     match (sent, exported) {
@@ -211,13 +211,8 @@ fn send(
         (_, Err(Failure::Running(line) | Failure::Usage(line))) => Err(partly(line)),
         (_, Err(failure)) => Err(failure),
         (Err(Stopped::Read(error)), Ok(())) => Err(partly(error)),
-        (Ok(()), Ok(())) => target.flush(),
+        (Ok(groups), Ok(())) => target.flush().map(|()| groups),
     }
-}
-
-fn send_libraries(survey: &Survey, target: &mut Target) -> Result<(), Failure> {
-    let libraries: Vec<Vec<u8>> = survey.libraries().map(Vec::from).collect();
-    definitions::send_libraries(target, &libraries)
 }
 
 /// Writes the keys into the pipe, until its reader has gone.
@@ -262,22 +257,38 @@ fn export_archived(
     Ok(())
 }
 
-/// Sends the keys that come out of the pipe.
+/// Sends the keys that come out of the pipe. A feed's stream gives only its groups, because an ordinary
+/// key of that name would keep the feed from being created.
 fn send_keys(
     pipe: PipeReader,
+    survey: &Survey,
     key_count: u64,
     target: &mut Target,
     started: Instant,
-) -> Result<(), Stopped> {
+) -> Result<FeedGroups, Stopped> {
     let mut reader = Reader::new(BufReader::new(pipe), None)?;
-    let mut progress = Progress::new();
+    let (mut progress, mut groups) = (Progress::new(), FeedGroups::new());
     while let Some(item) = reader.next_item()? {
-        if let Item::Key(key) = item {
+        let Item::Key(key) = item else { continue };
+        if !target.selection.has_database(key.database) {
+            skip_value(&mut reader, &key)?;
+        } else if survey.setup().feeds.contains_key(&key.name) && !target.selection.renames() {
+            let names = groups.entry(key.name.clone()).or_default();
+            reader
+                .value::<Stopped>(&key, &mut |element| {
+                    if let Element::Group { name, .. } = element {
+                        names.push(name.to_vec());
+                    }
+                    Ok(())
+                })
+                .map(drop)?;
+            target.tally.skip_for(FEED);
+        } else {
             import_key(&mut reader, &key, target)?;
-            progress.show(|| progress_line(target, Some(key_count), started));
         }
+        progress.show(|| progress_line(target, Some(key_count), started));
     }
-    Ok(())
+    Ok(groups)
 }
 
 /// Adds to a failure that it has changed nothing.

@@ -16,7 +16,7 @@ const OMISSIONS_TOLD_MAX: usize = 100;
 /// Reasons to skip a key that lose nothing: the user keeps it, or it has expired or was deleted.
 pub(crate) const EXISTS: &str = "it exists, and is kept";
 pub(crate) const GONE: &str = "it was deleted before it could be read";
-const FEED: &str = "it is a change feed, which the cluster writes itself";
+pub(crate) const FEED: &str = "it is a change feed, which the cluster writes itself";
 /// The reason to skip a key that was overwritten.
 pub(crate) const CHANGED_TYPE: &str = "its type changed while it was read";
 
@@ -30,6 +30,9 @@ pub(crate) struct Tally {
     pub(crate) libraries: u64,
     pub(crate) indexes: u64,
     pub(crate) users: u64,
+    pub(crate) feeds: u64,
+    /// True if nothing was written, and the counts say what an import would do.
+    pub(crate) is_preview: bool,
     /// True if the source is Quorate's own, so that a key with a feed's name is that feed's past.
     pub(crate) expects_feeds: bool,
     /// Skipped keys by unsupported type.
@@ -42,6 +45,8 @@ pub(crate) struct Tally {
     omissions: BTreeMap<String, u64>,
     /// Libraries, indexes and users of the cluster that stay as they are.
     kept: Vec<String>,
+    /// Definitions that the source has and the cluster lacks, although the import has done its job.
+    left_out: Vec<String>,
     /// Signs that the source changed during the import.
     writes: Vec<String>,
     /// Failures by error reply, with an example key.
@@ -85,6 +90,20 @@ impl Tally {
     /// Names a library, index or user of the cluster that stays as it is.
     pub(crate) fn keep(&mut self, what: String) {
         self.kept.push(what);
+    }
+
+    /// Names a definition that the import does not bring, and the way to get it.
+    pub(crate) fn leave_out(&mut self, what: String) {
+        self.left_out.push(what);
+    }
+
+    /// Warns that the cluster may have some of those definitions.
+    pub(crate) fn doubt_left_out(&mut self) {
+        if !self.left_out.is_empty() {
+            self.leave_out(
+                "perhaps fewer than these: this user may not see all that the cluster has".into(),
+            );
+        }
     }
 
     /// Records a sign that the source changed during the import.
@@ -149,6 +168,9 @@ impl Tally {
             "libraries": self.libraries,
             "search_indexes": self.indexes,
             "users": self.users,
+            "feeds": self.feeds,
+            "left_out": self.left_out,
+            "dry_run": self.is_preview,
             "skipped_other": self.omissions,
             "source_changed": self.has_missed_writes(),
         })
@@ -169,27 +191,47 @@ pub(crate) struct Summary<'a> {
 impl fmt::Display for Summary<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let tally = self.tally;
-        writeln!(
-            formatter,
-            "imported  {} ({}) in {:.1} s, {} a second",
-            keys(tally.imported),
-            bytes_text(tally.imported_bytes),
-            self.time.as_secs_f64(),
-            grouped(per_second(tally.imported, self.time))
-        )?;
+        let verb = if tally.is_preview {
+            "to import"
+        } else {
+            "imported "
+        };
+        match tally.is_preview {
+            true => writeln!(
+                formatter,
+                "{verb} {}; this dry run has changed nothing",
+                keys(tally.imported)
+            )?,
+            false => writeln!(
+                formatter,
+                "{verb} {} ({}) in {:.1} s, {} a second",
+                keys(tally.imported),
+                bytes_text(tally.imported_bytes),
+                self.time.as_secs_f64(),
+                grouped(per_second(tally.imported, self.time))
+            )?,
+        }
         for (count, one, many) in [
             (tally.libraries, "function library", "function libraries"),
             (tally.indexes, "search index", "search indexes"),
             (tally.users, "user", "users"),
+            (
+                tally.feeds,
+                "change feed, without its entries",
+                "change feeds, without their entries",
+            ),
         ] {
             match count {
                 0 => {}
-                1 => writeln!(formatter, "imported  1 {one}")?,
-                _ => writeln!(formatter, "imported  {} {many}", grouped(count))?,
+                1 => writeln!(formatter, "{verb} 1 {one}")?,
+                _ => writeln!(formatter, "{verb} {} {many}", grouped(count))?,
             }
         }
         for what in &tally.kept {
             writeln!(formatter, "kept      {what} of the cluster")?;
+        }
+        for what in &tally.left_out {
+            writeln!(formatter, "left out  {what}")?;
         }
         for what in &tally.writes {
             writeln!(formatter, "changed   {what}")?;

@@ -9,13 +9,15 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use resp::Value;
+use resp::{Value, encode_request};
 use shards::ShardId;
 
 use super::{
+    preview::Preview,
     record::Record,
     requests::{Outcome, Pending, encode, outcome, refusal},
     routes::Routes,
+    selection::Selection,
     tally::{EXISTS, Tally},
 };
 use crate::{
@@ -71,7 +73,12 @@ pub(crate) struct Target {
     evicted: BTreeMap<String, u64>,
     /// True if the last command outside a batch was sent more than once.
     has_repeated: bool,
+    /// True if the user has lacked the right for a command outside a batch.
+    pub(super) was_denied: bool,
     pub(crate) tally: Tally,
+    pub(super) selection: Selection,
+    /// With a preview, the cluster gets only reads.
+    pub(super) preview: Option<Preview>,
 }
 
 impl Target {
@@ -96,7 +103,10 @@ impl Target {
             names_given: 0,
             evicted: BTreeMap::new(),
             has_repeated: false,
+            was_denied: false,
             tally: Tally::default(),
+            selection: Selection::default(),
+            preview: None,
         }
     }
 
@@ -117,6 +127,10 @@ impl Target {
         }
         self.routes.refresh(ShardId::FIRST);
         Ok(())
+    }
+
+    pub(super) fn is_preview(&self) -> bool {
+        self.preview.is_some()
     }
 
     pub(crate) fn is_sharded(&self) -> bool {
@@ -173,7 +187,7 @@ impl Target {
         let new = counts
             .map(|(node, count)| count.saturating_sub(*self.evicted.get(&node).unwrap_or(&0)));
         let count: u64 = new.sum();
-        if count > 0 && self.tally.imported > 0 {
+        if count > 0 && self.tally.imported > 0 && !self.is_preview() {
             self.tally.omit(format!(
                 "up to {} of the keys: the cluster has evicted that many meanwhile, so raise its maxmemory",
                 grouped(count)
@@ -281,6 +295,14 @@ impl Target {
         self.insist_at(|_| ShardId::FIRST, words)
     }
 
+    /// Like [`Target::insist`], for a change of a definition. A preview assumes that it succeeds.
+    pub(super) fn define(&mut self, words: &[&[u8]]) -> Result<Answer, Failure> {
+        match self.is_preview() {
+            true => Ok(Answer::Reply(Value::Null)),
+            false => self.insist(words),
+        }
+    }
+
     /// Like [`Target::insist`], at the shard of a key.
     pub(crate) fn insist_for(&mut self, key: &[u8], words: &[&[u8]]) -> Result<Answer, Failure> {
         self.insist_at(|routes| routes.shard_of(key), words)
@@ -302,7 +324,11 @@ impl Target {
                 Ok(reply) => match refusal(&reply) {
                     Outcome::Again(text) => text,
                     Outcome::Moved(text) => self.follow_move(shard).map(|()| text)?,
-                    _ => return Ok(Answer::Refused(error_text(&reply))),
+                    _ => {
+                        let reason = error_text(&reply);
+                        self.was_denied |= reason.starts_with("NOPERM");
+                        return Ok(Answer::Refused(reason));
+                    }
                 },
             };
             if started.elapsed() >= self.patience {
@@ -381,7 +407,7 @@ impl Target {
         }
         self.pending_bytes = 0;
         self.keep_to_the_rate();
-        Ok(())
+        self.preview.as_mut().map_or(Ok(()), Preview::print)
     }
 
     fn keep_to_the_rate(&self) {
@@ -439,7 +465,10 @@ impl Target {
         let connection = self.routes.connect(shard, self.patience)?;
         let mut requests = Vec::new();
         for pending in part {
-            encode(&mut requests, pending, self.existing);
+            match self.preview {
+                Some(_) => encode_request(&mut requests, &[b"EXISTS", &pending.record.key[..]]),
+                None => encode(&mut requests, pending, self.existing),
+            }
         }
         connection.send(&requests)
     }
@@ -480,6 +509,15 @@ impl Target {
                 }
                 Some(Outcome::Done) => self.tally.import(record.bytes()),
                 Some(Outcome::Exists) => self.tally.skip_for(EXISTS),
+                Some(Outcome::Found(true)) if self.existing == Existing::Keep => {
+                    self.tally.skip_for(EXISTS)
+                }
+                Some(Outcome::Found(exists)) => {
+                    self.preview
+                        .iter_mut()
+                        .for_each(|it| it.list(record, exists));
+                    self.tally.import(0);
+                }
                 Some(Outcome::Failed(answer)) => self.tally.fail(&record.key, answer),
             }
         }

@@ -8,7 +8,7 @@ use rdb::{Element, Kind};
 use resp::Value;
 
 use super::{
-    record::{Gathered, Record},
+    record::{self, Gathered, Record},
     target::{Answer, Existing, Target},
 };
 use crate::failure::Failure;
@@ -52,9 +52,9 @@ impl<'t> Upload<'t> {
         expires_at_ms: Option<i64>,
     ) -> Self {
         Self {
+            key: target.selection.name_of(key),
             target,
             database,
-            key,
             expires_at_ms,
             value: Gathered::new(kind),
             state: State::Gathering,
@@ -155,6 +155,16 @@ impl<'t> Upload<'t> {
 
     /// Prepares for the first piece. Returns false if the key is not wanted.
     fn begin(&mut self) -> Result<bool, Failure> {
+        if self.target.is_preview() {
+            // A preview needs only the name.
+            let named = Record {
+                database: self.database,
+                key: self.key.clone(),
+                value: record::Value::Dumped(Vec::new()),
+                expires_at_ms: self.expires_at_ms,
+            };
+            return self.target.put(named).map(|()| false);
+        }
         if !self.target.admits(self.database, self.expires_at_ms) {
             return Ok(false);
         }

@@ -92,6 +92,97 @@ fn a_feed_shows_the_returning_keys_and_is_not_replaced() {
 }
 
 #[test]
+fn an_undo_stays_within_its_database_and_prefix() {
+    let live = Archived::start();
+    let (node, archive) = (live.node(), live.path("archive"));
+    let long = "for n = 1, 300 do redis.call('rpush', 'long', string.rep('x', 8000)) end";
+    node.ask(&["EVAL", long, "0"]);
+    let (_, noon) = just_after(live.write("SET k Ann; SELECT 1; SET k owes"));
+    live.write("FLUSHDB; SELECT 1; SET k paid");
+    let source = [path(&archive), "--time", &noon, "--replace"];
+    let mut billing = node.connect();
+    billing.call(&["SELECT", "1"]);
+
+    good(import(
+        node,
+        &[&source[..], &["--db", "0", "--prefix", "old:"]].concat(),
+    ));
+    assert_eq!(keys(node, "0"), ["old:k", "old:long"]);
+    let url = format!("redis://127.0.0.1:{}/0", node.port);
+    good(output(
+        quorate()
+            .arg("import")
+            .args(source)
+            .args(["--match", "k", "-u", &url]),
+    ));
+    assert_eq!(text(&node.ask(&["GET", "k"])), "Ann");
+    assert_eq!(keys(node, "1"), ["k"]);
+    assert_eq!(text(&billing.call(&["GET", "k"])), "paid");
+
+    let before = node.ask(&["DEBUG", "DIGEST"]);
+    let said = good(import(node, &[&source[..], &["--dry-run"]].concat())).stdout;
+    for line in [
+        "create    \"long\" in database 0",
+        "replace   \"k\" in database 1",
+        "to import 3 keys",
+    ] {
+        assert!(said.contains(line), "{said}");
+    }
+    let said = good(import(
+        node,
+        &[&source[..3], &["--keep", "--dry-run"]].concat(),
+    ))
+    .stdout;
+    assert!(
+        said.contains("to import 1 key;") && !said.contains("replace"),
+        "{said}"
+    );
+    assert_eq!(node.ask(&["DEBUG", "DIGEST"]), before);
+}
+
+#[test]
+fn an_import_brings_feeds_and_indexes_back_or_names_them() {
+    let (old, new) = (Archived::start(), harness::Shards::of(2, &Plan::of(1)));
+    let (node, archive) = (new.node((2, 1)), old.path("archive"));
+    let create = "QUORATE FEED CREATE changes MATCH user:* VALUES 1kb";
+    old.node().ask(&["FUNCTION", "LOAD", LIBRARY]);
+    old.write(&format!(
+        "{create}; XGROUP CREATE changes mirror 0; FT.CREATE names SCHEMA name TEXT; HSET user:1 name Ann; \
+         ACL SETUSER ann on nopass +@all ~* -select -move -copy -swapdb; CONFIG SET lfu-log-factor 7; \
+         AUTH ann any; QUORATE FEED CREATE limited"
+    ));
+    let left_out = |flags: &[&str]| {
+        let said = good(import(node, &[&[path(&archive), "--keep"], flags].concat())).stdout;
+        let lines = said
+            .lines()
+            .filter_map(|it| it.strip_prefix("left out  the ")?.split(':').next());
+        Vec::from_iter(lines.map(str::to_owned))
+    };
+    let named = [
+        "function library \"#!lua name=lib\"",
+        "search index \"names\"",
+        "change feed \"changes\"",
+        "change feed \"limited\"",
+        "user ann",
+        "setting lfu-log-factor \"7\"",
+    ];
+    assert_eq!(left_out(&["--dry-run"]), named[3..]);
+    assert_eq!(left_out(&["--match", "*"]), named);
+    assert_eq!(left_out(&[]), named[3..]);
+    assert_eq!(left_out(&["--match", "*"]), named[3..]);
+
+    let ask = |line: &str| node.ask(&Vec::from_iter(line.split(' ')));
+    assert_eq!(text(&ask(create)), "OK");
+    // A reader may have created the feed before the import.
+    assert_eq!(ask("XGROUP DESTROY changes mirror"), Value::Integer(1));
+    left_out(&[]);
+    ask("DEL user:1");
+    let read = ask("XREADGROUP GROUP mirror me BLOCK 0 STREAMS changes >");
+    assert!(read.as_slice().is_some_and(|it| it.len() == 1), "{read:?}");
+    assert_eq!(text(&ask("QUORATE FEED CREATE limited")), "OK");
+}
+
+#[test]
 fn a_backup_is_imported_unless_it_is_damaged() {
     let (old, new) = (Archived::start(), Cluster::start(&Plan::of(1)));
     let (node, backups) = (new.node(1), old.path("backups"));

@@ -18,6 +18,7 @@
 mod in_flight;
 mod lent_values;
 mod payload;
+mod setup;
 mod survey;
 mod value;
 
@@ -33,6 +34,7 @@ use crate::system::Parcel;
 pub use self::in_flight::{CutError, InFlight, LoanRecords};
 pub use self::lent_values::LentValues;
 pub use self::payload::Payload;
+pub use self::setup::{SavedFeed, Setup};
 use self::survey::Counts;
 pub use self::survey::{Affected, Survey};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rdb::{SearchIndex, Target};
 
-use super::{Contents, CutError, InFlight, LoanRecords};
+use super::{Contents, CutError, InFlight, LoanRecords, Setup};
 use crate::data::{EntryRef, JsonValue, Skew, Stream, Value, ValueRef};
 use crate::store::snapshot::{BlockKeys, Frozen};
 use crate::syntax::glob;
@@ -24,6 +24,7 @@ pub struct Survey {
     /// The arguments of each search index from its name on, and the index of each alias, by the record's name.
     indexes: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
     aliases: BTreeMap<Vec<u8>, Vec<u8>>,
+    setup: Setup,
     /// Each parcel and its database, by its part and the encoded id of its wait, or its number among the notices.
     parcels: BTreeMap<(usize, Vec<u8>), (u8, Parcel)>,
     /// The argument of each [`Survey::begin_part`], until the part's own state replaces a `None`.
@@ -69,6 +70,7 @@ impl Survey {
             libraries: BTreeMap::new(),
             indexes: BTreeMap::new(),
             aliases: BTreeMap::new(),
+            setup: Setup::default(),
             parcels: BTreeMap::new(),
             parts: Vec::new(),
             lone_shard: None,
@@ -225,6 +227,12 @@ impl Survey {
         indexes.into_values().collect()
     }
 
+    /// Returns the feeds, users and settings. No file holds them.
+    #[doc(hidden)]
+    pub fn setup(&self) -> &Setup {
+        &self.setup
+    }
+
     /// Names the search indexes in a message, if there are any.
     pub fn lost_search_indexes(&self) -> Option<String> {
         let first = SearchIndex::title(self.indexes.keys().next()?.get(1..)?);
@@ -299,6 +307,7 @@ impl Survey {
         if database == SYSTEM_DATABASE {
             self.add_library(entry);
             self.add_index(entry);
+            self.setup.add(entry);
             if let Some((wait, record)) = tables::WAITS.record(entry) {
                 self.add_parcel(wait, &record);
             }

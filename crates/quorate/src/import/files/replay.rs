@@ -179,7 +179,7 @@ impl Replay {
         key: &Key,
         tally: &mut Tally,
     ) -> Result<(), RdbError> {
-        self.base_key_count += u64::from(self.selection.includes(&key.name));
+        self.base_key_count += u64::from(self.selection.includes(key.database, &key.name));
         let mut value = Gathered::new(key.kind);
         let mut count = Ok(0);
         let completeness = reader.value::<RdbError>(key, &mut |element| {
@@ -225,7 +225,7 @@ impl Replay {
         });
         let what = SearchIndex::title(&index.name);
         match loaded {
-            _ if !self.selection.is_everything() => {}
+            _ if !self.selection.takes_whole_databases() => {}
             Err(reason) => tally.omit(format!("{what}: {reason}")),
             Ok(()) if index.has_synonyms => tally.omit(indexes::lost_synonyms(&what)),
             Ok(()) => {}
@@ -323,7 +323,7 @@ impl Replay {
                     return Err(unreadable("SCAN has no page"));
                 };
                 for key in keys.iter().filter_map(Value::as_bytes) {
-                    if self.selection.includes(key) {
+                    if self.selection.includes(database, key) {
                         visit(self, database, key)?;
                     }
                 }
