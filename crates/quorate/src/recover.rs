@@ -16,6 +16,7 @@ use wal::DumpLine;
 use crate::{
     enrolment,
     failure::Failure,
+    local,
     outcome::{Format, cluster_id},
     point::{self, TypedPoint},
     progress::{Progress, grouped},
@@ -44,14 +45,17 @@ pub(crate) struct RecoverArguments {
     before: Option<TypedPoint>,
     /// Data directory of a stopped node. Repeat this for every surviving node. The most up-to-date
     /// log is used, compared by last term and then by last index.
-    #[arg(long, value_name = "DIR", required = true)]
+    #[arg(long, value_name = "DIR", required_unless_present = "config")]
     data_dir: Vec<PathBuf>,
     /// Directory for the new cluster's data. It must not exist yet.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Name of the cluster.
-    #[arg(long, value_name = "NAME", default_value = "quorate")]
-    cluster_name: String,
+    /// Name of the cluster [default: that of --config, else quorate]
+    #[arg(long, value_name = "NAME")]
+    cluster_name: Option<String>,
+    /// Take the cluster's name and the data directory from a node's settings, unless flags give them.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
@@ -201,9 +205,20 @@ fn show_lost(
 
 /// Opens each data directory and prints its log position.
 fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<SurvivingData>, Failure> {
+    let config = arguments
+        .config
+        .as_deref()
+        .map(|file| local::config(Some(file)))
+        .transpose()?;
+    let configured_name = config.as_ref().map_or("quorate", |it| &it.cluster_name);
+    let name = arguments.cluster_name.as_deref().unwrap_or(configured_name);
+    let configured_path = config
+        .as_ref()
+        .filter(|_| arguments.data_dir.is_empty())
+        .map(|it| &it.data_dir);
     let mut all: Vec<SurvivingData> = Vec::new();
-    for path in &arguments.data_dir {
-        let survivor = SurvivingData::of(path, &arguments.cluster_name).map_err(Failure::usage)?;
+    for path in arguments.data_dir.iter().chain(configured_path) {
+        let survivor = SurvivingData::of(path, name).map_err(Failure::usage)?;
         if let Some(first) = all.first()
             && first.cluster() != survivor.cluster()
         {
@@ -212,7 +227,7 @@ fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<SurvivingData>, Failu
                  belong to one cluster",
                 path.display(),
                 survivor.cluster(),
-                arguments.data_dir[0].display(),
+                first.path().display(),
                 first.cluster()
             )));
         }
@@ -331,7 +346,8 @@ mod tests {
             before: None,
             data_dir: vec![longer, foreign, later],
             to: to.clone(),
-            cluster_name: "quorate".into(),
+            cluster_name: None,
+            config: None,
             yes: true,
             format: Format::default(),
         };

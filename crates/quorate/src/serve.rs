@@ -131,7 +131,7 @@ impl Args for ServeArguments {
                 Arg::new("check")
                     .long("check")
                     .action(ArgAction::SetTrue)
-                    .help("Check settings, certificates, ports and data directory, and exit"),
+                    .help("Check settings, certificates, ports, data and archive, and exit"),
             )
             .arg(
                 Arg::new("exit-with-parent")
@@ -243,7 +243,12 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
     // With mistakes in the settings, the ports and the directory may not be the intended ones.
     let errors = match lines.is_empty() {
-        true => server::check(&arguments.load_for_serving()?),
+        true => {
+            let config = arguments.load_for_serving()?;
+            let mut errors = server::check(&config);
+            errors.extend(server::check_archive(&config).err());
+            errors
+        }
         false => server::check_certificate_files(&config),
     };
     lines.extend(errors.iter().map(ToString::to_string));

@@ -354,3 +354,31 @@ fn a_node_with_a_later_volume_than_the_majority_stops() {
 fn a_node_with_a_later_volume_stops_even_if_both_histories_have_used_one_term() {
     restore_unequal_volumes(|cluster| hand_over(cluster, &[1, 2, 3]));
 }
+
+#[test]
+fn recover_takes_the_name_and_the_directory_from_the_settings() {
+    let mut cluster = Cluster::start(&Plan::of(1).set("cluster-name", "shop"));
+    cluster.node(1).ask(&["SET", "order", "paid"]);
+    cluster.node_mut(1).kill();
+    let [file, to] =
+        ["node.toml", "new"].map(|it| cluster.directory().join(it).display().to_string());
+    let settings = format!(
+        "cluster-name = 'shop'\ndata-dir = '{}'",
+        cluster.node(1).data_dir().display()
+    );
+    std::fs::write(&file, settings).expect("written");
+    let (is_recovered, said) = quorate(&[
+        "recover",
+        "--force-new-cluster",
+        "--config",
+        &file,
+        "--to",
+        &to,
+        "--yes",
+    ]);
+    assert!(is_recovered, "{said}");
+    cluster.node_mut(1).set_data_dir(Path::new(&to));
+    cluster.node_mut(1).start();
+    cluster.await_ready(&[1]);
+    assert_eq!(text(&cluster.node(1).ask(&["GET", "order"])), "paid");
+}

@@ -84,7 +84,7 @@ pub use ports::tls::{
 };
 pub use reactor::Stopper;
 pub use release::set_commit;
-pub use server::{Options, Server, check, check_certificate_files, is_running};
+pub use server::{Options, Server, check, check_archive, check_certificate_files, is_running};
 pub use snapshots::{ParallelLoader, SnapshotStartError};
 #[doc(hidden)]
 pub use spill::SpillDirectory;

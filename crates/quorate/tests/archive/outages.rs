@@ -167,3 +167,33 @@ fn past_the_bound_the_log_is_dropped_and_the_gap_is_reported_and_refused() {
     // A gap is no damage.
     assert_eq!(store.json("verify", &[])["intact"], true);
 }
+
+#[test]
+fn a_check_of_the_settings_tries_the_store() {
+    let Some(store) = Store::start() else {
+        return;
+    };
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let check = |flags: &[&str]| {
+        let mut command = quorate();
+        command
+            .args(["serve", "--check", "--bind", "127.0.0.1:0"])
+            .args(flags);
+        command
+            .envs(store.s3.variables())
+            .env("QUORATE_ARCHIVE", &store.address);
+        output(command.current_dir(place.path()))
+    };
+    assert_eq!(check(&[]).code, 0);
+    assert!(!store.directory().join("check/probe").exists());
+    store.s3.set_full(true);
+    let refused = check(&[]);
+    assert!(
+        refused.code == 2 && refused.stderr.contains(&store.address),
+        "{refused:?}"
+    );
+    assert_eq!(check(&["--archive="]).code, 0);
+    assert_eq!(check(&["--archive", "./new"]).code, 0);
+    assert!(!place.path().join("new").exists());
+    assert_eq!(check(&["--archive", "/dev/null/archive"]).code, 2);
+}

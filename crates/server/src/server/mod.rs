@@ -62,7 +62,7 @@ use crate::status::progress;
 use crate::status::{Observer, Published};
 use crate::{GROUP, VERSION};
 
-pub use self::check::{check, check_certificate_files, is_running};
+pub use self::check::{check, check_archive, check_certificate_files, is_running};
 use self::recover::{Storage, choose_vfs, open_storage};
 
 /// The minimum idle timeout of a peer connection.
