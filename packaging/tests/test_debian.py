@@ -205,7 +205,10 @@ class Debian(Case):
         self.assertIn("STILL RUNS THE OLD PROGRAM", first.install("new"))
         self.assertEqual(first.process(), old)
         second.wait_for_status("1 of 3 nodes still run the old program: node 1")
-        self.assertNotIn("old program", first.sh(*guide("Upgrade")))
+        restart, finish = guide("Upgrade")
+        self.assertNotIn("old program", first.sh(restart))
+        self.assertIn("yes", first.sh("quorate cli config get feature-level-hold"))
+        self.assertIn("runs at feature level", first.sh(finish))
 
         third.sh("dpkg --no-triggers --purge quorate")
         first.wait_for_status("Serving", "quorate replace-node 3")

@@ -43,6 +43,8 @@ class Upgrade(Release):
         client.check()
         for pod in ("quorate-0", "quorate-s2-0"):
             self.assertEqual({node["version"] for node in self.status(pod=pod)["nodes"]}, {run(QUORATE, "--version").split()[1]})
+            self.assertTrue(self.status(pod=pod)["can_roll_back"])
+        self.assertIn("now runs at feature level", self.quorate("finish-upgrade"))
 
         self.step("a pending backup of the new chart ends at its deadline")
         self.upgrade(jobs={"deadlineSeconds": 5}, backup={"address": "", "existingClaim": "missing", "schedule": "* * * * *"})

@@ -50,6 +50,8 @@ pub(crate) struct Settings {
     /// `feature-level-max`: the highest feature level to which this node raises the cluster while it
     /// leads; 0: any.
     pub(crate) feature_level_max: u32,
+    /// `feature-level-hold`: this node does not raise the level at all.
+    pub(crate) holds_feature_level: bool,
 }
 
 impl Settings {
@@ -84,6 +86,7 @@ impl Default for Settings {
             is_defrag_enabled: true,
             hints: BTreeMap::new(),
             feature_level_max: 0,
+            holds_feature_level: false,
         }
     }
 }

@@ -23,6 +23,7 @@ mod dev;
 mod enrolment;
 mod export;
 mod failure;
+mod finish_upgrade;
 mod generate;
 mod health;
 mod help;
@@ -101,6 +102,8 @@ enum Command {
     Demote(members::TakeArguments),
     /// Transfer leadership to a node.
     Transfer(members::NodeArguments),
+    /// Turn on the features of a new release, which rules out a rollback.
+    FinishUpgrade(finish_upgrade::FinishArguments),
     /// List the live commands that would cross shards, or that shards would refuse.
     ShardCheck(shard_check::ShardCheckArguments),
     /// Add a shard, or put one in the place of a lost shard.
@@ -165,6 +168,7 @@ fn main() -> ExitCode {
         Command::Promote(arguments) => members::promote(&arguments),
         Command::Demote(arguments) => members::demote(&arguments),
         Command::Transfer(arguments) => members::transfer(&arguments),
+        Command::FinishUpgrade(arguments) => finish_upgrade::run(&arguments),
         Command::ShardCheck(arguments) => shard_check::run(&arguments),
         Command::AddShard(arguments) => sharding::add(&arguments),
         Command::RemoveShard(arguments) => sharding::remove(&arguments),

@@ -5,6 +5,7 @@
 //! uses the real binary of an older commit.
 
 mod sharded;
+mod way_back;
 
 use std::{
     path::PathBuf,
@@ -302,10 +303,8 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
         walk.install(id, make_new);
     }
     let mut cluster = walk.cluster;
-    for id in 1..=3 {
-        let raise = ["CONFIG", "SET", "feature-level-max", "0"];
-        assert_eq!(text(&cluster.node(id).ask(&raise)), "OK");
-    }
+    let finished = way_back::tool(cluster.node(1), &["finish-upgrade"]);
+    assert_eq!(finished.code, 0, "{finished:?}");
     let known =
         cluster.node(1).info().expect("a node that answers").fields["feature_level_known"].clone();
     await_level(&cluster, &[1, 2, 3], &known);

@@ -85,6 +85,12 @@ impl Replica {
         })
     }
 
+    /// Sets `feature-level-hold`.
+    #[doc(hidden)]
+    pub fn hold_feature_level(&mut self, holds: bool) {
+        self.gateway.hold_feature_level(holds);
+    }
+
     /// Advances timers. Call it every [`Config::tick_ms`].
     pub fn tick(&mut self, now: Now) {
         self.set_now(now);
@@ -92,8 +98,8 @@ impl Replica {
         self.has_ticked = true;
         self.check_deadlines();
         self.tick_stop();
-        self.group
-            .maintain(self.gateway.is_paused(), self.gateway.feature_level_max());
+        let level_max = self.gateway.feature_level_limit(&self.group);
+        self.group.maintain(self.gateway.is_paused(), level_max);
         if self.node().tick_users() {
             // A node writes its commit index only with further entries. After this one, a node that restarts without a
             // quorum applies the change too. Only a leader's proposal is taken, and a new leader appends an entry anyway.

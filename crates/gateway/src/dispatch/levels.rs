@@ -26,7 +26,10 @@ impl Node<'_> {
             known: member.connected.then_some(member.feature_level),
         });
         let max = self.gateway.settings.feature_level_max;
-        let reason = features::waits_for(spec.level_of(args), max, members);
+        let reason = match self.gateway.settings.holds_feature_level {
+            true => "run `quorate finish-upgrade` when all nodes run this release".to_owned(),
+            false => features::waits_for(spec.level_of(args), max, members),
+        };
         let text = error_text::feature_level(spec, args, self.group.machine().feature_level());
         format!("{text}: {reason}")
     }

@@ -14,7 +14,7 @@
 //!
 //! The level never falls, because entries written under it keep their meaning. Until it is raised,
 //! every node can go back to the previous release. Operators who want to keep that option set
-//! `feature-level-max`.
+//! `feature-level-hold` or `feature-level-max`.
 //!
 //! # Programs that are too old
 //! A program that does not support the cluster's level must not apply entries, acknowledge them or

@@ -307,8 +307,12 @@ settings! {
     "state-check-entries" state_check_entries: u32, "COUNT", "1024";
 
     /// Highest feature level to which this node raises the cluster while it leads; 0: the highest
-    /// that all nodes know. Set it on all nodes before an upgrade to keep a rollback possible.
+    /// that all nodes know.
     "feature-level-max" feature_level_max: u32, "LEVEL", "0";
+
+    /// Keep the feature level after an upgrade until `quorate finish-upgrade`, so that a rollback stays
+    /// possible. The package and the chart set it.
+    "feature-level-hold" feature_level_hold: bool, "yes|no", "no";
 
     /// Rate limit for writing a snapshot. While the log is busy, a snapshot also uses at most a
     /// tenth of the disk's time. Both limits are lifted when disk space is low, during a repair, or when the

@@ -390,6 +390,7 @@ impl Run {
         replica.configure_node(output_limits(config), config.parameters.checked());
         replica.set_placement(config.placement());
         replica.set_drain_times(config.drain_times());
+        replica.hold_feature_level(config.feature_level_hold);
         replica.set_protection(config.protection());
         replica.log_recovered(&storage.places);
         let receipts = match self.has_real_files {

@@ -25,6 +25,7 @@ mod history;
 mod indexes;
 mod journal;
 mod json;
+mod levels;
 mod lists;
 mod load;
 mod memory;
@@ -365,6 +366,7 @@ impl Status {
         let expiry = days.map(|days| format!("the first certificate expires in {days} days"));
         self.placement_notes()
             .chain(self.level_line())
+            .chain(self.rollback_line())
             .chain(self.changes())
             .chain(expiry)
             .chain(self.archive_notes())
@@ -401,39 +403,6 @@ impl Status {
             lines.push(format!("node {id} {}{progress}", member.intent));
         }
         lines
-    }
-
-    fn level(&self) -> u64 {
-        self.nodes().map(|node| node.raft.level).max().unwrap_or(0)
-    }
-
-    /// Explains why the feature level stays, if some node knows a higher one.
-    fn level_line(&self) -> Option<String> {
-        let level = self.level();
-        let known = self.nodes().map(|node| node.raft.level_known);
-        let next = known.filter(|known| *known > level).min()?;
-        let behind = self.rows.iter().filter(|row| match &row.node {
-            Ok(node) => node.raft.level_known <= level,
-            Err(absence) => *absence == Absence::Unreported,
-        });
-        let away = self.rows.iter().filter(|row| !row.is_up());
-        let holder = self
-            .leader_info()
-            .filter(|node| (1..=level).contains(&node.raft.level_max));
-        let why = if let Some(behind) = node_list(behind.filter_map(|row| row.id)) {
-            format!("it rises to {next} when a newer Quorate runs on {behind}, too")
-        } else if let Some(away) = node_list(away.filter_map(|row| row.id)) {
-            format!("it rises to {next} when {away} answers or is removed")
-        } else if let Some(leader) = holder {
-            format!(
-                "feature-level-max holds it back on node {}, which leads; CONFIG SET \
-                 feature-level-max 0 on every node lets it rise to {next}",
-                leader.id
-            )
-        } else {
-            format!("it rises to {next} now")
-        };
-        Some(format!("feature level {level}: {why}"))
     }
 }
 

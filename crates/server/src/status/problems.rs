@@ -223,7 +223,7 @@ impl Status {
                     "the nodes run different versions: {}",
                     Vec::from_iter(versions).join(", ")
                 ),
-                "Finish the upgrade. After each node",
+                "Upgrade the other nodes. After each",
                 "quorate status --wait caught-up",
             )
         })

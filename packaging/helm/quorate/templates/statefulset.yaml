@@ -115,6 +115,8 @@ spec:
             {{- end }}
             - {name: QUORATE_MAXMEMORY, value: "{{ include "quorate.maxmemory" . }}"}
             - {name: QUORATE_SHUTDOWN_TIMEOUT, value: "{{ .Values.shutdownTimeoutSeconds }}s"}
+            # A variable, because an older image ignores it after a rollback.
+            - {name: QUORATE_FEATURE_LEVEL_HOLD, value: "yes"}
             - {name: QUORATE_REQUIREPASS_FILE, value: /auth/password}
             - {name: QUORATE_PEER_TLS_CA, value: /certs/ca.crt}
             - {name: QUORATE_PEER_TLS_CERT, value: /certs/tls.crt}

@@ -248,25 +248,32 @@ macro_rules! numeric {
     };
 }
 
+/// A parameter that is `yes` or `no`.
+macro_rules! switch {
+    ($name:literal, $field:ident) => {
+        settable(
+            $name,
+            |node| match node.gateway.settings.$field {
+                true => "yes".into(),
+                false => "no".into(),
+            },
+            |settings, text| {
+                settings.$field = match &text.to_ascii_lowercase()[..] {
+                    b"yes" => true,
+                    b"no" => false,
+                    _ => return Err("argument must be 'yes' or 'no'".into()),
+                };
+                Ok(())
+            },
+        )
+    };
+}
+
 /// All parameters by name.
 pub(super) static PARAMETERS: &[Parameter] = &[
     configured("aclfile", ""),
     numeric!("acllog-max-len", acl_log_entries_max, 0, i64::MAX),
-    settable(
-        "activedefrag",
-        |node| match node.gateway.settings.is_defrag_enabled {
-            true => "yes".into(),
-            false => "no".into(),
-        },
-        |settings, text| {
-            settings.is_defrag_enabled = match &text.to_ascii_lowercase()[..] {
-                b"yes" => true,
-                b"no" => false,
-                _ => return Err("argument must be 'yes' or 'no'".into()),
-            };
-            Ok(())
-        },
-    ),
+    switch!("activedefrag", is_defrag_enabled),
     overruled(
         "appendfsync",
         Unit::Word(&["everysec", "always", "no"]),
@@ -344,6 +351,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     }),
     fixed("enable-debug-command", |_| b"yes".to_vec()),
     fixed("enable-module-command", |_| b"no".to_vec()),
+    switch!("feature-level-hold", holds_feature_level),
     numeric!("feature-level-max", feature_level_max, 0, u32::MAX),
     shared(&kv::following::FOLLOW_ALLOW_SKIPPED),
     hint("hash-max-listpack-entries", "512", COUNT),
@@ -552,7 +560,15 @@ pub(super) fn find(name: &[u8]) -> Option<(&'static str, &'static Parameter)> {
 /// Sets a parameter that takes effect on this node alone. The error is the reason.
 pub(super) fn set_local(settings: &mut Settings, name: &str, text: &str) -> Result<(), String> {
     // These have settings of their own.
-    let is_reserved = |name| ["requirepass", "maxclients", "feature-level-max"].contains(&name);
+    let is_reserved = |name| {
+        [
+            "requirepass",
+            "maxclients",
+            "feature-level-hold",
+            "feature-level-max",
+        ]
+        .contains(&name)
+    };
     match find(name.as_bytes()).map(|(_, it)| (it.name, &it.kind)) {
         Some((name, Kind::Settable { set, .. })) if !is_reserved(name) => {
             set(settings, text.as_bytes()).map_err(String::from)

@@ -87,6 +87,8 @@ record! {
     "feature_level_known" pub level_known: u64 = gateway.config.feature_levels.newest.into();
     /// The setting `feature-level-max`.
     "feature_level_max" pub level_max: u64 = gateway.settings.feature_level_max.into();
+    /// The setting `feature-level-hold`.
+    "feature_level_hold" pub holds_level: bool = gateway.settings.holds_feature_level;
     /// The lead of the node's wall clock over the median of the voters.
     "clock_off_ms" pub clock_off_ms: Option<i64> =
         group.log_clock().off_ms(gateway.config.node, &group.ids(true).collect());

@@ -108,6 +108,18 @@ impl Status {
         shards.filter(move |shard| Some(shard.number) != own)
     }
 
+    /// Returns the number of each other shard, and the client address of its last known leader.
+    #[doc(hidden)]
+    pub fn other_leaders(&self) -> impl Iterator<Item = (u32, &str)> {
+        self.other_shards()
+            .map(|it| (it.number.0, it.leader.as_str()))
+    }
+
+    /// Returns the feature levels that the other shards have reported.
+    pub(super) fn other_levels(&self) -> impl Iterator<Item = u64> {
+        self.other_shards().filter_map(|it| Some(it.figures?.level))
+    }
+
     /// Returns "shard 2", or `None` in an unsharded cluster.
     pub(super) fn shard_name(&self) -> Option<String> {
         self.membership().map(Membership::name)

@@ -1,0 +1,84 @@
+//! The progress of an upgrade: the feature level, and the way back.
+
+use super::{Absence, NodeInfo, Status, node_list};
+
+impl NodeInfo {
+    /// Returns the highest feature level that its program knows.
+    #[doc(hidden)]
+    pub fn known_feature_level(&self) -> u64 {
+        self.raft.level_known
+    }
+
+    /// Returns the settings with which it holds the level back, each with the value that ends that.
+    #[doc(hidden)]
+    pub fn level_holds(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let is_capped = (1..self.raft.level_known).contains(&self.raft.level_max);
+        let cap = is_capped.then_some(("feature-level-max", "0"));
+        cap.into_iter().chain(
+            self.raft
+                .holds_level
+                .then_some(("feature-level-hold", "no")),
+        )
+    }
+}
+
+impl Status {
+    pub(super) fn level(&self) -> u64 {
+        self.nodes().map(|node| node.raft.level).max().unwrap_or(0)
+    }
+
+    /// Returns true if no shard has reached the level of the newest program. `None` if no node tells.
+    pub(super) fn can_roll_back(&self) -> Option<bool> {
+        // This program counts too, because another shard may already run it.
+        let known = self.nodes().map(|node| node.raft.level_known);
+        let known = known.fold(
+            replica::FeatureLevels::OF_THIS_RELEASE.newest.into(),
+            u64::max,
+        );
+        (self.level() > 0).then(|| self.highest_level() < known)
+    }
+
+    pub(super) fn rollback_line(&self) -> Option<String> {
+        let level = self.highest_level();
+        Some(match self.can_roll_back()? {
+            true => format!("a rollback is possible, to the release of level {level}"),
+            false => "no rollback is possible: the features of this release are on".to_owned(),
+        })
+    }
+
+    /// Explains why the feature level stays, if some node knows a higher one.
+    pub(super) fn level_line(&self) -> Option<String> {
+        let level = self.level();
+        let known = self.nodes().map(|node| node.raft.level_known);
+        let next = known.filter(|known| *known > level).min()?;
+        let behind = self.rows.iter().filter(|row| match &row.node {
+            Ok(node) => node.raft.level_known <= level,
+            Err(absence) => *absence == Absence::Unreported,
+        });
+        let away = self.rows.iter().filter(|row| !row.is_up());
+        let hold = self
+            .leader_info()
+            .and_then(|it| Some((it.id, it.level_holds().next()?.0)));
+        let mut upgraded = self.nodes().filter(|it| it.raft.level_known > level);
+        let rises = match upgraded.all(|it| it.level_holds().next().is_some()) {
+            true => "it can rise",
+            false => "it rises",
+        };
+        let why = if let Some(behind) = node_list(behind.filter_map(|row| row.id)) {
+            format!("{rises} to {next} when a newer Quorate runs on {behind}, too")
+        } else if let Some(away) = node_list(away.filter_map(|row| row.id)) {
+            format!("{rises} to {next} when {away} answers or is removed")
+        } else if let Some((leader, setting)) = hold {
+            format!(
+                "{setting} holds it back on node {leader}, which leads; `quorate finish-upgrade` lets it rise to {next}"
+            )
+        } else {
+            format!("it rises to {next} now")
+        };
+        Some(format!("feature level {level}: {why}"))
+    }
+
+    fn highest_level(&self) -> u64 {
+        self.other_levels().fold(self.level(), u64::max)
+    }
+}
