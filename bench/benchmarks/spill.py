@@ -306,8 +306,9 @@ def main() -> None:
     if "cold" in options.rows:
         described["versions"][KVROCKS] = machine.output(options.kvrocks, "--version").split()[2]
     method = (
-        f"Each side was one server. The limit was {options.limit} MiB, with a reserve of {options.reserve} MiB, and twice that for the keys. "
-        f"The backlog had {BACKLOG_SIZE * options.unit_count:,} jobs, and there were {VALUES_SIZE * for_values(options).unit_count:,} keys; "
+        f"Each side was one server. The limit was {options.limit} MiB, with a reserve of {options.reserve} MiB, "
+        f"and twice that for the keys. The backlog had {BACKLOG_SIZE * options.unit_count:,} jobs, "
+        f"and there were {VALUES_SIZE * for_values(options).unit_count:,} keys; "
         f"each job or value had {VALUE_BYTES:,} random letters. After the fill, a read took {options.read_ms:g} ms more. "
         f"A turn lasted {options.seconds:g} s. A ratio is the median of the pairs' ratios, with `--trials {options.trials}`."
     )
