@@ -153,6 +153,7 @@ impl World {
     pub(super) fn snapshot_step(&mut self, node: usize, life: u32) {
         let place = &self.nodes[node];
         let resumes_us = place.hung_until_us.max(place.paused_until_us);
+        let resumes_us = resumes_us.max(self.demanded_hang_us(node));
         if resumes_us > self.now_us {
             self.queue.push(resumes_us, Event::Snapshot { node, life });
             return;

@@ -20,6 +20,9 @@ const JOB_COUNT: usize = 4;
 /// More than the time between two samples of the memory.
 const SAMPLE_US: u64 = 1_500_000;
 
+/// The fault of a demand, which lasts until it is healed.
+const HANG: Option<(FaultClass, u64)> = Some((FaultClass::SpillHung, u64::MAX));
+
 impl World {
     /// A feed outlasts a flush, and reads deleted values. So these demands are for runs without one.
     pub(in crate::world) fn demand_spilling(&mut self, core: &[usize]) {
@@ -115,10 +118,21 @@ impl World {
         });
     }
 
+    /// Returns the time until which a snapshot must wait, or 0. Its reads take no time, so they would get a
+    /// paused command its bale from the disk that hangs.
+    pub(in crate::world) fn demanded_hang_us(&self, node: usize) -> u64 {
+        match self
+            .spilling(node)
+            .is_some_and(|it| it.disk.state().fault == HANG)
+        {
+            true => self.now_us + super::POLL_US,
+            false => 0,
+        }
+    }
+
     fn hang_spill_disk(&mut self, node: usize) {
-        let fault = Some((FaultClass::SpillHung, u64::MAX));
         self.spilling(node)
-            .inspect(|it| it.disk.state().fault = fault);
+            .inspect(|it| it.disk.state().fault = HANG);
         self.phase(&format!("the spill disk of n{} hangs", node + 1));
     }
 
