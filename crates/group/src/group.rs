@@ -101,6 +101,8 @@ pub struct Group {
     skew_change: clocks::SkewChange,
     /// Decides when to take a snapshot, and how far to cut the log.
     pub(crate) compaction: Compaction,
+    /// The commit index that this node has found on its disk.
+    recovered_commit: LogIndex,
     /// The repairs of this node's log.
     repairs: Repairs,
     /// The members' state hashes.
@@ -195,6 +197,7 @@ impl Group {
             keys: Keys::Present,
             consensus: Consensus::of(&raft),
             changes: Changes::new(raft.status().conf_index),
+            recovered_commit: raft.commit(),
             raft,
             last_leader: None,
             last_leader_us: 0,
@@ -517,6 +520,7 @@ impl Group {
     /// Queues Raft's messages, and returns its other output. Returns `None` if Raft has nothing to do.
     pub fn poll(&mut self) -> Option<Progress> {
         let mut ready = self.raft.ready()?;
+        self.check_read_indexes(&mut ready.reads);
         (self.health).take_answer(&mut ready.reads, &mut ready.reads_failed);
         self.send_all(ready.messages);
         let write = ready.persist.map(|mut persist| {

@@ -275,7 +275,7 @@ fn a_copy_beside_its_original_stops_and_harms_no_member() {
             let exit = poll("the copy stops", || copy.exit());
             let reason = match has_own_address && !is_first {
                 true => "as its file COPY says",
-                false => "while the original runs",
+                false => "runs twice",
             };
             let line = exit.stderr.lines().last().unwrap_or_default();
             assert!(exit.code == Some(2) && line.contains(reason), "{line}");
@@ -301,7 +301,8 @@ fn a_copy_beside_its_original_stops_and_harms_no_member() {
 
 /// Restores the volumes of nodes 1 and 2 from an earlier moment than that of node 3, and starts them first.
 fn restore_unequal_volumes(meanwhile: impl FnOnce(&Cluster)) {
-    let mut cluster = Cluster::start(&Plan::of(3).set("election-timeout", "1s"));
+    let plan = Plan::of(3).set("election-timeout", "1s");
+    let mut cluster = Cluster::start(&plan.set("log-tail-size", "0"));
     let volumes = [1, 2].map(|id| (id, cluster.directory().join(format!("volume-{id}"))));
     for (id, volume) in &volumes {
         snapshot_volume(&cluster, *id, volume);
@@ -381,4 +382,15 @@ fn recover_takes_the_name_and_the_directory_from_the_settings() {
     cluster.node_mut(1).start();
     cluster.await_ready(&[1]);
     assert_eq!(text(&cluster.node(1).ask(&["GET", "order"])), "paid");
+}
+
+#[test]
+fn a_node_with_a_later_volume_stops_even_if_it_has_compacted_all_that_the_leader_has() {
+    restore_unequal_volumes(|cluster| {
+        hand_over(cluster, &[1, 2, 3]);
+        for _ in 0..50 {
+            cluster.node(3).ask(&["INCR", "count"]);
+        }
+        cluster.node(3).ask(&["SAVE"]);
+    });
 }

@@ -122,8 +122,8 @@ pub enum DataDirError {
     /// Caller: a member has met this node while its original was running.
     #[doc(hidden)]
     #[error(
-        "{}: is a copy of a running member's data directory, as its file COPY says; delete the \
-         directory, or give it to `quorate recover --force-new-cluster`", path.display()
+        "{}: the member runs on another copy of this directory, as its file COPY says; leave this \
+         node stopped; `quorate recover --force-new-cluster` can still read its data", path.display()
     )]
     Copy { path: PathBuf },
     /// Caller: the node was removed from the cluster.

@@ -83,8 +83,9 @@ fn copy_refusal(ours: &Hello, original: Original<'_>, copy: &Hello) -> Refused {
             false => RefusalReason::CopyElsewhere,
         },
         text: format!(
-            "node {} was started on a copy of its data directory while the original runs at {}, \
-             says node {}: delete the copy, or give it to `quorate recover --force-new-cluster`",
+            "node {} runs twice, on copies of one data directory, and the member is the one at {}, \
+             says node {}: leave this one stopped; `quorate recover --force-new-cluster` can still \
+             read its data",
             copy.node.0, original.peer_addr, ours.node.0
         ),
     }

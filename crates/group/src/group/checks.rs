@@ -1,7 +1,8 @@
 //! Checks that the other members have the same history. For the state hashes, see [`crate::consistency`].
 
-use raft::{LogIndex, Message, NodeId};
+use raft::{LogIndex, Message, NodeId, ReadToken};
 
+use crate::admission::Refused;
 use crate::consistency::{SCHEME, StateHash, Verdict};
 use crate::message::PeerMessage;
 
@@ -20,6 +21,20 @@ impl Group {
         let mut committed = append.entries.iter().take_while(|it| it.id.index <= commit);
         let later = committed.find(|it| it.time_ms > self.raft.last_time_ms())?;
         (append.term >= self.raft.term()).then_some(later.id.index)
+    }
+
+    /// Stops this node if a read index lacks an entry that was committed before its start. The leader may never
+    /// send such an entry, because this node has compacted it.
+    pub(super) fn check_read_indexes(&mut self, reads: &mut Vec<(ReadToken, LogIndex)>) {
+        if reads
+            .iter()
+            .any(|(_, index)| *index < self.recovered_commit)
+        {
+            let (own, leader) = (self.config.node.0, self.raft.leader().or(self.last_leader));
+            let leader = leader.map_or(0, |it| it.0);
+            self.outdated = Some(Refused::two_histories(own, self.recovered_commit, leader));
+            reads.clear();
+        }
     }
 
     /// Hashes the state and sends the hash to the members, if `index` is a multiple of the
