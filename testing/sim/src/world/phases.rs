@@ -53,6 +53,8 @@ impl World {
         if let Some(core) = core.filter(|_| self.failure.is_none()) {
             self.demand_preferred_leader(&core);
             self.demand_spilling(&core);
+            // A leader whose spill disk hangs hands over, and gets its office back later.
+            self.demand_preferred_leader(&core);
             self.demand_readiness(&core);
             self.demand_preferred_successor(&core);
         }
