@@ -17,6 +17,8 @@ from zones import MIB, REQUEST_TIMEOUT_SECONDS, Node, Zones
 
 # The time in which the signals must show a fault. It has room for an election and a busy machine.
 SIGNAL_SECONDS = REQUEST_TIMEOUT_SECONDS + 4
+# A node names slow reads of its spill files for ten seconds after the last one.
+SPILL_SIGNAL_SECONDS = SIGNAL_SECONDS + 10
 RECOVERY_SECONDS = 60
 # The rate of each step of an application, over all nodes.
 STEPS_PER_SECOND = 8
@@ -94,7 +96,7 @@ class Trial:
         if disk > growth.DISK_BYTES_MAX:
             self.report(f"growth: a data directory takes {disk // MIB} MiB, and {growth.DISK_BYTES_MAX // MIB} suffice")
         if self.ballast:
-            self.report(*(f"spill: {it}" for it in await_none(self.ballast.findings, SIGNAL_SECONDS)))
+            self.report(*(f"spill: {it}" for it in await_none(self.ballast.findings, SPILL_SIGNAL_SECONDS)))
         for node in self.samples:
             self.measure(node)
         return is_whole
