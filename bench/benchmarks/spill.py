@@ -34,7 +34,7 @@ from bed import Bed
 from comparison import machine, pages, report, works
 from comparison.ratios import rotated, with_spread
 from comparison.single import batches, feed, is_saving, template, text
-from nodes import Connection, Failure, Process, encoded, wait_until
+from nodes import Connection, Failure, Process, Refusal, encoded, wait_until
 
 MIB = 1 << 20
 ROWS = ["jobs", "backlog", "hot", "cold"]
@@ -55,6 +55,7 @@ class Store:
 
     def __init__(self, stack: contextlib.ExitStack, side: str, options: argparse.Namespace, is_limited: bool = True) -> None:
         self.side, self.options = side, options
+        self.refused_seconds = 0.0
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.folder)))
         self.bed = stack.enter_context(contextlib.closing(Bed()))
         self.port = self.bed.free_port()
@@ -95,14 +96,37 @@ class Store:
             return None
         return connection
 
-    def fill(self, pipelines: Iterable[bytes]) -> float:
+    def fill(self, pipelines: Iterable[bytes], may_repeat: bool = False) -> float:
         """Returns the seconds of the writes. Afterwards it waits for the background work, and delays the reads."""
         began = time.monotonic()
-        feed([self.connection], pipelines)
+        if may_repeat:
+            for pipeline in pipelines:
+                self.insist(pipeline)
+        else:
+            feed([self.connection], pipelines)
         seconds = time.monotonic() - began
         wait_until("the background work to end", self.is_idle, seconds=600, pause_seconds=0.2)
         self.bed.set_reads(self.machine, ".sst" if self.side == KVROCKS else ".spill", self.options.read_ms)
         return seconds
+
+    def insist(self, pipeline: bytes) -> None:
+        """Repeats writes that get OOM, as a nearly full node answers during a snapshot, and counts that time."""
+        if not self.takes(pipeline):
+            began = time.monotonic()
+            wait_until(f"the server ({self.side}) to have memory again", lambda: self.takes(pipeline), seconds=120, pause_seconds=0.2)
+            self.refused_seconds += time.monotonic() - began
+
+    def takes(self, pipeline: bytes) -> bool:
+        self.connection.send_batch(pipeline)
+        is_taken = True
+        while True:
+            try:
+                if self.connection.read() == "PONG":
+                    return is_taken
+            except Refusal as refusal:
+                if "OOM" not in str(refusal):
+                    raise
+                is_taken = False
 
     def is_idle(self) -> bool:
         if self.side != KVROCKS:
@@ -151,6 +175,7 @@ class Figures:
 
     def __init__(self) -> None:
         self.lines: dict[str, dict[str, list[float]]] = {}
+        self.refused_seconds: list[float] = []
 
     def add(self, title: str, store: Store, value: float) -> None:
         self.lines.setdefault(title, {}).setdefault(store.side, []).append(value)
@@ -237,7 +262,8 @@ def measure_values(options: argparse.Namespace, trial: int, figures: Figures) ->
     count, hot_count = VALUES_SIZE * options.unit_count, int(HOT_SIZE * options.unit_count)
     with contextlib.ExitStack() as own:
         ours = Store(own, SPILLING, options)
-        ours.fill(strings(count))
+        ours.fill(strings(count), may_repeat=True)
+        figures.refused_seconds.append(ours.refused_seconds)
         for row, side, key_count in ("hot", RESIDENT, hot_count), ("cold", KVROCKS, count):
             if row not in options.rows:
                 continue
@@ -312,6 +338,8 @@ def main() -> None:
         f"each job or value had {VALUE_BYTES:,} random letters. After the fill, a read took {options.read_ms:g} ms more. "
         f"A turn lasted {options.seconds:g} s. A ratio is the median of the pairs' ratios, with `--trials {options.trials}`."
     )
+    if figures.refused_seconds:
+        method += f" While it was loading the keys, the spilling node answered `OOM` for up to {max(figures.refused_seconds):.0f} s in all."
     lines = [*report.origin(described, "bench/run spill"), *report.paragraph(method), *figures.table()]
     print(*lines, sep="\n")
     if options.rows == ROWS and not options.smoke:
