@@ -141,6 +141,13 @@ impl World {
 
     /// A founder without data waits for the answers of all members. So the operator must start those that it has added.
     fn demand_founders(&mut self) {
+        // After a failed first start, the next one may have been drawn far beyond the healing.
+        for node in 0..self.swarm.nodes {
+            let place = &self.nodes[node];
+            if place.asking.is_none() && self.shadow.node(place.id).incarnation == 0 {
+                self.restart_later(node);
+            }
+        }
         let until_us = self.now_us + SETTLE_US;
         self.wait_for(SETTLE_US, |it| {
             it.missing_founder().is_none() || it.lacks_machine()
