@@ -47,7 +47,7 @@ impl World {
                 figures.disk_bytes + figures.memory_bytes == 0
             });
         }
-        if self.options.seed % 3 == 2 {
+        if self.demands_backlog() {
             self.demand_of_backlog(node);
         } else {
             self.demand_of_values(node);
@@ -55,6 +55,10 @@ impl World {
         self.heal_spill(node);
         self.demand_equality(self.election_patience_us(), core);
         self.demand_all_ready(core);
+    }
+
+    fn demands_backlog(&self) -> bool {
+        self.options.seed % 3 == 2
     }
 
     fn demand_of_values(&mut self, node: usize) {
@@ -119,11 +123,11 @@ impl World {
     }
 
     /// Returns the time until which a snapshot must wait, or 0. Its reads take no time, so they would get a
-    /// paused command its bale from the disk that hangs.
+    /// paused pop its bale from the disk that hangs. The demands of values need the snapshot to end.
     pub(in crate::world) fn demanded_hang_us(&self, node: usize) -> u64 {
         match self
             .spilling(node)
-            .is_some_and(|it| it.disk.state().fault == HANG)
+            .is_some_and(|it| self.demands_backlog() && it.disk.state().fault == HANG)
         {
             true => self.now_us + super::POLL_US,
             false => 0,
