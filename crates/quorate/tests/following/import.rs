@@ -63,6 +63,25 @@ fn a_cutover_under_load_loses_no_write() {
 }
 
 #[test]
+fn a_stream_whose_group_changes_unseen_by_watch_does_not_differ() {
+    let Some(redis) = Redis::start(&SOURCE) else {
+        return;
+    };
+    let cluster = Cluster::start(&Plan::of(1));
+    let mut source = redis.connect();
+    run(&mut source, "XGROUP CREATE jobs workers 0 MKSTREAM");
+    follow(&redis, &cluster, &[], (0, "equal     1 key"));
+    std::thread::scope(|scope| {
+        let import = scope.spawn(|| follow(&redis, &cluster, &[], (0, "differ    0 keys")));
+        for id in (1..).take_while(|_| !import.is_finished()) {
+            run(&mut source, &format!("XGROUP SETID jobs workers {id}"));
+            // This bounds the load.
+            std::thread::sleep(std::time::Duration::from_millis(2));
+        }
+    });
+}
+
+#[test]
 fn a_difference_or_a_write_that_the_cluster_cannot_apply_prevents_the_cutover() {
     let settings = [&SOURCE[..], &["--databases", "20"]].concat();
     let Some(redis) = Redis::start(&settings) else {

@@ -3,6 +3,9 @@
 //! A key may differ only because a write is on its way. So a key that looks different is read
 //! again: at the source under WATCH, and in the cluster once that has caught up. It *differs* only
 //! if the source has not changed it meanwhile. Otherwise it is *busy*, and a cutover looks again.
+//!
+//! WATCH misses the changes of a stream's groups, such as XREADGROUP and XACK. So the source must also
+//! show the same value once more.
 
 use std::{
     collections::BTreeSet,
@@ -285,15 +288,17 @@ impl Comparison {
             let watched =
                 sides.masters[place.master].ask(place.database, &[vec![b"WATCH", &key.name]])?;
             let (source, cluster) = self.look(sides, place, std::slice::from_ref(&key), true)?[0];
+            let (later, _) = self.look(sides, place, std::slice::from_ref(&key), false)?[0];
             let ended = sides.masters[place.master]
                 .ask(place.database, &[vec![b"MULTI"], vec![b"EXEC"]])?;
+            let has_changed = ended[1].is_null() || later != source;
             let expires_soon = u64::try_from(source.expiry).is_ok_and(|at| at < horizon_ms());
             let what = match (source.digest, cluster.digest) {
                 _ if source == cluster => {
                     self.equal_count += u64::from(source.digest.is_some());
                     continue;
                 }
-                (_, digest) if ended[1].is_null() || (expires_soon && digest.is_none()) => {
+                (_, digest) if has_changed || (expires_soon && digest.is_none()) => {
                     self.note_busy(place, key);
                     continue;
                 }
