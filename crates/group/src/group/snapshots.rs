@@ -160,8 +160,9 @@ impl Group {
 
     /// Compacts the log up to an entry that the snapshot covers, even if others need it.
     pub(super) fn cut_log_to(&mut self, meta: SnapshotMeta, cut_to: LogIndex) {
-        self.compaction.note_cut(cut_to);
         self.raft.snapshot_taken(meta, cut_to);
+        // Raft keeps the entries that are not durable yet, and the next cut needs their places.
+        self.compaction.note_cut(self.raft.base().index);
         self.consensus.first = self.raft.status().first;
     }
 
