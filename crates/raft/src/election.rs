@@ -44,6 +44,10 @@ impl Raft {
             _ => false,
         };
         if is_early || self.election_elapsed >= self.election_timeout {
+            if self.standbys.contains(&self.config.id) {
+                // No other leader may ever come, and requests must not wait for this one.
+                self.become_follower(self.term, None);
+            }
             self.start_election();
         }
     }
@@ -56,7 +60,7 @@ impl Raft {
     pub(crate) fn may_campaign(&self) -> bool {
         let id = self.config.id;
         let mut confs = self.confs.since(self.log.commit());
-        confs.any(|conf| conf.is_voter(id))
+        confs.any(|conf| conf.is_voter(id)) && !self.is_between_eras()
     }
 
     /// Asks for pre-votes, so that a node that cannot win does not disturb the leader.

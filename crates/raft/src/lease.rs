@@ -175,6 +175,7 @@ impl Raft {
         let is_due = (self.lease.asked_us)
             .is_none_or(|it| now_us.saturating_sub(it) >= length_us / REQUESTS_PER_LEASE);
         let is_wanted = length_us > 0 && is_due && !self.is_stopping;
+        let is_wanted = is_wanted && !self.standbys.contains(&self.config.id);
         let Some(leader) = self.leader().filter(|_| is_wanted) else {
             return;
         };
@@ -291,6 +292,7 @@ impl Raft {
                 self.lease.end_us = request.asked_us.saturating_add(length_us);
             } else if let Some(progress) = leader.progress.get_mut(&member)
                 && progress.may_hold(now_us)
+                && !self.standbys.contains(&member)
             {
                 let end_us = now_us.saturating_add(bound_us(length_us));
                 progress.holder.bound = Some((end_us, last));

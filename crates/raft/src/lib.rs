@@ -126,6 +126,7 @@ mod conf_history;
 mod config;
 mod drain;
 mod election;
+mod era;
 mod error;
 mod fingerprint;
 mod follower_commit;

@@ -3,7 +3,7 @@
 //! The behaviour within each role is in `election`, `append` (follower), `replication` (leader),
 //! `read_index` and `transfer`. `drain` produces the outputs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
 use buggify::Point;
@@ -70,6 +70,8 @@ pub struct Raft {
     /// See [`Raft::overlap_reads`].
     pub(crate) open_rounds_max: u64,
     pub(crate) lease: Lease,
+    /// See [`Raft::set_standbys`].
+    pub(crate) standbys: BTreeSet<NodeId>,
     /// The newest durable snapshot of this node.
     pub(crate) snapshot: SnapshotMeta,
     /// Snapshot requests for the next drain.
@@ -192,6 +194,7 @@ impl Raft {
             process: NonZeroU64::MIN.saturating_add(next_read_request),
             open_rounds_max: 1,
             lease: Lease::default(),
+            standbys: BTreeSet::new(),
             snapshot: recovered.snapshot.unwrap_or_default(),
             snapshots_to_send: Vec::new(),
             soft_state_told: soft_state,
@@ -527,7 +530,11 @@ impl Raft {
             // The old leader insisted on a transfer to a stopping node, so it must be stopping too.
             peer.is_stopping = true;
         }
-        let unbound = self.lease.take_unbound(self.term);
+        let mut unbound = self.lease.take_unbound(self.term);
+        // The commit of the entry that made them standbys has ended their leases.
+        if self.confs.latest_index() <= self.log.commit() {
+            unbound.extend(&self.standbys);
+        }
         let grantor = Grantor::new(progress.keys().copied().filter(|it| !unbound.contains(it)));
         self.change_state(State::Leader(Box::new(Leader {
             term_start,

@@ -158,7 +158,7 @@ impl Raft {
     }
 
     /// Appends a configuration, which is in force at once.
-    fn append_conf(&mut self, conf: ConfState, context: Bytes) -> EntryId {
+    pub(crate) fn append_conf(&mut self, conf: ConfState, context: Bytes) -> EntryId {
         let payload = ConfChange {
             conf: conf.clone(),
             context,
