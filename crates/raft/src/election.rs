@@ -19,6 +19,9 @@ pub(crate) type Votes = BTreeMap<NodeId, bool>;
 /// because another node's tick may be about to end.
 const EARLY_ELECTION_STAGGER_TICKS: u32 = 2;
 
+/// The longest election timeouts for which a learner leaves an election to the voters.
+const LEARNER_WAIT_TIMEOUTS: u32 = 3;
+
 impl Raft {
     /// Starts an election without waiting for the timeout. Does nothing on a leader, a learner, a
     /// non-member or a stopping node.
@@ -44,7 +47,7 @@ impl Raft {
             _ => false,
         };
         if is_early || self.election_elapsed >= self.election_timeout {
-            if self.standbys.contains(&self.config.id) {
+            if self.standbys.contains(&self.config.id) && self.leader().is_some() {
                 // No other leader may ever come, and requests must not wait for this one.
                 self.become_follower(self.term, None);
             }
@@ -63,13 +66,31 @@ impl Raft {
         confs.any(|conf| conf.is_voter(id)) && !self.is_between_eras()
     }
 
-    /// Asks for pre-votes, so that a node that cannot win does not disturb the leader.
+    /// Returns true if this learner may be the only node that can win, now that it has refused a voter.
+    ///
+    /// The voter's log has a promotion of this node, which a later leader has replaced. So the voter needs this node's
+    /// vote, and cannot get it. The learner then leads until its log has reached a quorum, and resigns.
+    fn blocks_election(&self, voter: NodeId, last: EntryId) -> bool {
+        let (conf, timeout) = (self.confs.latest(), self.config.election_timeout_ticks_max);
+        conf.learners.contains(&self.config.id)
+            && conf.is_voter(voter)
+            && last.term < self.log.last().term
+            && self.election_elapsed >= timeout.saturating_mul(LEARNER_WAIT_TIMEOUTS)
+            && !self.is_between_eras()
+    }
+
     fn start_election(&mut self) {
+        if self.may_campaign() {
+            self.ask_for_pre_votes();
+        }
+    }
+
+    /// Asks for pre-votes, so that a node that cannot win does not disturb the leader.
+    fn ask_for_pre_votes(&mut self) {
         let promise_is_durable = self.writes.durable_promise() == self.promise();
         // If the last vote is not durable yet, the disk is slow. Further terms would only queue up
         // behind that write.
-        let is_eligible = self.may_campaign() && self.may_lead();
-        if !is_eligible || self.is_leader() || !promise_is_durable {
+        if !self.may_lead() || self.is_leader() || !promise_is_durable {
             return;
         }
         self.change_state(State::PreCandidate(Votes::new()));
@@ -154,7 +175,9 @@ impl Raft {
             return;
         }
         self.outbox.send(from, refusal);
-        if let State::Follower(Follower {
+        if self.blocks_election(from, message.last) {
+            self.ask_for_pre_votes();
+        } else if let State::Follower(Follower {
             leader_reset: true, ..
         }) = self.state
         {
