@@ -35,6 +35,18 @@ pub trait Host {
         false
     }
 
+    /// Returns the index of the last applied entry.
+    #[doc(hidden)]
+    fn applied(&self) -> u64 {
+        0
+    }
+
+    /// Returns false while a failover to the group's standbys could lose the entry at an index.
+    #[doc(hidden)]
+    fn survives_failover(&self, _index: u64) -> bool {
+        true
+    }
+
     /// Returns the part of [`Space::memory_room_bytes`] that is room on a spill disk.
     #[doc(hidden)]
     fn disk_room_bytes(&self) -> u64 {

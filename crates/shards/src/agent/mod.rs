@@ -460,6 +460,9 @@ fn record_contact(turn: &mut Turn<'_, impl Host>, identity: u64, is_meant_as_sha
     let (state, contact) = (turn.state, turn.contact());
     let is_new = is_meant_as_shard && turn.local.figures.key_count == 0;
     if state.identity() == 0 && (state.is_sharded() || is_new) {
+        // A failover begins a life in a running process, which may have named an earlier one.
+        let term = state.number().and(turn.local.leads_in).unwrap_or(0);
+        let identity = identity.wrapping_add(term).max(1);
         turn.propose(&Step::Identify { identity, contact });
     } else if state.identity() != 0 && contact != *state.contact() {
         turn.propose(&Step::Contact(contact));

@@ -59,6 +59,23 @@ struct Told {
     transfer: Option<Transfer>,
     /// The hash of the roster, and the time at which it was sent.
     catalog: Option<(u64, u64)>,
+    /// The life and id of the shard's last move that has ended here, and an index at which it had.
+    ended: ((u64, u64), u64),
+}
+
+impl Told {
+    /// Withholds the end of a move until the standbys have it. The source drops its copy at that word, so a failover of
+    /// both shards would lose the whole range.
+    fn lasting(&mut self, host: &impl Host, mut partner: Partner) -> Partner {
+        let ended = (partner.life, partner.ended_move);
+        if self.ended.0 != ended {
+            self.ended = (ended, host.applied());
+        }
+        if !host.survives_failover(self.ended.1) {
+            partner.ended_move = partner.ended_move.saturating_sub(1);
+        }
+        partner
+    }
 }
 
 #[derive(Debug, Default)]
@@ -185,9 +202,9 @@ impl Peers {
         (number, shard): (ShardId, &Shard),
         report: &Report,
     ) {
-        let partner = turn.state.last_partner(number, shard.life);
         let transfer = report.transfer.filter(|it| it.partner() == number);
         let told = self.told.entry(number).or_default();
+        let partner = told.lasting(turn.host, turn.state.last_partner(number, shard.life));
         let interval_us = match told.news == self.news {
             _ if (told.partner, told.transfer) != (partner, transfer) => 0,
             false if number == ShardId::FIRST => 0,
