@@ -37,6 +37,12 @@ pub struct Span {
     pub to: Position,
 }
 
+impl Span {
+    pub(crate) fn era(&self) -> u32 {
+        self.to.id.term.era()
+    }
+}
+
 impl Catalog {
     pub fn timelines(&self) -> impl Iterator<Item = &Timeline> {
         self.timelines.values()
@@ -83,6 +89,12 @@ impl FromIterator<Object> for Catalog {
 impl Timeline {
     pub fn id(&self) -> TimelineId {
         self.id
+    }
+
+    pub(crate) fn era(&self) -> u32 {
+        self.objects()
+            .next()
+            .map_or(0, |it| it.name.last.id.term.era())
     }
 
     /// Returns the snapshots, oldest first.

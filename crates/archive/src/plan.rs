@@ -90,7 +90,7 @@ impl Catalog {
         let starts = spans.iter().filter(is_own).map(|span| span.from.time_ms);
         let start_ms = starts.min().unwrap_or(newest.from.time_ms);
         match (spans.iter()).all(|span| is_own(&span) || span.to.time_ms <= start_ms) {
-            true => Ok(newest),
+            true => Ok(*(spans.iter().filter(is_own).max_by_key(|it| it.era())).unwrap_or(&newest)),
             false => Err(PlanError::Ambiguous(spans)),
         }
     }
@@ -101,7 +101,13 @@ fn choose(spans: Vec<Span>, point: Point) -> Result<Span, PlanError> {
     if (spans.iter()).any(|span| span.timeline.origin != newest.timeline.origin) {
         return Err(PlanError::Ambiguous(spans));
     }
-    let covers = |span: &&Span| point.includes(span.from) && point.is_reached_by(span.to);
+    // A failover abandons the older era, even if its region has gone on writing.
+    let begun = spans.iter().filter(|it| point.includes(it.from));
+    let era = begun.map(Span::era).max().unwrap_or(0);
+    let newest = *spans.iter().max_by_key(|it| it.era()).unwrap_or(&newest);
+    let covers = |span: &&Span| {
+        span.era() == era && point.includes(span.from) && point.is_reached_by(span.to)
+    };
     let covering: Vec<Span> = spans.iter().filter(covers).copied().collect();
     match (&covering[..], point) {
         ([span], _) => Ok(*span),

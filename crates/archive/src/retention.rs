@@ -12,7 +12,10 @@ impl Catalog {
     ///
     /// Snapshots come first, so an interrupted deletion leaves no snapshot without its log.
     pub fn expired(&self, current: TimelineId, horizon_ms: u64) -> Vec<Name> {
-        let own = || (self.timelines()).filter(|it| it.id().origin == current.origin);
+        // A region that does not know of a failover must leave its successor's objects alone.
+        let era = self.timeline(current).map_or(0, Timeline::era);
+        let own =
+            || (self.timelines()).filter(|it| it.id().origin == current.origin && it.era() <= era);
         let bases = own().filter_map(|timeline| base(timeline, horizon_ms));
         let Some(newest_base_ms) = bases.map(|base| base.time_ms).max() else {
             return Vec::new();

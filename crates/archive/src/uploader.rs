@@ -93,6 +93,8 @@ pub struct Uploader {
     /// True while a small request has had no answer for [`Config::stall_ms`].
     is_stalled: bool,
     search: Search,
+    /// The era of the committed log. Each has its own timelines, because the last one may still grow elsewhere.
+    era: u32,
     shortcut: Shortcut,
     segments: Segments,
     snapshots: Snapshots,
@@ -124,6 +126,7 @@ impl Uploader {
             reporter: None,
             reported_ms: now_ms,
             sent: None,
+            era: 0,
             is_uploading: false,
             leads: false,
             stop_deadline_ms: None,
@@ -137,6 +140,12 @@ impl Uploader {
             outbox: Outbox::default(),
             counters: Counters::default(),
         }
+    }
+
+    /// Sets the era of the last committed entry. Call it before each poll.
+    #[doc(hidden)]
+    pub fn set_era(&mut self, era: u32) {
+        self.era = era;
     }
 
     /// Starts the work that is due.
@@ -175,7 +184,10 @@ impl Uploader {
     /// Takes the answer to a request.
     pub fn done(&mut self, view: &View, id: RequestId, result: Result<Done, String>) {
         self.follow_role(view.role);
-        let was_failing = self.is_failing();
+        let (was_failing, mut result) = (self.is_failing(), result);
+        if let Ok(Done::Listed(survey)) = &mut result {
+            survey.tips.retain(|tip| tip.span.era() == self.era);
+        }
         match result {
             result if self.shortcut.awaits(id) => self.shortcut.done(&self.config, view, result),
             Ok(Done::Stored(object)) => self.stored(view, id, object),
@@ -262,6 +274,9 @@ impl Uploader {
         let has_other_origin = |tip: Tip| tip.span.timeline.origin != view.origin;
         if self.leads && self.known.tip.is_some_and(has_other_origin) {
             self.lose_tip(view, "this group has become a shard, and has a new folder");
+        }
+        if self.known.tip.is_some_and(|tip| tip.span.era() != self.era) {
+            self.lose_tip(view, "a failover begins a new timeline");
         }
         if (self.known.tip).is_some_and(|tip| self.segments.cursor(&tip).index() < view.base) {
             self.lose_tip(view, "this node's log no longer reaches the archive's end");

@@ -159,3 +159,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_later_era_wins_although_the_old_region_has_written_last() {
+    let mut objects = vec![snapshot(SECOND, 20), segment(SECOND, 21, 30)];
+    for object in &mut objects {
+        object.name.last.id.term = raft::Term::first_of(1);
+    }
+    objects.extend([
+        snapshot(FIRST, 5),
+        segment(FIRST, 6, 60),
+        snapshot(FIRST, 50),
+    ]);
+    let catalog = catalog(&objects);
+    let chosen = |point, number| catalog.plan(point, number).map(|it| it.span.timeline);
+    for point in [Point::Latest, Point::TimeMs(250), Point::TimeMs(550)] {
+        assert_eq!(chosen(point, None), Ok(SECOND));
+        assert_eq!(chosen(point, Some(FIRST.number)), Ok(FIRST));
+    }
+    assert_eq!(chosen(Point::TimeMs(100), None), Ok(FIRST));
+    assert_eq!(catalog.last_successor().map(|it| it.timeline), Ok(SECOND));
+    assert_eq!(catalog.expired(FIRST, 550), [snapshot(FIRST, 5).name]);
+}

@@ -561,6 +561,26 @@ canaries! {
     FailedReadOnlyUnwinds = 101, hidden;
     /// A reader opens bales through the stored root of a backlog, which keeps their contents.
     ReaderKeepsBales = 101, hidden;
+    /// A standby gets a read lease, so writes wait for its region.
+    StandbyHoldsLease = 102, hidden;
+    /// A standby without free memory makes the cluster refuse writes.
+    StandbyLimitsMemory = 102, hidden;
+    /// A leader ignores the lease of a voter that a switchover demotes.
+    DemotionEndsBound = 102, hidden;
+    /// A failover continues the log of the first sealed node.
+    ForkTakesAnyLog = 102, hidden;
+    /// A seal counts before it is durable.
+    SealNotSynced = 102, hidden;
+    /// A standby follows the new era although it has committed abandoned entries.
+    DivergedStandbyFollows = 102, hidden;
+    /// Raft takes the messages of another era.
+    MessageCrossesEras = 102, hidden;
+    /// A node forgets at its restart that it is superseded.
+    SupersededNodeForgets = 102, hidden;
+    /// The list of lost writes begins one entry late.
+    LostWritesListedLate = 102, hidden;
+    /// A fork that is not committed stops the nodes that it leaves behind.
+    UncommittedForkSupersedes = 102, hidden;
 }
 
 impl Canary {

@@ -17,6 +17,7 @@ mod cluster {
     pub(super) mod migrate;
     pub(super) mod plain;
     pub(super) mod quorate;
+    pub(super) mod region;
     pub(super) mod shard;
     pub(super) mod slots;
     pub(super) mod topology;
@@ -78,6 +79,7 @@ pub(crate) mod testing;
 mod tests;
 
 pub(crate) use cluster::plain::check_cluster_command;
+pub use cluster::region::{RegionReport, StandbyReport};
 pub(crate) use cluster::topology::unsharded_error;
 pub(crate) use connection::admission::{
     NOAUTH, allowed_in_subscriber_mode, allowed_while_busy, allowed_without_authentication,

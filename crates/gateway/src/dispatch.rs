@@ -446,6 +446,11 @@ impl Node<'_> {
         {
             return Some(refusal.to_owned());
         }
+        if self.group.is_superseded()
+            && matches!(kind(spec.id), Kind::Read | Kind::Write | Kind::Exec)
+        {
+            return Some(errors::SUPERSEDED.to_owned());
+        }
         if self.group.is_behind_on_full_disk()
             && matches!(kind(spec.id), Kind::Read | Kind::Write)
             && self.session(client).multi().is_none()

@@ -129,6 +129,9 @@ pub(crate) fn too_large(bytes: usize, limit: usize) -> String {
     )
 }
 
+/// The reply of a node without which the cluster has gone on.
+pub(crate) const SUPERSEDED: &str = "NOQUORUM this region was superseded by a failover, nothing was read or written; use the other region";
+
 /// The reply to a wait that CLIENT UNBLOCK … ERROR has ended.
 pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 

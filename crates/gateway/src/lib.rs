@@ -62,6 +62,7 @@ mod metrics;
 mod migration;
 mod node;
 mod outbox;
+mod region_step;
 mod relayed_replies;
 mod relaying;
 mod reply;
@@ -108,7 +109,9 @@ pub use users::sources::UserNews;
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::commands::{RegionReport, StandbyReport};
     pub use crate::drain::DrainTimes;
     pub use crate::metrics::AllMetrics;
+    pub use crate::region_step::{RegionStep, Rejoin};
     pub use crate::spilling::SpillReport;
 }

@@ -75,6 +75,7 @@ metrics! {
         let (keyspace, last) = (store.stats(), group.compaction().last());
         let (loans, indexes) = (store.loan_figures(), store.index_totals());
         let spill = SpillReport::of_store(store);
+        let standby = group.standby_lag().unwrap_or_default();
         let relay = gateway.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
     }
     gauges {
@@ -252,6 +253,16 @@ metrics! {
             "spill_disk_bytes" spill_disk_bytes: u64 = spill.disk_bytes;
             /// 1 if the spill disk is full, failing, slow, hung or damaged
             "spill_disk_faulty" spill_disk_faulty: u64 = spill.has_fault().into();
+            /// Members that are standbys
+            "standby_nodes" standby_nodes: u64 = group.raft().standbys().len() as u64;
+            /// On the leader, the standbys that follow it
+            "standby_nodes_up" standby_nodes_up: u64 = standby.nodes_up;
+            /// On the leader, the committed entries that a majority of the standbys lacks
+            "standby_lag_entries" standby_lag_entries: u64 = standby.entries;
+            /// On the leader, the whole seconds by which that majority is behind
+            "standby_lag_seconds" standby_lag_seconds: u64 = standby.ms / 1_000;
+            /// 1 if this node is sealed for a failover, or superseded by one
+            "region_stopped" region_stopped: u64 = group.region_role().is_stopped().into();
         }
         counters {
             /// Bytes of data that the compaction of memory has moved

@@ -22,6 +22,7 @@ use crate::eviction::{VictimWriter, report_reads};
 use crate::migration::{MigrateRequest, Migrations};
 use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
+use crate::region_step::RegionStep;
 use crate::relayed_replies::RelayedReplies;
 use crate::relaying::{FOR_AGENT, Relaying};
 use crate::session::blocked::{Deferred, Sequel};
@@ -79,6 +80,7 @@ pub struct Gateway {
     pub(crate) reads: Reads,
     /// Other requests for the group.
     requests: Vec<GroupRequest>,
+    pub(crate) region_steps: Vec<(RegionStep, Deferred)>,
 
     /// Messages to peers.
     messages: Vec<(NodeId, PeerMessage)>,
@@ -201,6 +203,7 @@ impl Gateway {
             output_room: OutputRoom::default(),
             reads: Reads::default(),
             requests: Vec::new(),
+            region_steps: Vec::new(),
             messages: Vec::new(),
             blocked: BlockedClients::new(&config),
             is_receipt_delayed: false,
@@ -275,6 +278,13 @@ impl Gateway {
     /// Takes the requests that commands have made in this turn.
     pub fn take_requests(&mut self) -> Vec<GroupRequest> {
         std::mem::take(&mut self.requests)
+    }
+
+    /// Takes a request for which the released [`GroupRequest`] has no variant.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_region_step(&mut self) -> Option<(RegionStep, Deferred)> {
+        self.region_steps.pop()
     }
 
     /// Closes the open batch, and proposes or forwards the unsent ones. `time_ms` is the log's time, if it is known.

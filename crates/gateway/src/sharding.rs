@@ -149,14 +149,26 @@ impl Host for GroupHost<'_> {
     /// forgets all gateways.
     fn has_whole_log(&self) -> bool {
         let closing = self.0.machine().last_batch(raft::NodeId(0));
-        closing.is_some_and(|it| it.sequence == 1)
+        closing.is_some_and(|it| it.sequence == 1) && self.0.last_fork().is_none()
+    }
+
+    fn applied(&self) -> u64 {
+        self.0.store().applied()
+    }
+
+    fn survives_failover(&self, index: u64) -> bool {
+        self.0.survives_failover(index)
     }
 
     fn local(&self) -> Local {
         let (group, store, raft) = (self.0, self.0.store(), self.0.raft());
         let (key_count, bytes) = store.client_data();
         let time_ms = group.log_clock().time_ms();
-        let levels = group.members().values().map(|it| it.feature_level);
+        let present = group
+            .members()
+            .iter()
+            .filter(|(id, it)| it.connected || !group.is_standby(**id));
+        let levels = present.map(|(_, it)| it.feature_level);
         let own_address = group.config().members.get(&group.config().node);
         let is_listed = own_address.is_none_or(|it| it == self.address());
         Local {
@@ -186,7 +198,7 @@ impl Host for GroupHost<'_> {
     }
 
     fn contact(&self) -> Contact {
-        let members = self.0.members().iter().map(|(id, member)| Member {
+        let members = self.0.listed_members().map(|(id, member)| Member {
             id: id.0,
             peer_address: peer_address(member).to_owned(),
             client_address: member.client_addr.clone(),

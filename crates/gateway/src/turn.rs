@@ -297,6 +297,7 @@ impl Node<'_> {
         may_resend
             || gateway.blocked.keys.has_notes()
             || !gateway.requests().is_empty()
+            || !gateway.region_steps.is_empty()
             || !gateway.sessions.runnable().is_empty()
             || !gateway.reads.for_log.is_empty()
     }

@@ -5,6 +5,7 @@ pub mod batch;
 pub(crate) mod bootstrap;
 pub mod command;
 pub mod features;
+pub(crate) mod fork;
 pub mod parts;
 pub mod relayed;
 pub mod roster;

@@ -9,6 +9,7 @@ mod clocks;
 mod commit_notices;
 mod disks;
 mod distances;
+mod failover;
 mod health;
 mod install;
 mod leases;
@@ -18,6 +19,7 @@ mod members;
 mod membership;
 mod memory;
 mod placement;
+mod regions;
 mod repair;
 mod snapshots;
 mod start;
@@ -53,6 +55,7 @@ use self::archiving::Archiving;
 use self::commit_notices::CommitNotices;
 use self::disks::Disks;
 use self::distances::Distances;
+use self::failover::Failover;
 use self::health::Health;
 use self::install::Keys;
 use self::levels::Raise;
@@ -60,6 +63,7 @@ use self::marks::Mark;
 use self::membership::Changes;
 use self::memory::Memories;
 use self::placement::Placements;
+use self::regions::AnnouncedRegions;
 use self::repair::Repairs;
 use self::verdicts::Verdicts;
 
@@ -68,6 +72,7 @@ pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
 pub use self::memory::{MemorySample, Pressure};
+pub use self::regions::{RegionRole, StandbyLag};
 pub use self::start::StartError;
 
 /// A forwarded batch may be twice this node's `max-entry-size`, but at most this much more: it must fit a frame.
@@ -115,6 +120,8 @@ pub struct Group {
     memories: Memories,
     /// The members' zones and priorities.
     placements: Placements,
+    announced_regions: AnnouncedRegions,
+    failover: Failover,
     /// The round trips to the members.
     distances: Distances,
     /// Messages that leave at the next drain.
@@ -212,6 +219,8 @@ impl Group {
             health: Health::new(now.mono_us),
             memories: Memories::default(),
             placements: Placements::default(),
+            announced_regions: AnnouncedRegions::default(),
+            failover: Failover::new(now.mono_us),
             distances: Distances::default(),
             messages: Vec::new(),
             commit_notices: CommitNotices::new(config.notice_delay_us),
@@ -245,7 +254,9 @@ impl Group {
 
     /// Advances the timers of Raft and the log's time.
     pub fn tick(&mut self) {
-        self.raft.tick();
+        if !self.holds_elections() {
+            self.raft.tick();
+        }
         self.tick_clocks();
         self.tick_producers();
     }
@@ -268,6 +279,7 @@ impl Group {
         self.tick_disks();
         self.tick_distances();
         self.tick_placement();
+        self.tick_regions();
         self.advance_intents();
         self.write_lease_length();
         self.raise_level(feature_level_max);
@@ -296,7 +308,9 @@ impl Group {
 
     /// Starts an election.
     pub fn campaign(&mut self) {
-        self.raft.campaign();
+        if !self.holds_elections() {
+            self.raft.campaign();
+        }
     }
 
     /// Lets committed entries come out while an earlier one is not fully applied.
@@ -353,6 +367,7 @@ impl Group {
         self.changes.handshakes.insert(peer, info);
         self.changes.note_connected();
         self.renew_placements(peer);
+        self.announce_lineage_soon();
         self.raft.peer_connected(peer);
     }
 
@@ -398,12 +413,15 @@ impl Group {
 
     /// Handles a message of the Raft algorithm.
     pub fn step(&mut self, from: NodeId, message: Message) {
-        if let Some(index) = self.rewritten_entry(&message) {
-            self.outdated = Some(Refused::two_histories(self.config.node.0, index, from.0));
+        if !self.takes_term(message.term()) {
             return;
+        }
+        if let Some(index) = self.rewritten_entry(&message) {
+            return self.stop_for_conflict(index, from);
         }
         self.note_handover(&message);
         let message = self.admit_while_emptied(message);
+        let message = self.admit_to_memory(message);
         let envelope = Envelope {
             cluster: self.config.cluster,
             group: self.config.group,
@@ -421,11 +439,7 @@ impl Group {
                 self.outdated = Some(Refused::data_lost(self.config.node.0, lost, from.0));
             }
             Err(raft::StepError::ConflictBelowCommit { found, .. }) => {
-                self.outdated = Some(Refused::two_histories(
-                    self.config.node.0,
-                    found.index,
-                    from.0,
-                ));
+                self.stop_for_conflict(found.index, from);
             }
             Err(error) => tracing::warn!(%from, %error, "refused a message"),
         }
@@ -447,6 +461,7 @@ impl Group {
             Notice::Placement(placement, unreached) => {
                 self.on_placement(from, placement, unreached)
             }
+            Notice::Lineage(lineage) => self.on_lineage(from, lineage),
             Notice::Demand(demand) => self.on_demand(from, demand),
             Notice::MemorySize(bytes) => self.on_memory_size(from, bytes),
             Notice::AwaitedKeys(keys) => {

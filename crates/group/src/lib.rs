@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `replay` | applies an archived log to a snapshot, for a restore |
 //! | `apply/` | applies committed entries, by the same code on every node |
-//! | `group/` | Raft and its duties: members, leases, placement, disks, memory, clocks, feature levels, snapshots, marks, verdicts, the archive |
+//! | `group/` | Raft and its duties: members, regions, leases, placement, disks, memory, clocks, feature levels, snapshots, marks, verdicts, the archive |
 //! | [`founding`] | a node without data founds a cluster, joins one, or stops |
 //! | [`admission`] | the handshake accepts or refuses a peer |
 //! | [`storage`] | Raft's entries as records of the log on disk |
@@ -75,5 +75,7 @@ pub use state::{Admission, LastBatch, Machine};
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::notice::{Demand, Received};
+    pub use crate::entry::fork::Fork;
+    pub use crate::group::{RegionRole, StandbyLag};
+    pub use crate::notice::{Demand, Lineage, Received};
 }

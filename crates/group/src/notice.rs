@@ -7,9 +7,11 @@
 //! **To add a message**, give [`Notice`] a hidden variant, and give its bytes to `decode` and `from`. Handle it in
 //! [`Group::on_notice`](crate::Group::on_notice). Send it only to members that support its feature level.
 
+use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use raft::{NodeId, Signal};
 
+use crate::entry::fork::Fork;
 use crate::message::PeerMessage;
 
 const TAG: u8 = 0xFF;
@@ -17,6 +19,7 @@ const TAG: u8 = 0xFF;
 const SIGNAL: u8 = 1;
 const PLACEMENT: u8 = 2;
 const AWAITED_KEYS: u8 = 3;
+const LINEAGE: u8 = 4;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -65,6 +68,20 @@ pub enum Notice {
     /// A member tells the others of borrowed keys for which reads wait. Each follows its length, a little-endian `u32`.
     #[doc(hidden)]
     AwaitedKeys(Vec<Vec<u8>>),
+    /// In a cluster with regions, each node repeats this to its peers. The bytes are Borsh.
+    #[doc(hidden)]
+    Lineage(Lineage),
+}
+
+/// A node's region, and the branch of the log that it knows of.
+#[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Lineage {
+    /// The setting `region`, or empty.
+    pub(crate) region: String,
+    /// The last era with a committed entry, and the last with any entry.
+    pub(crate) committed_era: u32,
+    pub(crate) latest_era: u32,
+    pub(crate) forks: Vec<Fork>,
 }
 
 /// A member's request to the leader about the size of the data.
@@ -139,6 +156,10 @@ impl Notice {
                 Placement::new(str::from_utf8(zone).ok()?, u32::from_le_bytes(*priority))
                     .map(|it| Notice::Placement(it, ids.collect()))
             }
+            [TAG, LINEAGE, rest @ ..] => {
+                let lineage: Lineage = borsh::from_slice(rest).ok()?;
+                Placement::new(&lineage.region, 0).map(|_| Notice::Lineage(lineage))
+            }
             [TAG, AWAITED_KEYS, rest @ ..] => {
                 let (mut keys, mut rest) = (Vec::new(), rest);
                 while !rest.is_empty() {
@@ -188,6 +209,12 @@ impl From<Notice> for PeerMessage {
                     out.extend((key.len() as u32).to_le_bytes());
                     out.extend(key);
                 }
+            }
+            Notice::Lineage(lineage) => {
+                out.extend([TAG, LINEAGE]);
+                lineage
+                    .serialize(&mut out)
+                    .expect("a vector takes all bytes");
             }
             Notice::Demand(demand) => {
                 let rest = (demand.growth_bytes + Demand::GROWTH_BYTES_MAX).cast_unsigned();

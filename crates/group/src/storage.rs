@@ -154,12 +154,28 @@ fn conf(record: &Record) -> Result<(LogIndex, ConfState), StorageError> {
 pub fn addresses(log: Option<&GroupLog>) -> BTreeMap<NodeId, String> {
     let mut addresses = BTreeMap::new();
     for record in log.into_iter().flat_map(changes) {
-        let context = ConfChange::decode(&record.body).map(|change| change.context);
-        let roster = context.ok().and_then(|it| Roster::decode(&it).ok());
-        let members = roster.into_iter().flat_map(|roster| roster.members);
+        let members = roster(&record.body).into_iter().flat_map(|it| it.members);
         addresses.extend(members.map(|(id, enrolled)| (id, enrolled.peer_addr)));
     }
     addresses
+}
+
+/// Returns the log's membership entries, for [`Group::recover_regions`](crate::Group::recover_regions).
+#[doc(hidden)]
+pub fn memberships(log: Option<&GroupLog>) -> Vec<Record> {
+    log.into_iter().flat_map(changes).cloned().collect()
+}
+
+/// Returns the last entry that a failover has kept, if this membership entry ends the log of a superseded node.
+#[doc(hidden)]
+pub fn last_kept(membership: &Bytes) -> Option<LogIndex> {
+    let (_, index) = roster(membership)?.regions.superseded?;
+    Some(LogIndex(index))
+}
+
+/// Returns the roster of a membership entry, if it has a valid one.
+pub(crate) fn roster(membership: &Bytes) -> Option<Roster> {
+    Roster::decode(&ConfChange::decode(membership).ok()?.context).ok()
 }
 
 /// Returns the founders and their original peer addresses, from the log or the snapshot.
@@ -183,10 +199,7 @@ pub fn sole_membership(
     head: Option<&[u8]>,
     first: Option<&Record>,
 ) -> Bytes {
-    let of_log = changes(log).filter_map(|record| {
-        let change = ConfChange::decode(&record.body).ok()?;
-        Some(Roster::decode(&change.context).ok()?.next_id)
-    });
+    let of_log = changes(log).filter_map(|it| Some(roster(&it.body)?.next_id));
     let of_head = head
         .and_then(|head| Head::decode(head).ok())
         .map(|head| head.roster.next_id);

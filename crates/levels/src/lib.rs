@@ -252,3 +252,6 @@ pub const MOVES: u32 = 8;
 /// The setting `spill` exists. With it, writes pay for the reads of disks, and snapshots have encoding 3.
 #[doc(hidden)]
 pub const SPILL: u32 = 8;
+/// The roster has regions and forks.
+#[doc(hidden)]
+pub const REGIONS: u32 = 8;

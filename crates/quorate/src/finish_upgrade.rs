@@ -101,9 +101,11 @@ fn survey_shards(seeds: &[Address], login: &Login) -> Result<Vec<Shard>, String>
 
 /// Fails unless a shard serves, and all its nodes answer.
 fn answering(rows: Vec<Row>) -> Result<(Status, Shard), String> {
-    let mut nodes = Shard::new();
+    let (mut nodes, status) = (Shard::new(), Status::new(rows.clone()));
     for row in &rows {
         match (&row.address, &row.node) {
+            (_, Ok(node)) if node.region().is_some_and(|it| it.role.is_stopped()) => {}
+            (_, Err(Absence::Unreachable(_))) if status.is_standby(row) => {}
             (Some(address), Ok(node)) => nodes.push((address.clone(), node.clone())),
             (Some(address), Err(Absence::Unwilling { wish, advice })) => {
                 return Err(format!("{address} {wish}: {advice}"));
@@ -118,7 +120,7 @@ fn answering(rows: Vec<Row>) -> Result<(Status, Shard), String> {
             }
         }
     }
-    let status = Status::new(rows);
+
     match status.is_healthy() {
         true => Ok((status, nodes)),
         false => Err(status.sentence()),

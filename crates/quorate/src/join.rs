@@ -12,6 +12,7 @@ use crate::{
     admin::Admin,
     failure::Failure,
     login::{Login, LoginArguments},
+    regions,
     restore::at_start,
 };
 
@@ -126,6 +127,11 @@ impl JoinArguments {
         request.extend(["LEVELS", &levels[0], &levels[1]]);
         eprintln!("quorate: asking the cluster at {address} for an id, as {peer_addr}");
         let mut admin = Admin::new(vec![address.clone()], self.login(config)?);
+        if !config.region_name().is_empty() {
+            regions::check_join(&mut admin, config.region_name())?;
+        } else if !self.learner {
+            regions::check_join_without_region(&admin)?;
+        }
         let reply = admin.ask(&request, true)?;
         let charter = answered(&reply, charter, &peer_addr).ok_or_else(|| {
             Failure::running(format!(
@@ -160,7 +166,7 @@ impl JoinArguments {
 }
 
 /// Completes the charter from the cluster's reply: node id, cluster id, cluster name and members.
-fn answered(reply: &Value, charter: Charter, peer_addr: &str) -> Option<Charter> {
+pub(crate) fn answered(reply: &Value, charter: Charter, peer_addr: &str) -> Option<Charter> {
     let [id, cluster, name, members] = reply.as_slice()? else {
         return None;
     };

@@ -116,7 +116,11 @@ impl LoginArguments {
         certs_dir: Option<&Path>,
     ) -> Result<Login, Failure> {
         let of_environment = || password_variable("REDISCLI_AUTH", self.user.is_some());
-        let of_file = self.pass_file.as_deref().map(read_password).transpose()?;
+        let of_file = self
+            .pass_file
+            .as_deref()
+            .map(|it| read_password("--pass-file", it))
+            .transpose()?;
         let of_flag = self.pass.clone().map(String::into_bytes);
         let of_flag = of_flag.filter(|password| self.user.is_some() || !password.is_empty());
         let user = self.user.clone().map(String::into_bytes);
@@ -183,9 +187,9 @@ pub(crate) fn password_variable(name: &str, has_user: bool) -> Option<Vec<u8>> {
     (has_user || !password.is_empty()).then(|| password.into_bytes())
 }
 
-/// Returns the first line of `--pass-file`, and warns about invisible characters in it.
-fn read_password(path: &Path) -> Result<String, Failure> {
-    let place = format!("--pass-file: {}", path.display());
+/// Returns the first line of a flag's file, and warns about invisible characters in it.
+pub(crate) fn read_password(flag: &str, path: &Path) -> Result<String, Failure> {
+    let place = format!("{flag}: {}", path.display());
     let line = std::fs::read(path).and_then(|text| Ok(text_file::first_line(&text)?.to_owned()));
     let line = line.map_err(|error| Failure::usage(format!("{place}: {error}")))?;
     if let Some(warning) = text_file::password_warning(line.trim_start_matches(MARK)) {

@@ -38,6 +38,7 @@ mod paths;
 mod point;
 mod progress;
 mod recover;
+mod regions;
 mod restore;
 mod saved;
 mod search;
@@ -102,6 +103,12 @@ enum Command {
     Demote(members::TakeArguments),
     /// Transfer leadership to a node.
     Transfer(members::NodeArguments),
+    /// Move all votes to the standby region, without a loss.
+    Switchover(regions::switchover::Arguments),
+    /// Let the standby region go on alone, after the other is lost.
+    Failover(regions::failover::Arguments),
+    /// Take back nodes that a failover has superseded.
+    Rejoin(regions::rejoin::Arguments),
     /// Turn on the features of a new release, which rules out a rollback.
     FinishUpgrade(finish_upgrade::FinishArguments),
     /// List the live commands that would cross shards, or that shards would refuse.
@@ -168,6 +175,9 @@ fn main() -> ExitCode {
         Command::Promote(arguments) => members::promote(&arguments),
         Command::Demote(arguments) => members::demote(&arguments),
         Command::Transfer(arguments) => members::transfer(&arguments),
+        Command::Switchover(arguments) => regions::switchover::run(&arguments),
+        Command::Failover(arguments) => regions::failover::run(&arguments),
+        Command::Rejoin(arguments) => regions::rejoin::run(&arguments),
         Command::FinishUpgrade(arguments) => finish_upgrade::run(&arguments),
         Command::ShardCheck(arguments) => shard_check::run(&arguments),
         Command::AddShard(arguments) => sharding::add(&arguments),

@@ -3,6 +3,7 @@
 use std::{
     ffi::OsString,
     io::{Read, Write},
+    os::unix::process::CommandExt as _,
     path::PathBuf,
     process::ExitCode,
     time::Duration,
@@ -207,6 +208,12 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
         return check(arguments);
     }
     let mut arguments = arguments.clone();
+    if let (config, errors) = arguments.load_all()
+        && errors.is_empty()
+        && !arguments.print_config
+    {
+        server::finish_rejoin(&config.data_dir).map_err(Failure::usage)?;
+    }
     let mut config = arguments.load_for_serving()?;
     if arguments.print_config {
         std::io::stdout().write_all(config.to_toml().as_bytes())?;
@@ -230,8 +237,22 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     };
     match server::serve(&config, Box::new(reload)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
+        Err(error @ server::ServeError::Rejoins(_)) => Err(Failure::running(format!(
+            "{error}; it cannot do that itself: {}",
+            restart()
+        ))),
         Err(error) => Err(Failure::of_node(&error, &config)),
     }
+}
+
+/// Replaces this process with a new start of its command line. Returns only if that fails.
+fn restart() -> std::io::Error {
+    let mut words = std::env::args_os();
+    let name = words.next().unwrap_or_default();
+    // An upgrade may have replaced the running file.
+    let program = std::env::current_exe().ok().filter(|it| it.exists());
+    let mut command = std::process::Command::new(program.unwrap_or_else(|| name.clone().into()));
+    command.arg0(name).args(words).exec()
 }
 
 /// Names each mistake in a line of its own, and starts nothing.

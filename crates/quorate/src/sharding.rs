@@ -6,6 +6,7 @@
 mod control;
 mod feeds;
 mod removal;
+mod reopening;
 mod view;
 
 use std::{process::ExitCode, thread, time::Duration};
@@ -16,6 +17,7 @@ use server::{config::Address, status::uneven_text};
 
 pub(crate) use self::control::{Control, ask_view};
 use self::removal::Removal;
+pub(crate) use self::reopening::{Leader, reopen};
 use self::view::{FIRST, View};
 use crate::{
     failure::Failure,

@@ -20,6 +20,7 @@ pub(crate) use self::survey::{ask, survey};
 use crate::{
     failure::Failure,
     health,
+    login::Login,
     progress::{CLEAR_SCREEN, Progress, terminal_width},
     target::ClusterArguments,
 };
@@ -56,6 +57,8 @@ enum Condition {
     Ready,
     /// Every node answers and has caught up, so the next one may be restarted.
     CaughtUp,
+    /// Every standby answers and has caught up. The other conditions ignore standbys.
+    Standby,
     /// All shards are active, and no slot can move any more.
     Resting,
     /// The same as `resting`: the shards are as balanced as their keys allow.
@@ -93,7 +96,7 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
         return watch(look, arguments.json);
     }
     let (status, is_late) = match arguments.wait {
-        Some(condition) => wait(look, condition, arguments.timeout),
+        Some(condition) => wait(look, condition, arguments.timeout, &login),
         None => (look(), false),
     };
     let text = match arguments.json {
@@ -129,11 +132,23 @@ fn watch(mut look: impl FnMut() -> Status, is_json: bool) -> Result<ExitCode, Fa
     }
 }
 
+/// Returns the first reason why the standbys of another shard are not all ready.
+fn other_standby_obstacle(status: &Status, login: &Login) -> Option<String> {
+    status.other_leaders().find_map(|(number, leader)| {
+        let obstacle = match leader.parse() {
+            Ok(leader) => Status::new(survey(&[leader], login)).standby_obstacle(0)?,
+            Err(_) => "no leader is known".to_owned(),
+        };
+        Some(format!("shard {number}: {obstacle}"))
+    })
+}
+
 /// Returns the last status, and true if the time ran out.
 fn wait(
     mut look: impl FnMut() -> Status,
     condition: Condition,
     timeout: Duration,
+    login: &Login,
 ) -> (Status, bool) {
     let started = Instant::now();
     // Under load no follower is ever level with the leader. A node has caught up if it has applied
@@ -147,6 +162,9 @@ fn wait(
             (true, Condition::Ready) => None,
             (true, Condition::Resting | Condition::Balanced) => status.unrest(),
             (true, Condition::Even) => status.imbalance(),
+            (true, Condition::Standby) => status
+                .standby_obstacle(goal.unwrap_or(status.commit()))
+                .or_else(|| other_standby_obstacle(&status, login)),
             (true, Condition::CaughtUp) => status.obstacle(goal.unwrap_or(status.commit())),
         };
         let Some(obstacle) = obstacle else {

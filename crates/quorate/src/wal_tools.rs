@@ -10,8 +10,9 @@ use std::{
 };
 
 use clap::Subcommand;
-use raft::EntryKind;
+use raft::{EntryKind, LogIndex};
 use replica::inspect::{BatchStart, DecodedBatch};
+use replica::storage;
 use serde_json::{Value, json};
 use server::inspect::{self, Place, time_text, write_text};
 use wal::{
@@ -42,6 +43,9 @@ pub(crate) enum WalCommand {
     Dump {
         /// A node's data directory, or a node directory of `quorate dev`.
         dir: PathBuf,
+        /// Only the writes that a failover has lost. The node must have been superseded.
+        #[arg(long)]
+        lost: bool,
         #[command(flatten)]
         filter: Filter,
         #[command(flatten)]
@@ -71,11 +75,15 @@ pub(crate) fn run(command: &WalCommand) -> Result<ExitCode, Failure> {
         }
         WalCommand::Dump {
             dir,
+            lost,
             filter,
             format,
         } => match *filter == Filter::default() {
+            _ if *lost => find_lost(&data_directory(dir), filter, *format),
             true => dump(&data_directory(dir), *format),
-            false => find(&data_directory(dir), filter, *format),
+            false => {
+                find(&data_directory(dir), 0, filter, *format)?.finish("the log holds no writes")
+            }
         },
     }
 }
@@ -124,8 +132,46 @@ fn dump(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the writes that pass the filter. Fails if there is none.
-fn find(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
+/// Prints the writes after the last entry that a failover has kept. Fails if the log lacks some of them.
+fn find_lost(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure> {
+    // The log has all entries from `first` to `last`.
+    let (mut kept, mut first, mut last) = (None, 1, 0);
+    let mut visit = |line: &DumpLine, _: Option<&DecodedBatch<'_>>| match line {
+        DumpLine::Record(it) if it.kind == DiskKind::Entry && !it.is_dropped => {
+            if it.index != std::mem::replace(&mut last, it.index) + 1 {
+                first = it.index;
+            }
+            kept = (it.tag == storage::MEMBERSHIP_TAG)
+                .then(|| storage::last_kept(&it.body))
+                .flatten();
+        }
+        _ => {}
+    };
+    inspect::read_log(dir, &mut visit).map_err(Failure::usage)?;
+    let Some(LogIndex(kept)) = kept else {
+        return Err(Failure::usage(format!(
+            "{} was not superseded: let its node reach the other region first, name its folder superseded-ID if it has \
+             rejoined, or use --since with the entry that `quorate failover` names",
+            dir.display()
+        )));
+    };
+    let mut findings = find(dir, kept, filter, format)?;
+    if first > kept + 1 {
+        return Err(Failure::running(format!(
+            "the list lacks the lost entries {} to {}, which this log no longer has: try another node, or `quorate archive find`",
+            kept + 1,
+            first - 1
+        )));
+    }
+    findings.remark(format!(
+        "quorate: the failover kept the log up to entry {kept}, and this node has it up to entry {}; another node may have more",
+        last - 1
+    ));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the writes after an entry that pass the filter.
+fn find(dir: &Path, after: u64, filter: &Filter, format: Format) -> Result<Findings, Failure> {
     let mut findings = Findings::new(format);
     let (mut written, mut for_log) = (Ok(()), None);
     let mut visit = |line: &DumpLine, batch: Option<&DecodedBatch<'_>>| {
@@ -139,7 +185,9 @@ fn find(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure
         // A node keeps few entries, so its first one shows how long the cluster's log is.
         let filter = &*for_log.get_or_insert_with(|| filter.for_log(entry.index));
         findings.reach(entry);
-        let Some(batch) = batch else { return };
+        let Some(batch) = batch.filter(|_| entry.index > after) else {
+            return;
+        };
         for write in batch.writes.iter().filter(|it| filter.matches(entry, it)) {
             if written.is_ok() {
                 written = findings.print(filter, entry, batch, write, ("", &[]));
@@ -148,7 +196,7 @@ fn find(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Failure
     };
     inspect::read_log(dir, &mut visit).map_err(Failure::usage)?;
     written?;
-    findings.finish("the log holds no writes")
+    Ok(findings)
 }
 
 fn to_text(line: &DumpLine, batch: Option<&DecodedBatch<'_>>) -> String {

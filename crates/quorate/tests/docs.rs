@@ -234,9 +234,10 @@ fn every_command_that_the_manual_shows_runs() {
     let mut pages = vec!["README.md".to_owned()];
     pages.extend(files("docs"));
     // These pages start their own clusters.
-    const ALONE: [&str; 3] = [
+    const ALONE: [&str; 4] = [
         "docs/operating/archive.md",
         "docs/operating/cluster.md",
+        "docs/operating/regions.md",
         "docs/operating/shards.md",
     ];
     // `tests/apps/run --switch` runs that page.
@@ -413,6 +414,11 @@ impl Terminal<'_> {
     fn hidden_step(&mut self, step: &str) {
         if let Some(command) = step.strip_prefix("run ") {
             return self.run(command);
+        }
+        // Unlike a server in a block, this one need not answer reads.
+        if let Some(command) = step.strip_prefix("start ") {
+            self.enter(command);
+            return self.starting.clear();
         }
         if let Some(command) = step.strip_prefix("until ") {
             return self.await_success(command);

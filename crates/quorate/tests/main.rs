@@ -40,6 +40,7 @@ mod one_history;
 mod plain_mode;
 mod power;
 mod pressure;
+mod regions;
 mod restore_point;
 mod search_threads;
 mod search_transfer;

@@ -34,6 +34,7 @@
 pub mod inspect;
 
 mod apply_position;
+mod failover;
 mod output;
 mod replica;
 
@@ -81,7 +82,14 @@ pub use replica::Replica;
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
-    pub use gateway::internal::{AllMetrics, DrainTimes, SpillReport};
+    pub use gateway::internal::{
+        AllMetrics, DrainTimes, RegionReport, Rejoin, SpillReport, StandbyReport,
+    };
+    pub use group::internal::RegionRole;
+
+    pub use crate::failover::{
+        Failover, FailoverError, Region, fail_over, parse_report, rehearse_failover,
+    };
 }
 
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.

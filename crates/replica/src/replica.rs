@@ -8,6 +8,7 @@ mod deprecated;
 mod early_reads;
 mod leased_reads;
 mod pressure;
+mod regions;
 mod shards;
 mod snapshots;
 mod sources;
@@ -18,7 +19,7 @@ mod turn;
 use std::collections::VecDeque;
 
 use buggify::Point;
-use gateway::internal::AllMetrics;
+use gateway::internal::{AllMetrics, Rejoin};
 use gateway::{COMMANDS, ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
 use group::internal::Received;
 use group::{
@@ -58,6 +59,8 @@ pub struct Replica {
     apply_position: ApplyPosition,
     /// The time of the last search for idle clients.
     clients_checked_us: u64,
+    /// Set when an operator has given this node a new id.
+    rejoin: Option<Rejoin>,
 }
 
 impl Replica {
@@ -82,6 +85,7 @@ impl Replica {
             has_ticked: false,
             apply_position: ApplyPosition::default(),
             clients_checked_us: now.mono_us,
+            rejoin: None,
         })
     }
 

@@ -110,6 +110,10 @@ pub enum ServeError {
     /// The cluster has removed this node.
     #[error("{0}")]
     Removed(String),
+    /// The node must start again, and then sets its data aside.
+    #[doc(hidden)]
+    #[error("this node rejoins as node {}: start it again", .0.node)]
+    Rejoins(replica::internal::Rejoin),
     /// The replica cannot continue safely.
     #[error("{0}")]
     Replicated(String),
@@ -137,9 +141,10 @@ impl ServeError {
             | ServeError::FeatureLevel(_)
             | ServeError::Outdated(_) => EXIT_USAGE,
             ServeError::Removed(_) => EXIT_REMOVED,
-            ServeError::System { .. } | ServeError::Disk(_) | ServeError::Replicated(_) => {
-                EXIT_FAILURE
-            }
+            ServeError::System { .. }
+            | ServeError::Disk(_)
+            | ServeError::Replicated(_)
+            | ServeError::Rejoins(_) => EXIT_FAILURE,
         }
     }
 

@@ -70,6 +70,8 @@ pub use config::Config;
 pub use config::reload::Loader;
 pub use data_dir::identity::{begin_charter, is_in_use, read_charter, write_charter};
 pub use data_dir::ownership::check_ownership;
+#[doc(hidden)]
+pub use data_dir::rejoin::finish_rejoin;
 pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
 /// The name in release 0.1.0.
 pub use disaster_recovery::{RecoverError as RebirthError, SurvivingData as Remains};

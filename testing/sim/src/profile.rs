@@ -41,6 +41,10 @@ pub enum Profile {
     Spill,
     /// The same for [`Profile::Shards`].
     SpillShards,
+    /// Two regions that switch over, with faults of the network and of processes.
+    Switchover,
+    /// The same faults, while one region is cut off and the other fails over.
+    Failover,
 }
 
 impl Profile {
@@ -63,6 +67,8 @@ impl Profile {
         Profile::SlowShards,
         Profile::Spill,
         Profile::SpillShards,
+        Profile::Switchover,
+        Profile::Failover,
     ];
 
     /// Its name on a command line.
@@ -85,6 +91,8 @@ impl Profile {
             Profile::SlowShards => "slow-shards",
             Profile::Spill => "spill",
             Profile::SpillShards => "spill-shards",
+            Profile::Switchover => "switchover",
+            Profile::Failover => "failover",
         }
     }
 
@@ -99,7 +107,11 @@ impl Profile {
     /// Returns the default duration of a run. A second of shards holds many moves.
     pub fn duration_us(self) -> u64 {
         match self {
-            Profile::Shards | Profile::SpillShards | Profile::Slow => 10_000_000,
+            Profile::Shards
+            | Profile::SpillShards
+            | Profile::Slow
+            | Profile::Switchover
+            | Profile::Failover => 10_000_000,
             _ => 120_000_000,
         }
     }
@@ -124,6 +136,11 @@ impl Profile {
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
             Profile::Calm | Profile::ManyShards | Profile::Slow | Profile::SlowShards => false,
             Profile::Network => is_network || is_members || class == F::Buggify,
+            Profile::Switchover | Profile::Failover => {
+                is_network
+                    || is_process
+                    || matches!(class, F::SlowDisk | F::HungDisk | F::MemoryShort)
+            }
             Profile::Crash => is_process || is_members || class == F::Buggify,
             Profile::Disk => is_disk || is_process || class == F::Buggify,
             Profile::Clock => is_clock || class == F::Crash || class == F::Buggify,

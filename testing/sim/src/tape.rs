@@ -57,11 +57,13 @@ pub enum SiteKind {
     Search = 18,
     /// The options of spilling, and the delays of its disks. Of: node, or option.
     Spill = 19,
+    /// The steps of switchovers and failovers.
+    Region = 20,
 }
 
 impl SiteKind {
     /// The number of kinds.
-    pub const COUNT: usize = 20;
+    pub const COUNT: usize = 21;
 }
 
 /// A site: a kind of decision, and the node, link, client or fault class it is about.

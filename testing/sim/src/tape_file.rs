@@ -55,6 +55,7 @@ const KINDS: &[(SiteKind, &str); SiteKind::COUNT] = &[
     (SiteKind::Shards, "shards"),
     (SiteKind::Search, "search"),
     (SiteKind::Spill, "spill"),
+    (SiteKind::Region, "region"),
 ];
 
 /// A tape file's content.

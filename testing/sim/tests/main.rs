@@ -8,6 +8,7 @@ mod healing;
 mod limits;
 mod live_repair;
 mod members;
+mod regions;
 mod searches;
 mod shards;
 mod slowness;

@@ -31,14 +31,14 @@ pub(super) fn is_leader(node: &Node) -> bool {
     node.group.consensus().role == Role::Leader
 }
 
-/// The members that are not this node, in order.
+/// The other members that clients may hear of, in order.
 pub(super) fn peers<'a>(node: &'a Node) -> impl Iterator<Item = (NodeId, &'a Member)> {
     let own = node.gateway.config.node;
     node.group
         .members()
         .iter()
         .map(|(id, member)| (*id, member))
-        .filter(move |(id, _)| *id != own)
+        .filter(move |(id, _)| *id != own && node.group.is_listed(*id))
 }
 
 /// The name of a node of this group: the same on all its nodes, and for as long as it lives.

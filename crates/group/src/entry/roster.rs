@@ -1,4 +1,4 @@
-//! Member data beyond Raft's configuration: addresses, pending changes, used ids and the length of leases.
+//! Member data beyond Raft's configuration: addresses, pending changes, used ids, the length of leases, and regions.
 //!
 //! A [`Roster`] is the context of a membership entry. Like the configuration, it takes effect when
 //! the entry is appended, and is undone if the entry is truncated. A candidate may need a voter's
@@ -16,13 +16,18 @@
 
 use std::collections::BTreeMap;
 
+use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use raft::{LogIndex, NodeId};
 
 use crate::entry::command::{MalformedCommand, Reader};
+use crate::entry::fork::Fork;
 
 /// The version of the encoding. Readers refuse a later one.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
+
+/// The version of a roster without regions, which need feature level 8.
+const VERSION_WITHOUT_REGIONS: u8 = 2;
 
 /// The version of a roster without leases, which every release reads. Leases need feature level 7.
 const VERSION_WITHOUT_LEASES: u8 = 1;
@@ -40,6 +45,25 @@ pub struct Roster {
     pub(crate) next_id: u64,
     /// The length of read leases, or 0.
     pub(crate) lease_ms: u32,
+    pub(crate) regions: Regions,
+}
+
+/// The members' regions, and the failovers between them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Regions {
+    /// The region of each member that has one.
+    pub(crate) names: BTreeMap<u64, String>,
+    /// The latest forks, oldest first.
+    pub(crate) forks: Vec<Fork>,
+    /// Only in the entry with which a superseded node ends its own log: that node, and its last entry that the new
+    /// era has too.
+    pub(crate) superseded: Option<(u64, u64)>,
+}
+
+impl Regions {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Regions::default()
+    }
 }
 
 /// One member's entry in the roster.
@@ -93,7 +117,7 @@ impl Roster {
         Roster {
             members,
             next_id,
-            lease_ms: 0,
+            ..Roster::default()
         }
     }
 
@@ -132,12 +156,15 @@ impl Roster {
     }
 
     /// `u8 version | u64 next id | u32 count | (u64 id, u64 token, u8 intent, u64 replaced node,
-    /// u32 length, peer address)* | u32 lease`, little-endian. Only version 2 has the lease.
+    /// u32 length, peer address)* | u32 lease | u32 length, regions`, little-endian. Version 2 added the
+    /// lease, and version 3 the regions in Borsh.
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = vec![match self.lease_ms {
-            0 => VERSION_WITHOUT_LEASES,
-            _ => VERSION,
-        }];
+        let version = match (self.lease_ms, self.regions.is_empty()) {
+            (0, true) => VERSION_WITHOUT_LEASES,
+            (_, true) => VERSION_WITHOUT_REGIONS,
+            (_, false) => VERSION,
+        };
+        let mut out = vec![version];
         out.extend_from_slice(&self.next_id.to_le_bytes());
         out.extend_from_slice(&(self.members.len() as u32).to_le_bytes());
         for (id, enrolled) in &self.members {
@@ -154,8 +181,13 @@ impl Roster {
             out.extend_from_slice(&(enrolled.peer_addr.len() as u32).to_le_bytes());
             out.extend_from_slice(enrolled.peer_addr.as_bytes());
         }
-        if self.lease_ms > 0 {
+        if version > VERSION_WITHOUT_LEASES {
             out.extend_from_slice(&self.lease_ms.to_le_bytes());
+        }
+        if version > VERSION_WITHOUT_REGIONS {
+            let regions = borsh::to_vec(&self.regions).expect("a vector takes all bytes");
+            out.extend_from_slice(&(regions.len() as u32).to_le_bytes());
+            out.extend(regions);
         }
         Bytes::from(out)
     }
@@ -193,11 +225,17 @@ impl Roster {
             VERSION_WITHOUT_LEASES => 0,
             _ => reader.u32()?,
         };
+        let at = reader.position();
+        let regions = match version {
+            ..=VERSION_WITHOUT_REGIONS => Regions::default(),
+            _ => borsh::from_slice(reader.prefixed()?).map_err(|_| MalformedCommand { at })?,
+        };
         reader.finish()?;
         Ok(Roster {
             members,
             next_id,
             lease_ms,
+            regions,
         })
     }
 }
@@ -283,7 +321,7 @@ mod tests {
                 (NodeId(7), member("", 1, Intent::Leave)),
             ]),
             next_id: 12,
-            lease_ms: 0,
+            ..Roster::default()
         }
     }
 
@@ -306,8 +344,8 @@ mod tests {
         }
         let longer = [&bytes[..], &[0]].concat();
         assert!(Roster::decode(&longer).is_err());
-        let newer = [&[3], &bytes[1..]].concat();
-        assert_eq!(Roster::decode(&newer), Err(RosterError::Newer(3)));
+        let newer = [&[4], &bytes[1..]].concat();
+        assert_eq!(Roster::decode(&newer), Err(RosterError::Newer(4)));
     }
 
     #[test]
@@ -317,6 +355,17 @@ mod tests {
         let second = [&[2], &first[1..], &[200, 0, 0, 0]].concat();
         assert_eq!((first[0], &leased.encode()[..]), (1, &second[..]));
         assert_eq!(Roster::decode(&second), Ok(leased));
+    }
+
+    #[test]
+    fn only_a_roster_with_regions_has_the_third_version() {
+        let (first, mut placed) = (roster().encode(), roster());
+        placed.regions.names.insert(4, "w".into());
+        let regions = b"\x16\0\0\0\x01\0\0\0\x04\0\0\0\0\0\0\0\x01\0\0\0w\0\0\0\0\0";
+        let third = [&[3], &first[1..], &[0; 4], regions].concat();
+        assert_eq!(placed.encode(), third);
+        assert_eq!(Roster::decode(&third), Ok(placed));
+        assert!((0..third.len()).all(|length| Roster::decode(&third[..length]).is_err()));
     }
 
     #[test]

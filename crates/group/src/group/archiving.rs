@@ -115,6 +115,7 @@ impl Group {
         let Some(archiving) = &mut self.archiving else {
             return;
         };
+        archiving.uploader.set_era(self.raft.committed().term.era());
         let needs = archiving.uploader.poll(&view);
         // An idle node may never take another snapshot, which would release the log too.
         let can_release = view.snapshot.is_some_and(|snapshot| {

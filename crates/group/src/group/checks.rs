@@ -23,6 +23,16 @@ impl Group {
         (append.term >= self.raft.term()).then_some(later.id.index)
     }
 
+    /// Stops this node, because its leader has another entry in place of a committed one.
+    pub(super) fn stop_for_conflict(&mut self, index: LogIndex, leader: NodeId) {
+        match self.raft.is_between_eras() {
+            true => self.note_divergence(),
+            false => {
+                self.outdated = Some(Refused::two_histories(self.config.node.0, index, leader.0))
+            }
+        }
+    }
+
     /// Stops this node if a read index lacks an entry that was committed before its start. The leader may never
     /// send such an entry, because this node has compacted it.
     pub(super) fn check_read_indexes(&mut self, reads: &mut Vec<(ReadToken, LogIndex)>) {
@@ -30,9 +40,8 @@ impl Group {
             .iter()
             .any(|(_, index)| *index < self.recovered_commit)
         {
-            let (own, leader) = (self.config.node.0, self.raft.leader().or(self.last_leader));
-            let leader = leader.map_or(0, |it| it.0);
-            self.outdated = Some(Refused::two_histories(own, self.recovered_commit, leader));
+            let leader = self.raft.leader().or(self.last_leader);
+            self.stop_for_conflict(self.recovered_commit, leader.unwrap_or(NodeId(0)));
             reads.clear();
         }
     }
@@ -49,11 +58,12 @@ impl Group {
         self.consistency.note(own, index, hash);
         let told = StateHash {
             index,
-            scheme: SCHEME,
+            scheme: self.hash_scheme(),
             hash,
             is_answer: false,
         };
-        let members = self.raft.conf().members();
+        let mut members = self.raft.conf().members();
+        members.retain(|id| self.shares_branch(*id));
         for node in members.into_iter().filter(|node| *node != own) {
             self.send(node, PeerMessage::StateHash(told));
         }
@@ -63,8 +73,8 @@ impl Group {
     /// Handles another member's state hash.
     pub fn on_state_hash(&mut self, from: NodeId, told: StateHash) {
         let own = self.config.node;
-        let is_comparable = told.scheme == SCHEME && self.raft.conf().contains(from);
-        if !is_comparable || from == own {
+        let is_comparable = told.scheme == self.hash_scheme() && self.raft.conf().contains(from);
+        if !is_comparable || from == own || !self.shares_branch(from) {
             return;
         }
         self.consistency.note(from, told.index, told.hash);
@@ -80,6 +90,15 @@ impl Group {
             };
             self.send(from, PeerMessage::StateHash(answer));
         }
+    }
+
+    /// Each era has its own scheme, because a node may not know yet that a fork has abandoned its entries.
+    fn hash_scheme(&self) -> u32 {
+        SCHEME | (self.raft.term().era() << u8::BITS)
+    }
+
+    fn shares_branch(&self, id: NodeId) -> bool {
+        !self.raft.is_between_eras() && !self.is_superseded() && !self.is_left_behind(id)
     }
 
     fn compare_states(&mut self, index: LogIndex) {

@@ -93,10 +93,10 @@ impl Group {
         }
     }
 
-    /// Returns true if any member is known to have a full disk.
+    /// Returns true if any member is known to have a full disk. Standbys count only for themselves.
     #[inline]
     pub fn has_full_disk(&self) -> bool {
-        self.consensus.disk_full || !self.disks.full_peers.is_empty()
+        self.consensus.disk_full || self.disks.full_peers.keys().any(|id| !self.is_standby(*id))
     }
 
     /// Returns true if full disks keep the group from taking writes other than deletions.
@@ -149,13 +149,7 @@ impl Group {
         if fits {
             return message;
         }
-        Message::Heartbeat(Heartbeat {
-            term: append.term,
-            // The logs are not compared here, so nothing may be committed.
-            commit: LogIndex(0),
-            round: append.round,
-            session: append.session,
-        })
+        without_entries(append)
     }
 
     fn take_room(&mut self, bytes: u64) -> bool {
@@ -236,4 +230,15 @@ impl Group {
             .get(&id)
             .is_some_and(|member| member.feature_level >= levels::DISK_STATES)
     }
+}
+
+/// Returns the heartbeat that takes the place of a refused append.
+pub(super) fn without_entries(append: &raft::AppendEntries) -> Message {
+    Message::Heartbeat(Heartbeat {
+        term: append.term,
+        // The logs are not compared here, so nothing may be committed.
+        commit: LogIndex(0),
+        round: append.round,
+        session: append.session,
+    })
 }

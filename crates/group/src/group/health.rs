@@ -101,6 +101,7 @@ impl Group {
     pub fn is_ready(&self) -> bool {
         self.health.has_served
             && self.request_delay_us() < self.patience_us()
+            && !self.is_superseded()
             && !self.is_emptied()
             && !self.is_behind_on_full_disk()
             && (self.raft.leader().is_some() || self.reaches_majority())

@@ -11,9 +11,10 @@
 //! then stops, and its next start rebuilds the state from its own snapshot and log.
 
 use kv::OldKeys;
-use raft::{EntryId, Heartbeat, LogIndex, Message, Role};
+use raft::{EntryId, Message, Role};
 
 use super::Group;
+use super::disks::without_entries;
 
 /// The reason for which an emptied node stops.
 pub const KEYS_LOST: &str = "this node freed its keys for a snapshot that did not load, and the leader \
@@ -53,6 +54,7 @@ impl Group {
 
     /// Notes that a load has ended without an installation.
     pub fn install_failed(&mut self) {
+        self.failover.loads_snapshot = false;
         if self.is_emptied() {
             self.keys = Keys::Lost;
         }
@@ -71,12 +73,7 @@ impl Group {
         if self.keys == Keys::Lost {
             self.fatal = Some(KEYS_LOST.to_owned());
         }
-        Message::Heartbeat(Heartbeat {
-            term: append.term,
-            commit: LogIndex(0),
-            round: append.round,
-            session: append.session,
-        })
+        without_entries(append)
     }
 
     fn log_reaches(&self, id: EntryId) -> bool {

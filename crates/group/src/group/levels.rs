@@ -30,7 +30,8 @@ impl Group {
         if self.is_changing() || !self.machine.is_bootstrapped() {
             return;
         }
-        let members = self.raft.conf().members();
+        let mut members = self.raft.conf().members();
+        members.retain(|id| !self.is_standby(*id) || self.is_connected(*id));
         let known = members.iter().map(|id| {
             let member = self.members.get(id)?;
             member.connected.then_some(member.feature_level)

@@ -8,12 +8,13 @@ mod requests;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft::{ConfChange, EntryId, LogIndex, MembershipChange, NodeId};
+use raft::{ConfChange, ConfState, EntryId, LogIndex, MembershipChange, NodeId};
 
 use crate::config::{Membership, PeerInfo};
 use crate::entry::bootstrap::Bootstrap;
 use crate::entry::roster::{Roster, Rosters};
 use crate::group::Member;
+use crate::storage;
 
 use super::Group;
 
@@ -70,6 +71,25 @@ impl Changes {
 }
 
 impl Group {
+    /// Reads the rosters of the recovered log, if it has regions. A failover cannot wait until they are committed.
+    /// Call it before any input.
+    #[doc(hidden)]
+    pub fn recover_regions(&mut self, memberships: &[wal::Record]) {
+        let unapplied = self.consensus.applied.next().0..=self.raft.last_index().0;
+        let records = memberships
+            .iter()
+            .filter(|it| unapplied.contains(&it.index));
+        let rosters = Vec::from_iter(
+            records.filter_map(|it| Some((LogIndex(it.index), storage::roster(&it.body)?))),
+        );
+        if self.has_regions() || rosters.iter().any(|(_, it)| !it.regions.is_empty()) {
+            for (index, roster) in rosters {
+                self.changes.rosters.append(index, roster);
+            }
+            self.review_regions();
+        }
+    }
+
     /// The roster in effect.
     #[inline]
     pub(super) fn roster(&self) -> &Roster {
@@ -140,6 +160,16 @@ impl Group {
     /// Applies a membership entry.
     pub(crate) fn apply_membership(&mut self, payload: &Bytes) {
         if let Some(roster) = self.read_roster(payload) {
+            let fork = roster.regions.forks.last();
+            if fork.is_some_and(|it| !it.is_retry)
+                && fork != self.machine.roster.regions.forks.last()
+            {
+                self.machine.store.feed_gap();
+                // The shard may have given slots away in the entries that were lost.
+                if self.store().shards().is_sharded() {
+                    self.machine.store.close_shard();
+                }
+            }
             self.machine.roster = roster;
         }
         self.changes.is_dirty = true;
@@ -170,6 +200,7 @@ impl Group {
         }
         self.changes.is_dirty = false;
         self.sync_members();
+        self.review_regions();
         let membership = Membership {
             members: self.connected_members(),
             ids_used_below: self.machine.roster.next_id,
@@ -267,6 +298,7 @@ impl Group {
         let mut roster = self.roster().clone();
         let conf = self.raft.conf();
         roster.members.retain(|id, _| conf.contains(*id));
+        (roster.regions.names).retain(|id, _| conf.contains(NodeId(*id)));
         let own = self.config.node;
         if let Some(address) = self.config.members.get(&own)
             && self.config.serves_peers
@@ -274,6 +306,13 @@ impl Group {
             roster.members.entry(own).or_default().peer_addr = address.clone();
         }
         roster
+    }
+
+    /// Appends a membership without a leader. It is in force before the next input.
+    pub(super) fn force_change(&mut self, conf: ConfState, roster: Roster) {
+        self.raft.force_membership(conf, roster.encode());
+        self.changes.rosters.append(self.raft.last_index(), roster);
+        self.review_regions();
     }
 
     pub(super) fn propose_change(

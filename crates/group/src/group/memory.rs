@@ -13,7 +13,7 @@ mod spilling;
 use std::collections::BTreeMap;
 
 use kv::{MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, Relief};
-use raft::{LogIndex, NodeId, Term};
+use raft::{LogIndex, Message, NodeId, Term};
 
 use crate::message::PeerMessage;
 use crate::notice::{Demand, Notice};
@@ -22,6 +22,7 @@ use self::ladder::{Holdings, Ladder};
 use self::relief::Demands;
 use self::sizes::Sizes;
 use super::Group;
+use super::disks::without_entries;
 
 pub use self::gauge::MemorySample;
 pub use self::ladder::Pressure;
@@ -128,6 +129,25 @@ impl Group {
         }
     }
 
+    /// Returns true if this standby takes no entries, because they might end its process. Nobody slows down for it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_overfull_standby(&self) -> bool {
+        let is_short =
+            |it: MemorySample| it.is_in_force() && it.free_bytes <= it.reserve_bytes() / 2;
+        self.is_standby(self.config.node)
+            && !self.raft.is_between_eras()
+            && self.memory_sample().is_some_and(is_short)
+    }
+
+    #[inline]
+    pub(super) fn admit_to_memory(&self, message: Message) -> Message {
+        match &message {
+            Message::AppendEntries(append) if self.is_overfull_standby() => without_entries(append),
+            _ => message,
+        }
+    }
+
     pub(super) fn tick_producers(&mut self) {
         let (memories, store) = (&mut self.memories, &self.machine.store);
         let is_closed = if store.measured_room().is_some_and(|room| room.bytes == 0) {
@@ -215,7 +235,7 @@ impl Group {
             promised_bytes: holdings.promised_bytes,
         });
         // The log and the keyspace each hold a copy of a write.
-        let mut parts = 2 * self.members.len().max(1) as u64;
+        let mut parts = 2 * self.listed_members().count().max(1) as u64;
         if store.relief().holds_producers {
             parts *= HELD_WINDOW_PARTS;
         }
@@ -277,7 +297,7 @@ impl Group {
         sample: MemorySample,
         holdings: Holdings,
     ) -> Demand {
-        match (self.memories.sizes).smallest(|id| self.members.contains_key(id)) {
+        match (self.memories.sizes).smallest(|id| self.is_limiting(*id)) {
             Some(bytes)
                 if self.raft.is_leader()
                     && !holdings.spills
@@ -331,7 +351,7 @@ impl Group {
     /// As the leader, notes the bytes by which a member's data may still grow.
     #[doc(hidden)]
     pub fn on_room(&mut self, from: NodeId, bytes: u64) {
-        if self.members.contains_key(&from) && self.raft.is_leader() {
+        if self.is_limiting(from) && self.raft.is_leader() {
             let data_bytes = self.machine.store.data_bytes();
             let report = (MemoryRoom { bytes, data_bytes }, self.now.mono_us);
             self.memories.reports.insert(from, report);
@@ -339,7 +359,7 @@ impl Group {
     }
 
     pub(super) fn on_demand(&mut self, from: NodeId, demand: Demand) {
-        if self.members.contains_key(&from) && self.raft.is_leader() {
+        if self.is_limiting(from) && self.raft.is_leader() {
             let demand = demand.unless_lagging(self.copy_delay_us(from) < LAG_US_MAX);
             let (data_bytes, now_us) = (self.machine.store.data_bytes(), self.now.mono_us);
             self.memories.demands.note(from, demand, data_bytes, now_us);
@@ -375,7 +395,10 @@ impl Group {
             leading, reports, ..
         } = &self.memories;
         leading.is_some_and(|(_, since_us)| self.now.since_us(since_us) >= REPORTS_AWAITED_US)
-            || self.members.keys().all(|id| reports.contains_key(id))
+            || self
+                .members
+                .keys()
+                .all(|id| reports.contains_key(id) || self.is_standby(*id))
     }
 
     /// As the leader, returns a room that must replace the one in the log.

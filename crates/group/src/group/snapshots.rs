@@ -90,6 +90,7 @@ impl Group {
         machine.store.continue_searches(&self.machine.store);
         let retired = std::mem::replace(&mut self.machine, machine);
         self.keys = Keys::Present;
+        self.failover.loads_snapshot = false;
         self.consistency.forget(self.config.node);
         self.note_loaded(&meta, bytes);
         self.forget_changes(meta.last.index);
@@ -155,6 +156,8 @@ impl Group {
         };
         let cut_to = self.compaction.cut_to(&self.config, tail_bytes, needed);
         let cut_to = self.hold_for_archive(cut_to, meta.last.index);
+        // The log is the only list of the writes that a failover has lost.
+        let cut_to = self.last_kept().map_or(cut_to, |it| it.min(cut_to));
         self.cut_log_to(meta, cut_to);
     }
 

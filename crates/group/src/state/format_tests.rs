@@ -48,6 +48,7 @@ fn roster() -> Roster {
         intent,
     };
     Roster {
+        regions: Default::default(),
         members: BTreeMap::from([
             (NodeId(1), enrolled("a:1", 0, Intent::Stay)),
             (NodeId(2), enrolled("b:2", 0, Intent::Leave)),

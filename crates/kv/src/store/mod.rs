@@ -198,6 +198,12 @@ impl Store {
         std::mem::take(&mut self.expired)
     }
 
+    /// Adds the event `lost` to every feed. Call it between commands. The next entry serves the readers that wait.
+    #[doc(hidden)]
+    pub fn feed_gap(&mut self) {
+        crate::runtime::feeds::append_gap(&mut self.state);
+    }
+
     /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
     /// keys.
     pub fn freeze(&self) -> Frozen {

@@ -12,7 +12,7 @@ pub(super) const FIRST: u32 = ShardId::FIRST.0;
 pub(crate) struct View {
     standing: String,
     /// The number of the node's own shard, or 0.
-    pub(super) own: u32,
+    pub(crate) own: u32,
     /// False for a new, recovered or restored shard that no cluster has taken yet.
     pub(crate) is_enrolled: bool,
     is_resting: bool,
@@ -102,6 +102,10 @@ impl View {
 
     pub(super) fn shard(&self, number: u32) -> Option<&Shard> {
         self.shards.iter().find(|shard| shard.number == number)
+    }
+
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> {
+        self.shards.iter().map(|it| it.number)
     }
 
     pub(super) fn slot_count(&self, number: u32) -> u64 {

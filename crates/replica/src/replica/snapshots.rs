@@ -68,14 +68,14 @@ impl Replica {
     }
 
     /// Prepares to load a received snapshot that ends with `last`. Returns `None` if the log has reached
-    /// that entry meanwhile. The sender may then treat the snapshot as installed.
+    /// that entry meanwhile, or if a failover forbids the snapshot. The sender may then treat the snapshot as installed.
     ///
     /// Otherwise, drop the result on another thread, load the snapshot, and call [`install`](Self::install)
     /// or [`install_failed`](Self::install_failed). Until an installation, the replica applies nothing, and
     /// reads wait. It keeps its keys if a paused command uses them.
     pub fn begin_install(&mut self, now: Now, last: EntryId) -> Option<OldKeys> {
         self.set_now(now);
-        if !self.group.needs_snapshot(last) {
+        if !self.group.needs_snapshot(last) || !self.group.admit_snapshot(last) {
             return None;
         }
         if self.is_busy() {

@@ -172,6 +172,7 @@ impl Replica {
                 }
             }
         }
+        self.take_region_steps();
         self.node().write_wait_notes();
         let (gateway, group) = (&mut self.gateway, &mut self.group);
         gateway.send_batches(group.stamp_ms(), |batch, time_ms| {

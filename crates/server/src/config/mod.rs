@@ -107,6 +107,10 @@ settings! {
     /// Valkey's name for `zone`.
     "availability-zone" availability_zone: Option<Zone>, "NAME", "";
 
+    /// Region of this node, such as east. A node that joins from a region without voters is a standby.
+    /// Not set: none.
+    "region" region: Option<Zone>, "NAME", "";
+
     /// The leader hands over to a healthy voter with a higher number.
     "leader-priority" leader_priority: u32, "NUMBER", "0";
 

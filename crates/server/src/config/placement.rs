@@ -5,7 +5,7 @@ use replica::Placement;
 use super::value::Value;
 use super::{Config, ConfigError, Problem};
 
-/// A valid name of a zone.
+/// A valid name of a zone or a region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Zone(String);
 
@@ -13,7 +13,10 @@ impl Value for Zone {
     fn parse(text: &str) -> Result<Self, String> {
         match Placement::new(text, 0) {
             Some(placement) => Ok(Zone(placement.zone)),
-            None => Err(format!("not a zone: use {}", Placement::ZONE_RULE)),
+            None => Err(format!(
+                "not a zone or region: use {}",
+                Placement::ZONE_RULE
+            )),
         }
     }
 
@@ -23,6 +26,12 @@ impl Value for Zone {
 }
 
 impl Config {
+    /// Returns the setting `region`, or an empty name.
+    #[doc(hidden)]
+    pub fn region_name(&self) -> &str {
+        self.region.as_ref().map_or("", |it| &it.0)
+    }
+
     pub(crate) fn placement(&self) -> Placement {
         let zone = self.zone.as_ref().or(self.availability_zone.as_ref());
         Placement::new(zone.map_or("", |it| &it.0), self.leader_priority).unwrap_or_default()

@@ -5,4 +5,5 @@ pub(crate) mod free_space;
 pub(crate) mod identity;
 pub(crate) mod ownership;
 pub(crate) mod receipt;
+pub(crate) mod rejoin;
 mod write_probe;

@@ -381,6 +381,7 @@ impl Reactor {
                 }
                 // Return at once: no output of this turn may leave the node.
                 PeerEvent::Outdated(refused) => return Err(ServeError::Outdated(refused)),
+                PeerEvent::Removed(_) if replica.group().has_two_branches() => {}
                 PeerEvent::Removed(refused) => return Err(ServeError::Removed(refused.text)),
                 PeerEvent::Unfit(refused) => return Err(ServeError::FeatureLevel(refused.text)),
             }
@@ -507,6 +508,13 @@ impl Reactor {
             clients.resume(id);
         }
         clients.post(registry, replica, now);
+        if let Some(rejoin) = replica.rejoin() {
+            info!(
+                node = rejoin.node,
+                "rejoining under a new id; the old data is set aside"
+            );
+            return Err(ServeError::Rejoins(rejoin.clone()));
+        }
         for request in output.migrations.drain(..) {
             self.parts.migrations.start(request);
         }

@@ -38,6 +38,7 @@ use crate::data_dir::crash_marker::CrashMarker;
 use crate::data_dir::identity::Identity;
 use crate::data_dir::ownership;
 use crate::data_dir::receipt::Receipts;
+use crate::data_dir::rejoin;
 use crate::disk::{Disk, DiskMetrics, GuardedVfs, Log, OnFailure};
 use crate::error::ServeError;
 use crate::follow::Links;
@@ -129,6 +130,7 @@ pub struct Server {
     client_addrs: Vec<SocketAddr>,
     direct_addrs: Vec<SocketAddr>,
     admin_addrs: Vec<SocketAddr>,
+    peer_bind: String,
     _crash_marker: Option<CrashMarker>,
     spill: SpillDirectory,
     /// Locked until the node has stopped.
@@ -255,6 +257,7 @@ impl Server {
             client_addrs,
             direct_addrs,
             admin_addrs,
+            peer_bind: config.peer_address().to_string(),
             _crash_marker: crash_marker.flatten(),
             spill: run.spill,
             data_dir: run.data_dir,
@@ -270,6 +273,9 @@ impl Server {
         let _lent = self.spill.lend();
         self.spill.serve(self.stopper.waker());
         let result = self.reactor.run();
+        if let Err(ServeError::Rejoins(rejoin)) = &result {
+            rejoin::record(self.data_dir.path(), rejoin, &self.peer_bind)?;
+        }
         mark_if_final(&mut self.data_dir, result)
     }
 
@@ -389,6 +395,7 @@ impl Run {
         replica.configure_cluster(config.cluster_settings());
         replica.configure_node(output_limits(config), config.parameters.checked());
         replica.set_placement(config.placement());
+        replica.recover_regions(config.region_name(), &storage.memberships);
         replica.set_drain_times(config.drain_times());
         replica.hold_feature_level(config.feature_level_hold);
         replica.set_protection(config.protection());

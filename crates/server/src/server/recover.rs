@@ -33,6 +33,8 @@ pub(super) struct Storage {
     pub(super) places: Vec<(u64, u64)>,
     /// The peer addresses recorded in the log.
     pub(super) addresses: BTreeMap<NodeId, String>,
+    /// The entries in the log that change the members.
+    pub(super) memberships: Vec<wal::Record>,
     /// The highest feature level recorded in the log.
     pub(super) feature_level: u32,
     /// The first members of the cluster, as log or snapshot name them.
@@ -103,6 +105,7 @@ pub(super) fn open_storage(
         source,
     })?;
     let addresses = storage::addresses(log);
+    let memberships = storage::memberships(log);
     let places = log.map(|log| log.places.clone()).unwrap_or_default();
     let feature_level = storage::feature_level(log);
     let founders = storage::founders(log, snapshots.choice.state.as_ref());
@@ -120,6 +123,7 @@ pub(super) fn open_storage(
         recovered,
         places,
         addresses,
+        memberships,
         feature_level,
         founders,
         is_new,

@@ -43,7 +43,7 @@ impl Snapshots {
             to,
             applied: match raft.applied_index() {
                 index if index == raft.last_index() => raft.last(),
-                index => position(0, index.0),
+                index => position(raft::Term::first_of(raft.committed().term.era()).0, index.0),
             },
             directory: self.directory.clone(),
             checked: self.checked.clone(),

@@ -36,6 +36,7 @@ mod placement;
 mod problems;
 pub(crate) mod progress;
 mod published;
+mod regions;
 mod shards;
 mod slowest;
 mod spill;
@@ -45,6 +46,8 @@ mod totals;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use replica::internal::RegionRole;
 
 use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
@@ -124,35 +127,22 @@ impl Status {
 
     /// Returns the highest commit index of any node.
     pub fn commit(&self) -> u64 {
-        self.nodes().map(|node| node.raft.commit).max().unwrap_or(0)
+        let nodes = self
+            .nodes()
+            .filter(|it| !it.has_role(RegionRole::Superseded));
+        nodes.map(|node| node.raft.commit).max().unwrap_or(0)
     }
 
     /// Returns true if every node answers, is ready, and has applied the log up to `index`, and no
-    /// change of the members is pending.
+    /// change of the members is pending. Standbys do not count.
     pub fn has_applied(&self, index: u64) -> bool {
         self.obstacle(index).is_none()
     }
 
     /// Returns the first reason why [`Status::has_applied`] is false.
     pub fn obstacle(&self, index: u64) -> Option<String> {
-        let of_row = |row: &Row| {
-            let name = match (row.id, &row.address) {
-                (Some(id), _) => format!("node {id}"),
-                (None, Some(address)) => address.to_string(),
-                (None, None) => "a node".to_owned(),
-            };
-            let node = match &row.node {
-                Ok(node) => node,
-                Err(absence) => return Some(format!("{name}: {absence}")),
-            };
-            if node.raft.applied < index {
-                let (applied, index) = (grouped(node.raft.applied), grouped(index));
-                return Some(format!("{name} has applied {applied} of {index} entries"));
-            }
-            let state = node.state().filter(|state| *state != "ready");
-            state.map(|state| format!("{name}: {state}"))
-        };
-        let of_nodes = self.rows.iter().find_map(of_row);
+        let mut rows = self.rows.iter().filter(|row| !self.is_standby(row));
+        let of_nodes = rows.find_map(|row| row.obstacle(index));
         let stalled = self
             .stalled_voters()
             .first()
@@ -365,6 +355,7 @@ impl Status {
         let days = expiry.and_then(|expiry| self.days_until(expiry));
         let expiry = days.map(|days| format!("the first certificate expires in {days} days"));
         self.placement_notes()
+            .chain(self.standby_line())
             .chain(self.level_line())
             .chain(self.rollback_line())
             .chain(self.changes())
@@ -407,6 +398,25 @@ impl Status {
 }
 
 impl Row {
+    /// Returns the reason why the node is not ready with the log up to `index`.
+    fn obstacle(&self, index: u64) -> Option<String> {
+        let name = match (self.id, &self.address) {
+            (Some(id), _) => format!("node {id}"),
+            (None, Some(address)) => address.to_string(),
+            (None, None) => "a node".to_owned(),
+        };
+        let node = match &self.node {
+            Ok(node) => node,
+            Err(absence) => return Some(format!("{name}: {absence}")),
+        };
+        if node.raft.applied < index {
+            let (applied, index) = (grouped(node.raft.applied), grouped(index));
+            return Some(format!("{name} has applied {applied} of {index} entries"));
+        }
+        let state = node.state().filter(|state| *state != "ready");
+        state.map(|state| format!("{name}: {state}"))
+    }
+
     fn is_up(&self) -> bool {
         matches!(self.node, Ok(_) | Err(Absence::Unreported))
     }

@@ -358,6 +358,8 @@ fn state(snapshot: &Snapshot, replica: &Replica) -> &'static str {
     let metrics = &snapshot.replica;
     if snapshot.is_stopping {
         "stopping"
+    } else if replica.group().region_role().is_stopped() {
+        replica.group().region_role().name()
     } else if metrics.disk_full {
         "disk full"
     } else if !replica.group().takes_part(replica.config().node) {

@@ -8,16 +8,18 @@ use serde_json::Value;
 use super::{Status, node_list};
 
 impl Status {
-    /// Returns a line for the zones and one for the priorities, if any member has one.
+    /// Returns a line each for the regions, the zones and the priorities, if any member has one.
     pub(super) fn placement_notes(&self) -> impl Iterator<Item = String> {
         let zones = self.members_by("zones", |it| it.zone.clone());
         let priorities = self.members_by("leader-priority", |it| it.leader_priority);
-        zones.into_iter().chain(priorities)
+        let regions = self.members_by("regions", |it| it.region.clone());
+        regions.into_iter().chain(zones).chain(priorities)
     }
 
     /// Adds a member's zone and priority to its row of the JSON.
     pub(super) fn add_placement(&self, id: Option<u64>, row: &mut Value) {
         let member = (self.authority().zip(id)).and_then(|(it, id)| it.status.members.get(&id));
+        row["region"] = member.and_then(|it| it.region.clone()).into();
         row["zone"] = member.and_then(|it| it.zone.clone()).into();
         row["leader_priority"] = member.and_then(|it| it.leader_priority).unwrap_or(0).into();
     }

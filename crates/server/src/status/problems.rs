@@ -87,6 +87,7 @@ impl Status {
         problems.extend(self.authority().and_then(memory));
         problems.extend(self.authority().and_then(failed_source));
         problems.extend(self.authority().and_then(unspread_voters));
+        problems.extend(self.region_problems());
         problems.extend(self.slow_parts());
         problems.extend(self.shard_problems());
         problems.extend(self.archive_problems());
@@ -102,7 +103,15 @@ impl Status {
         let down = self.ids_down().into_iter();
         let voters_down = down.clone().filter(|id| self.voters().contains(id));
         if self.voters().len().saturating_sub(voters_down.count()) < self.quorum() {
+            let down = down.filter(|id| self.regions().is_none_or(|it| !it.standbys.contains(id)));
             let problem = node_list(down).map(|nodes| {
+                if let Some(region) = self.answering_standby_region() {
+                    return Severity::Alarm.problem(
+                        format!("no quorum without {nodes}"),
+                        "Start the missing nodes, or check the network. If their region is lost",
+                        format!("quorate failover {region} --dry-run"),
+                    );
+                }
                 Severity::Alarm.problem(
                     format!("no quorum without {nodes}"),
                     "Start the missing nodes, or check the network and the certificates. Only if \

@@ -47,7 +47,9 @@ impl NeededSnapshot {
 
     /// Returns true if a snapshot that ends with this entry suffices.
     pub fn is_met_by(self, term: u64, index: u64) -> bool {
-        index >= self.index || term > self.term
+        // The upper half of a term counts failovers. An earlier half may be that of an abandoned branch.
+        let is_abandoned = self.term != u64::MAX && term >> u32::BITS < self.term >> u32::BITS;
+        (index >= self.index && !is_abandoned) || term > self.term
     }
 
     fn of(log: &GroupIndex) -> NeededSnapshot {

@@ -130,6 +130,10 @@ impl Focus {
                     RarePath(Point::ResignUnasked),
                 ],
             ),
+            Canary::StandbyHoldsLease | Canary::DemotionEndsBound => {
+                Focus::new(10, &[Leases(true)])
+            }
+            _ if canary.row() == 102 => Focus::new(10, &[]),
             _ if canary.row() == 101 => Focus::of_spilling(canary),
             _ if matches!(canary.row(), 98..=100) => Focus::of_distance(canary),
             Canary::LowerTermLeaderIgnored | Canary::LiveLeaderDeposed => {

@@ -70,6 +70,12 @@ fn summary(profile: Profile) -> &'static str {
         Profile::SpillShards => "the faults of shards, and spilling in every run",
         Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
         Profile::Shards => "shards that come and go, while links, nodes and whole shards fail",
+        Profile::Switchover => {
+            "two regions that switch over; faults of the network and of processes"
+        }
+        Profile::Failover => {
+            "the same faults, while one region is cut off and the other fails over"
+        }
         Profile::Slow => "links that stay narrow, disks that stay slow, and large values",
         Profile::SlowShards => "the same between two shards; --duration has no effect",
         Profile::ManyShards => {

@@ -10,6 +10,8 @@
 
 #[cfg(feature = "world")]
 pub mod archive;
+#[cfg(feature = "world")]
+pub mod branches;
 pub mod deliveries;
 #[cfg(feature = "world")]
 pub mod duties;

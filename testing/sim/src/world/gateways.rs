@@ -223,6 +223,9 @@ impl World {
     /// Carries out the client outputs of a node's turn.
     pub(super) fn carry_out_for_clients(&mut self, node: usize, output: &mut Output) {
         for mut witness in output.witnesses.drain(..) {
+            if let Some(branches) = &mut self.branches {
+                branches.note_position(self.nodes[node].id, witness.client, witness.index);
+            }
             witness.index = self.judged_index(node, witness.index);
             if let Some(client) = self.client_at(node, witness.client) {
                 self.connections[client].witnesses.push(witness);

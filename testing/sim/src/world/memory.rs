@@ -37,6 +37,7 @@ impl World {
     pub(super) fn memory_sample(&self, node: usize) -> Option<MemorySample> {
         let measures = self.swarm.is_on(FaultClass::MemoryShort)
             || self.swarm.shard.is_some()
+            || self.swarm.has_regions
             || self.swarm.spill.is_some();
         let group = self.nodes[node]
             .process

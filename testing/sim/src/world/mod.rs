@@ -28,6 +28,7 @@
 //! | `nemesis` | faults, and their ends |
 //! | `phases`, `stable_leader`, `order`, `readiness` | healing, and what must follow |
 //! | `slowness` | runs whose links stay narrow and whose disks stay slow |
+//! | `regions` | standbys, switchovers and failovers |
 //! | `watch` | facts for the judges, and the trace |
 //! | `shards` | several worlds as the shards of one cluster |
 
@@ -52,6 +53,7 @@ mod placement;
 mod process;
 mod queue;
 mod readiness;
+mod regions;
 mod repairs;
 mod searches;
 mod shards;
@@ -69,6 +71,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::clients::{Action, Clients, Scene};
 use crate::history::History;
+use crate::judges::branches::Branches;
 use crate::judges::outcomes::Outcomes;
 use crate::judges::witness::Excuses;
 use crate::judges::{Judges, Shadow, Violation};
@@ -109,6 +112,8 @@ struct World {
     excuses: Excuses,
     outcomes: Outcomes,
     judges: Judges,
+    /// Takes the place of those judges once the log may have two branches.
+    branches: Option<Box<Branches>>,
     report: RunReport,
     trace: Vec<TraceEvent>,
     /// Faults that last, by number, until they are undone.
@@ -249,6 +254,7 @@ impl World {
             excuses: Excuses::default(),
             outcomes: Outcomes::default(),
             judges: Judges::default(),
+            branches: None,
             trace: Vec::new(),
             faults: Vec::new(),
             is_healing: false,
@@ -263,6 +269,9 @@ impl World {
         self.begin();
         if self.options.profile == crate::profile::Profile::Slow {
             return self.live_slowly();
+        }
+        if self.swarm.has_regions {
+            return self.live_in_regions();
         }
         self.with_clients(|clients, scene| clients.begin(scene));
         self.run_until(self.options.duration_us);

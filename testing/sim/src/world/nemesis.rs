@@ -415,7 +415,9 @@ impl World {
             F::TornWrite => self.kill(node, Crash::Torn),
             F::Pause => {
                 let lasts_us = self.lasts_us(class, 1_000, 2_000_000);
-                self.nodes[node].paused_until_us = self.now_us + lasts_us;
+                // A longer pause goes on, because the next tick already waits for its end.
+                let until_us = &mut self.nodes[node].paused_until_us;
+                *until_us = (*until_us).max(self.now_us + lasts_us);
                 self.undo_later(lasts_us, Undo::Resume(node));
                 if self.swarm.lease_ms > 0 && self.below(class, 2) == 1 {
                     self.pause_inside_turn(node);

@@ -327,6 +327,7 @@ impl Node {
         if (replica.config().node.0 + replica.config().incarnation).is_multiple_of(2) {
             replica.set_drain_times(super::process::DRAIN_TIMES);
         }
+        replica.recover_regions(swarm.region(id), &storage::memberships(group));
         replica.log_recovered(group.map_or(&[], |group| &group.places));
         self.receipt
             .take_if(|(directory, _)| *directory != run.directory);

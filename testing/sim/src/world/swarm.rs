@@ -51,6 +51,8 @@ pub(super) struct Swarm {
     /// True if some processes start with another value.
     pub(super) switches_leases: bool,
     pub(super) has_zones: bool,
+    /// True if the first members are in the east, and all others in the west.
+    pub(super) has_regions: bool,
     /// Two bits of `leader-priority` for each node, which repeat after four nodes.
     pub(super) priorities: u64,
     pub(super) batch_bytes_max: usize,
@@ -132,6 +134,7 @@ impl Swarm {
             },
             switches_leases: pick(57, &[0, 1]) == 1,
             has_zones: pick(58, &[0, 1]) == 1,
+            has_regions: false,
             priorities: pick(
                 63,
                 &[0, 0, 0, 0, 0, 0, 0b1110_0100, 0b0001_1011, 0b0101_0000],
@@ -214,6 +217,9 @@ impl Swarm {
         swarm.archive = ArchiveOptions::draw(profile, &mut swarm.rates, tape);
         if !profile.has_shards() && spill::is_drawn(profile, tape) {
             swarm.draw_spilling(tape);
+        }
+        if matches!(profile, Profile::Switchover | Profile::Failover) {
+            swarm.fit_regions();
         }
         if profile == Profile::Slow {
             swarm.fit_slowness();

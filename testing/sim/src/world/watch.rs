@@ -22,6 +22,11 @@ impl World {
         {
             return;
         }
+        if let Some(branches) = &mut self.branches {
+            let result = branches.see(fact);
+            self.judged(result);
+            return;
+        }
         self.shadow.take(fact);
         if self.is_judged()
             && let Err(violation) = self.judges.see(fact, &self.shadow)
@@ -32,7 +37,7 @@ impl World {
 
     /// Returns true if the judges of single steps can follow this world.
     pub(super) fn is_judged(&self) -> bool {
-        self.swarm.shard.is_none_or(|shard| !shard.is_restored)
+        self.swarm.shard.is_none_or(|shard| !shard.is_restored) && self.branches.is_none()
     }
 
     pub(super) fn show_begin(&mut self) {

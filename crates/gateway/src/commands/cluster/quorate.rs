@@ -81,6 +81,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "id",
         )
         .session(&deferred(change_members)),
+    super::region::REGION,
     deferred_row(757, "remove-node", -3, "7.0.0")
         .like(Equivalent::ChangeNode)
         .docs(

@@ -104,7 +104,7 @@ pub(super) fn own_shard_name(node: &Node) -> String {
 
 /// Shows an unsharded cluster. Without a leader, the slots stay with the last one.
 fn only_shard<'a>(node: &'a Node<'_>, client: ClientId) -> Shard<'a> {
-    let nodes = node.group.members().iter().map(|(id, member)| {
+    let nodes = node.group.listed_members().map(|(id, member)| {
         let (host, port) = same_port(node, client, *id);
         let listed = Listed {
             name: node_name(node, *id),

@@ -14,7 +14,9 @@ use super::{client_kill, client_list, other_nodes, subscriber_counts};
 pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
     let (gateway, members) = (&mut *node.gateway, node.group.members());
     let may_answer = |peer: &Peer| match peer {
-        Peer::Member(id) => members.get(id).is_some_and(|it| it.connected),
+        Peer::Member(id) => {
+            members.get(id).is_some_and(|it| it.connected) && node.group.is_listed(*id)
+        }
         Peer::Far(..) => true,
     };
     let now_us = gateway.now.mono_us;

@@ -14,6 +14,7 @@ use super::activity::{AttachedReport, FeedReport, FlushReport, PauseReport, Sour
 use crate::accounts::MemoryReport;
 use crate::commands::facts::{client_addr, is_plain, mode, redis_version, uptime_seconds};
 use crate::commands::reply::Fields;
+use crate::commands::{RegionReport, StandbyReport};
 use crate::node::{Gateway, Node};
 use crate::record;
 use crate::report::{numbered, written};
@@ -150,6 +151,13 @@ record! {
     #[doc(hidden)]
     "needs_plain_mode" pub misled_library: Option<String> =
         node.gateway.misled_library.filter(|_| !is_plain(node, false)).map(Into::into);
+    /// `None` without regions.
+    #[doc(hidden)]
+    "region" pub region: Option<RegionReport> =
+        node.group.has_regions().then(|| RegionReport::of(node.group, node.gateway.config.node));
+    /// Only a leader with standbys has it.
+    #[doc(hidden)]
+    "standby" pub standby: Option<StandbyReport> = node.group.standby_lag().map(StandbyReport::of);
     /// The latest flushes, oldest first.
     "flush_" pub flushes: BTreeMap<u64, FlushReport> = numbered(node.group.store().flushes().map(FlushReport::of));
     /// The busiest prefixes of borrowed keys. Only a client that may list all keys gets them.
@@ -195,6 +203,8 @@ record! {
     "intent" pub intent: String = describe_intent(member.intent);
     /// `None` if it has no zone, and until it has been heard.
     "zone" pub zone: Option<String> = Some(node.group.zone(id)).filter(|it| !it.is_empty()).map(Into::into);
+    #[doc(hidden)]
+    "region" pub region: Option<String> = Some(node.group.region(id)).filter(|it| !it.is_empty()).map(Into::into);
     /// `None` if it is 0, and until the member has been heard.
     #[doc(hidden)]
     "priority" pub leader_priority: Option<u64> = Some(node.group.leader_priority(id).into()).filter(|it| *it > 0);
@@ -256,7 +266,10 @@ fn stalled(group: &Group) -> BTreeSet<u64> {
 }
 
 fn late(group: &Group) -> Vec<(u64, u64)> {
-    let connected = group.members().iter().filter(|(_, it)| it.connected);
+    let connected = group
+        .members()
+        .iter()
+        .filter(|(id, it)| it.connected && !group.is_left_behind(**id));
     let delays = connected.map(|(id, _)| (id.0, group.copy_delay_us(*id) / 1_000));
     delays.filter(|(_, ms)| *ms >= LATE_MS).collect()
 }

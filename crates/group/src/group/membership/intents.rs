@@ -28,7 +28,9 @@ impl Group {
             return;
         }
         for (id, intent) in intents {
-            if matches!(intent, Intent::Vote | Intent::Replace(_)) && !self.holds_membership(id) {
+            if matches!(intent, Intent::Vote | Intent::Replace(_))
+                && !(self.holds_membership(id) && self.may_promote(id))
+            {
                 continue;
             }
             if intent == Intent::Leave && self.awaits_drain(id) {
@@ -99,7 +101,7 @@ impl Group {
 
     /// Returns true if a learner holds any of the log. A new learner counts as alive at first and
     /// may lag only slightly. This check prevents its promotion before it has started.
-    pub(super) fn was_heard(&self, id: NodeId) -> bool {
+    pub(in crate::group) fn was_heard(&self, id: NodeId) -> bool {
         let member = self.members.get(&id);
         member.is_some_and(|member| member.matched > 0)
     }

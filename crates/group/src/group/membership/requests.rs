@@ -79,6 +79,12 @@ impl Group {
             let next_id = self.roster().next_id;
             return Err(unknown_id(self, to, next_id));
         }
+        if self.is_standby(to) {
+            return Err(format!(
+                "ERR node {} is a standby: only a voter can lead; `quorate switchover` moves the votes",
+                to.0
+            ));
+        }
         if !conf.is_voter(to) {
             return Err(format!(
                 "ERR node {} is a learner: only a voter can lead; QUORATE PROMOTE {} makes it one",
@@ -116,12 +122,7 @@ impl Group {
         {
             return Ok(Begun::Already(Answer::Joined(id)));
         }
-        if !self.is_settled() {
-            return Err(
-                "ERR a change of members is under way, nothing was changed: try again when it is done"
-                    .to_owned(),
-            );
-        }
+        self.must_be_settled()?;
         match request {
             MemberChange::Add { .. } => self.begin_add(request),
             MemberChange::Remove { id, force } => self.begin_remove(*id, *force),
@@ -283,6 +284,12 @@ impl Group {
                 id.0
             ));
         }
+        if self.is_standby(id) {
+            return Err(format!(
+                "ERR node {} is a standby, nothing was changed: `quorate switchover` gives its region the votes",
+                id.0
+            ));
+        }
         if !self.was_heard(id) {
             return Err(format!(
                 "ERR node {} was not heard from yet, nothing was changed: start it first, and wait until \
@@ -296,6 +303,14 @@ impl Group {
         };
         let entry = self.propose_change(change, &roster)?;
         Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done))
+    }
+
+    pub(in crate::group) fn must_be_settled(&self) -> Result<(), String> {
+        let refusal =
+            "ERR a change of members is under way, nothing was changed: try again when it is done";
+        self.is_settled()
+            .then_some(())
+            .ok_or_else(|| refusal.to_owned())
     }
 
     fn must_be_member(&self, id: NodeId, roster: &Roster) -> Result<(), String> {
@@ -345,7 +360,7 @@ impl Group {
 
     /// Returns true if a member is connected and recently heard from. Only meaningful on the
     /// leader.
-    fn is_alive(&self, id: NodeId) -> bool {
+    pub(in crate::group) fn is_alive(&self, id: NodeId) -> bool {
         let member = self.members.get(&id);
         let is_there = member.is_some_and(|member| member.connected && member.is_alive);
         is_there || id == self.config.node

@@ -38,10 +38,7 @@ impl Group {
         else {
             return 0;
         };
-        let smallest = self
-            .memories
-            .sizes
-            .smallest(|id| self.members.contains_key(id));
+        let smallest = self.memories.sizes.smallest(|id| self.is_limiting(*id));
         let is_smallest = smallest.is_none_or(|bytes| bytes >= sample.total_bytes);
         if baled_bytes == 0 && is_smallest {
             return 0;

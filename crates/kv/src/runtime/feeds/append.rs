@@ -3,7 +3,7 @@
 use shards::feeds::Role;
 use smallvec::SmallVec;
 
-use super::outbox::append_merged;
+use super::outbox::{append_merged, gap_fields};
 use super::pressure::{displaces_entries, displacing_bytes_max, entry_bytes};
 use super::stage::{After, Copied, ENTRY_STEPS, Staged};
 use super::{Feed, members};
@@ -71,6 +71,26 @@ impl Effects for Listed<'_> {
 #[inline]
 pub(crate) fn append(state: &mut State, effects: &mut dyn Effects, may_pause: bool) -> bool {
     !state.feeds.has_staged() || state.unit.is_open() || append_staged(state, effects, may_pause)
+}
+
+/// Tells the readers of all feeds that they may have seen changes which this log lacks.
+pub(crate) fn append_gap(state: &mut State) {
+    let (list, position) = (
+        std::mem::take(&mut state.feeds.list),
+        state.applied().to_string(),
+    );
+    let fields = gap_fields(position.as_bytes(), b"1");
+    for feed in &list {
+        match feed.merged {
+            Some(_) => append_merged(state, feed, &fields, false),
+            None => append_to_stream(state, feed, &fields, false, true),
+        }
+        state
+            .waits
+            .note_feed_change(feed.definition.database, &feed.name);
+    }
+    state.feeds.list = list;
+    state.release_changes();
 }
 
 #[inline(never)]

@@ -34,7 +34,7 @@ use crate::data::Key;
 use crate::system::{FeedDefinition, System, tables};
 
 pub(super) use self::append::Listed;
-pub(crate) use self::append::{append, feed_bytes_max};
+pub(crate) use self::append::{append, append_gap, feed_bytes_max};
 pub use self::guard::FEED_REFUSAL;
 pub(super) use self::guard::{end_flush, record_results, refusal, streams, unswap};
 pub(crate) use self::merged::{hand_marks_over, hand_over, take_over};

@@ -80,7 +80,7 @@ impl Store {
         self.state.shards()
     }
 
-    /// Closes a shard whose state founds a new group, outside of any log. See [`shards::State::close`].
+    /// Closes a shard whose state founds a new group or era, outside of any batch. See [`shards::State::close`].
     pub fn close_shard(&mut self) {
         // The record gets the entry's last version. A replay and a snapshot have counted its writes differently.
         self.state.count_operations(1 << VERSION_OPERATION_BITS);

@@ -177,7 +177,7 @@ impl World {
     }
 
     /// Fails the run on a violation.
-    fn judged<T>(&mut self, result: Result<T, Violation>) -> Option<T> {
+    pub(super) fn judged<T>(&mut self, result: Result<T, Violation>) -> Option<T> {
         result.map_err(|violation| self.fail(violation)).ok()
     }
 }

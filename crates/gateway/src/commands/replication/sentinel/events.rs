@@ -75,7 +75,7 @@ fn announce_replicas(node: &mut Node, master: NodeId) {
     let members = node.group.members();
     (node.gateway.watchers.masters.down).retain(|id| members.contains_key(id) && *id != master);
     for (&id, _) in members.iter().filter(|(_, it)| !it.client_addr.is_empty()) {
-        let is_up = serves_clients(node, id);
+        let is_up = serves_clients(node, id) && node.group.is_listed(id);
         let down = &mut node.gateway.watchers.masters.down;
         let channel = match is_up {
             true if down.remove(&id) => "-sdown",

@@ -143,7 +143,7 @@ pub(super) fn replicas(node: &Node, client: ClientId) -> Vec<Instance> {
     }
     let master = slot_owner(node);
     let (master_host, master_port) = endpoint(node, client, master);
-    let members = node.group.members().iter();
+    let members = node.group.listed_members();
     let followers = members.filter(|(id, member)| **id != master && !member.client_addr.is_empty());
     let describe = |(&id, member): (&NodeId, &group::Member)| {
         let down_ms = down_ms(node, Kind::Replica, id);

@@ -1,0 +1,107 @@
+//! The tools for a standby region.
+
+pub(crate) mod failover;
+pub(crate) mod rejoin;
+pub(crate) mod switchover;
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use replica::internal::{RegionReport, parse_report};
+use server::{config::Address, status::NodeInfo};
+
+use crate::{
+    admin::Admin, client::Connection, failure::Failure, login::Login, progress::Progress, status,
+};
+
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A node that catches up takes its `request-timeout` to say so.
+const STEP_TIMEOUT: Duration = Duration::from_secs(6);
+
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// The time in which a new leader records the regions of the members.
+const RECORDING_TIME: Duration = Duration::from_secs(3);
+
+/// Refuses a node whose region the cluster would not record. It would get a vote, however far away it is.
+pub(crate) fn check_join(admin: &mut Admin, region: &str) -> Result<(), Failure> {
+    let (mut leader, mut waiting) = (leader_of(admin)?, Waiting::new(RECORDING_TIME));
+    while let Some(id) = leader
+        .voters
+        .iter()
+        .find(|id| leader.region_of(**id).is_none())
+    {
+        if leader
+            .voters
+            .iter()
+            .any(|id| leader.region_of(*id) == Some(region))
+            || leader.region().is_some_and(|it| it.configured == region)
+        {
+            return Ok(());
+        }
+        if !waiting.pause("waiting for the regions of the voters") {
+            return Err(Failure::usage(format!(
+                "this node has the region {region}, but node {id} has none in force, so nothing was changed: first set \
+                 region on all members, and run `quorate finish-upgrade` if the feature level is below {}",
+                levels::REGIONS
+            )));
+        }
+        leader = leader_of(admin)?;
+    }
+    let known = BTreeSet::from_iter(leader.members.keys().filter_map(|id| leader.region_of(*id)));
+    match Vec::from_iter(&known)[..] {
+        [one, other] if !known.contains(region) => Err(Failure::usage(format!(
+            "the cluster has the regions {one} and {other}, and allows no third, so nothing was changed: correct the setting region"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a voter of unknown place beside standbys. The join itself reports a seed that does not answer.
+pub(crate) fn check_join_without_region(admin: &Admin) -> Result<(), Failure> {
+    let seed = status::ask(admin.seed(), admin.login(), NODE_TIMEOUT).ok();
+    match seed.as_ref().and_then(NodeInfo::region) {
+        Some(it) if !it.standbys.is_empty() => Err(Failure::usage(
+            "the cluster has a standby region, so this node needs the setting region; nothing was changed",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn leader_of(admin: &mut Admin) -> Result<NodeInfo, Failure> {
+    admin.members()?;
+    status::ask(admin.seed(), admin.login(), NODE_TIMEOUT).map_err(Failure::running)
+}
+
+/// Sends `QUORATE REGION` with these words to one node, once.
+fn step(address: &Address, login: &Login, words: &str) -> Result<RegionReport, String> {
+    let request = Vec::from_iter(["QUORATE", "REGION"].into_iter().chain(words.split(' ')));
+    let connection = Connection::open(address, login, NODE_TIMEOUT);
+    let reply = connection.and_then(|mut it| it.call(&request, STEP_TIMEOUT));
+    parse_report(&reply.map_err(|error| error.to_string())?)
+}
+
+/// The time that a tool may still wait.
+pub(crate) struct Waiting {
+    started: Instant,
+    patience: Duration,
+    progress: Progress,
+}
+
+impl Waiting {
+    fn new(patience: Duration) -> Waiting {
+        Waiting {
+            started: Instant::now(),
+            patience,
+            progress: Progress::new(),
+        }
+    }
+
+    /// Waits for a moment. Returns false if the time is up.
+    pub(crate) fn pause(&mut self, what: &str) -> bool {
+        self.progress.show(|| what.to_owned());
+        std::thread::sleep(PAUSE);
+        self.started.elapsed() < self.patience
+    }
+}

@@ -1,0 +1,188 @@
+//! `quorate failover`: finds the nodes of a region, and runs [`fail_over`] on them.
+
+mod shards;
+
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
+
+use clap::Args;
+use replica::internal::{
+    Failover, FailoverError, Region, RegionReport, fail_over, rehearse_failover,
+};
+use serde_json::json;
+use server::config::{Address, value::Value as _};
+use server::inspect::time_text;
+
+use super::{NODE_TIMEOUT, Waiting, step};
+use crate::{failure::Failure, login::Login, outcome::Format, status, target::ClusterArguments};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "--cluster must name a node of the region, and a majority of the region must run. Stop the clients of \
+    the other region yourself: it takes writes until it reaches this one, and those are lost. With shards, \
+    --cluster must name such a node of each shard."
+)]
+pub(crate) struct Arguments {
+    /// The region that goes on.
+    region: String,
+    /// Only say what a failover would keep now. The exit code is 0 if enough standbys answer.
+    #[arg(long)]
+    dry_run: bool,
+    /// Accept the loss of the writes that have not reached the region.
+    #[arg(long)]
+    yes: bool,
+    /// With shards, also accept that each keeps another moment, which can tear a write across shards.
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Give up waiting for the nodes after this time.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = Duration::parse)]
+    timeout: Duration,
+    #[command(flatten)]
+    format: Format,
+}
+
+struct Nodes {
+    addresses: BTreeMap<u64, Option<Address>>,
+    login: Login,
+    waiting: Waiting,
+}
+
+impl Region for Nodes {
+    fn ids(&self) -> Vec<u64> {
+        self.addresses.keys().copied().collect()
+    }
+
+    fn ask(&mut self, id: u64, words: &str) -> Result<RegionReport, String> {
+        let address = self.addresses.get(&id).and_then(Option::as_ref);
+        step(
+            address.ok_or("its address is unknown, so start it")?,
+            &self.login,
+            words,
+        )
+    }
+
+    fn pause(&mut self) -> bool {
+        self.waiting
+            .pause("waiting for the disks and the election of the region")
+    }
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    if !arguments.dry_run && !arguments.yes {
+        return Err(Failure::usage(
+            "a failover can lose acknowledged writes, so it needs --yes; --dry-run says what it would keep",
+        ));
+    }
+    let (seeds, login) = arguments.cluster.resolve()?;
+    if let Some(shards) = shards::find(&seeds, &login) {
+        return shards.fail_over(arguments, &login);
+    }
+    let failover = take_over(arguments, &seeds, &login, arguments.dry_run)?;
+    arguments
+        .format
+        .print(text_of(arguments, failover), json_of(arguments, failover))
+}
+
+/// Fails one group over, or rehearses that.
+fn take_over(
+    arguments: &Arguments,
+    seeds: &[Address],
+    login: &Login,
+    is_rehearsal: bool,
+) -> Result<Failover, Failure> {
+    let mut nodes = Nodes {
+        addresses: find_nodes(&arguments.region, seeds, login)?,
+        login: login.clone(),
+        waiting: Waiting::new(arguments.timeout),
+    };
+    let outcome = match is_rehearsal {
+        true => rehearse_failover(&mut nodes),
+        false => fail_over(&mut nodes),
+    };
+    outcome.map_err(|error| match error {
+        FailoverError::Refused(reason) => Failure::running(format!("{reason}; nothing was changed")),
+        FailoverError::Unfinished(reason) => Failure::running(format!(
+            "{reason}; nodes may have stopped following, so repeat this command to finish the failover"
+        )),
+    })
+}
+
+fn json_of(arguments: &Arguments, failover: Failover) -> serde_json::Value {
+    json!({
+        "region": arguments.region,
+        "changed": !arguments.dry_run && !failover.was_active && failover.old_leader.is_none(),
+        "kept_index": failover.kept.map(|it| it.0),
+        "kept_time_ms": failover.kept.map(|it| it.1),
+        "failures_tolerated": failover.failures_tolerated,
+        "old_leader": failover.old_leader,
+    })
+}
+
+/// Returns the client addresses of the region's members. It asks nobody but the seeds, because the others may be lost.
+fn find_nodes(
+    region: &str,
+    seeds: &[Address],
+    login: &Login,
+) -> Result<BTreeMap<u64, Option<Address>>, Failure> {
+    let (mut addresses, mut problem) = (BTreeMap::new(), String::new());
+    for seed in seeds {
+        match status::ask(seed, login, NODE_TIMEOUT) {
+            Ok(node) if node.region_of(node.id) == Some(region) => {
+                for (id, member) in node
+                    .members
+                    .iter()
+                    .filter(|(id, _)| node.region_of(**id) == Some(region))
+                {
+                    let known: &mut Option<Address> = addresses.entry(*id).or_default();
+                    *known = known.take().or(member.address.clone());
+                }
+                addresses.insert(node.id, Some(seed.clone()));
+            }
+            Ok(node) if node.region().is_some_and(|it| it.configured == region) => {
+                problem = format!(
+                    "{seed} is still catching up, so name another node of {region} with --cluster"
+                );
+            }
+            Ok(_) => {
+                problem = format!(
+                    "{seed} is not in the region {region}, so name one of its nodes with --cluster"
+                )
+            }
+            Err(error) => problem = error.to_string(),
+        }
+    }
+    match addresses.is_empty() {
+        true => Err(Failure::running(format!("{problem}; nothing was changed"))),
+        false => Ok(addresses),
+    }
+}
+
+fn text_of(arguments: &Arguments, failover: Failover) -> String {
+    if let Some(id) = failover.old_leader.filter(|_| !arguments.dry_run) {
+        return format!(
+            "Node {id} still leads, so its region keeps the votes until `quorate switchover`."
+        );
+    }
+    let (state, keeps) = match (failover.was_active, arguments.dry_run) {
+        (true, _) => ("already has the votes", "The last failover kept"),
+        (false, true) => ("can take over", "It would keep"),
+        (false, false) => ("has taken over", "It has kept"),
+    };
+    let (region, count) = (&arguments.region, failover.failures_tolerated);
+    let mut lines = vec![format!(
+        "The region {region} {state}, and {count} more of its nodes may fail."
+    )];
+    lines.extend(failover.kept.map(|(index, time_ms)| {
+        format!(
+            "{keeps} the log up to entry {index}, of {}. Writes after this time may be lost.",
+            time_text(time_ms)
+        )
+    }));
+    lines.extend(
+        failover
+            .old_leader
+            .map(|id| format!("Node {id} still leads, so a failover would be refused now.")),
+    );
+    lines.join("\n")
+}

@@ -1,0 +1,166 @@
+//! `quorate rejoin`: replaces superseded nodes with new members on the same machines.
+//!
+//! The tool asks for the new ids itself, so the nodes need no credentials.
+
+use std::{path::PathBuf, process::ExitCode, time::Duration};
+
+use clap::Args;
+use replica::internal::RegionRole;
+use serde_json::json;
+use server::{config::Address, status::NodeInfo};
+use wal::Charter;
+
+use super::{NODE_TIMEOUT, Waiting, leader_of, step};
+use crate::{
+    admin::Admin,
+    failure::Failure,
+    join,
+    login::{Login, read_password},
+    outcome::Format,
+    status,
+    target::ClusterArguments,
+};
+
+/// The token of a join is this plus the old id, so a repetition gets the same new id.
+const TOKEN_BASE: u64 = u64::from_be_bytes(*b"rejoin\0\0");
+
+const RESTART_TIME: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "--cluster must name a node of the region that serves. Each node moves its data into the folder \
+    superseded-ID of its data directory, restarts itself under a new id, and copies all data again."
+)]
+pub(crate) struct Arguments {
+    /// The client addresses of superseded or sealed nodes.
+    #[arg(required = true, value_name = "HOST:PORT")]
+    nodes: Vec<Address>,
+    /// Confirm that these nodes start over.
+    #[arg(long, required = true)]
+    yes: bool,
+    /// File with the password that these nodes still have, if it has changed since the failover.
+    #[arg(long, value_name = "FILE")]
+    old_pass_file: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let (seeds, login) = arguments.cluster.resolve()?;
+    let mut old_login = login.clone();
+    if let Some(path) = &arguments.old_pass_file {
+        old_login.set_password_line(read_password("--old-pass-file", path)?.as_bytes());
+    }
+    let mut admin = Admin::new(seeds, login);
+    let leader = leader_of(&mut admin)?;
+    let mut nodes = Vec::new();
+    for address in &arguments.nodes {
+        let unchanged = |reason: String| Failure::running(format!("{reason}; nothing was changed"));
+        let node = look(address, &old_login, &admin).map_err(|reason| {
+            match reason.contains("WRONGPASS") {
+                true => unchanged(format!(
+                    "{reason}; if the password has changed since the failover, add --old-pass-file"
+                )),
+                false => unchanged(reason),
+            }
+        })?;
+        let is_due =
+            must_rejoin(&node, &leader).map_err(|it| unchanged(format!("{address} {it}")))?;
+        nodes.push((address, node, is_due));
+    }
+    let (mut lines, mut list) = (Vec::new(), Vec::new());
+    for (address, node, is_due) in nodes {
+        let unfinished =
+            |reason| format!("{address} has not rejoined: {reason}; repeat this command");
+        let (old, mut new) = (node.id, node.id);
+        if is_due {
+            new = rejoin(&mut admin, address, &node, &old_login)
+                .map_err(|it| Failure::Running(unfinished(it.into_line())))?;
+            lines.push(format!(
+                "{address} is now node {new}, and catches up; its old data is in superseded-{old}"
+            ));
+        } else {
+            lines.push(format!("{address} already follows as node {new}"));
+        }
+        list.push(json!({"address": address.to_string(), "node": new, "changed": is_due}));
+    }
+    arguments
+        .format
+        .print(lines.join("\n"), json!({"nodes": list}))
+}
+
+/// Asks a node that may have got the cluster's users by now.
+fn look(address: &Address, old_login: &Login, admin: &Admin) -> Result<NodeInfo, String> {
+    let ask = |login| status::ask(address, login, NODE_TIMEOUT).map_err(|it| it.to_string());
+    ask(old_login).or_else(|reason| ask(admin.login()).or(Err(reason)))
+}
+
+/// Returns false if the node is a learner of this leader already.
+fn must_rejoin(node: &NodeInfo, leader: &NodeInfo) -> Result<bool, &'static str> {
+    let (Some(own), Some(leading)) = (node.region(), leader.region()) else {
+        return Err("or the cluster has no region");
+    };
+    match own.role {
+        _ if !node.shares_history(leader) => Err("belongs to another cluster"),
+        RegionRole::Superseded if leading.era < own.era => {
+            Err("knows a later failover than the nodes of --cluster")
+        }
+        RegionRole::Superseded | RegionRole::Sealed => Ok(true),
+        _ if leading.left_behind.contains(&node.id) => {
+            Err("has not heard of the failover: restore its link to the other region first")
+        }
+        _ if leader.voters.contains(&node.id) => {
+            Err("is a voter, and neither superseded nor sealed")
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Returns the node's new id.
+fn rejoin(
+    admin: &mut Admin,
+    address: &Address,
+    node: &NodeInfo,
+    old_login: &Login,
+) -> Result<u64, Failure> {
+    let members = admin.members()?;
+    let recorded = members.find(node.id).map(|it| &it.peer_addr);
+    let peer_addr = recorded
+        .or(node.members.get(&node.id).map(|it| &it.peer_addr))
+        .cloned()
+        .unwrap_or_default();
+    let (token, level) = (TOKEN_BASE.wrapping_add(node.id), node.known_feature_level());
+    let mut request = format!(
+        "QUORATE JOIN {peer_addr} {token:x} LEVELS {} {level}",
+        levels::REGIONS
+    );
+    if recorded.is_some() {
+        request += &format!(" REPLACE {}", node.id);
+    }
+    let reply = admin.ask(&Vec::from_iter(request.split(' ')), true)?;
+    let place = join::answered(&reply, Charter::default(), &peer_addr);
+    let place = place.ok_or_else(|| Failure::running("the leader's reply is no id"))?;
+    let others = place
+        .members
+        .iter()
+        .filter(|(id, _)| ![node.id, place.node].contains(id));
+    let others = String::from_iter(others.map(|(id, at)| format!(" {id} {at}")));
+    // The node may restart before its reply has left.
+    let told = step(
+        address,
+        old_login,
+        &format!("REJOIN {} {token}{others}", place.node),
+    );
+    let mut waiting = Waiting::new(RESTART_TIME);
+    while !look(address, old_login, admin).is_ok_and(|it| it.id == place.node) {
+        if !waiting.pause(&format!("waiting for the restart of {address}")) {
+            return Err(Failure::running(
+                told.err()
+                    .unwrap_or("it has not restarted, so read its log".to_owned()),
+            ));
+        }
+    }
+    Ok(place.node)
+}

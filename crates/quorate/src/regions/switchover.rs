@@ -1,0 +1,106 @@
+//! `quorate switchover`: moves the votes of each shard to a region.
+
+use std::{process::ExitCode, time::Duration};
+
+use clap::Args;
+use replica::internal::parse_report;
+use serde_json::json;
+use server::{
+    config::value::Value as _,
+    status::{Row, Status},
+};
+
+use super::Waiting;
+use crate::{
+    admin::Admin, failure::Failure, outcome::Format, status::survey, target::ClusterArguments,
+};
+
+const ELECTION_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Both regions must run. The old voters become the standbys, and keep their clients."
+)]
+pub(crate) struct Arguments {
+    /// The region that gets the votes.
+    region: String,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Give up waiting for a leader in that region after this time.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = Duration::parse)]
+    timeout: Duration,
+    #[command(flatten)]
+    format: Format,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let (seeds, login) = arguments.cluster.resolve()?;
+    let status = await_leader(|| survey(&seeds, &login), arguments.timeout)?;
+    let mut shards = Vec::new();
+    for (number, leader) in status.other_leaders() {
+        let unknown = |_| {
+            Failure::running(format!(
+                "shard {number} has no known leader; nothing was changed"
+            ))
+        };
+        shards.push(vec![leader.parse().map_err(unknown)?]);
+    }
+    shards.push(seeds);
+    let (region, count, mut is_changed) = (&arguments.region, shards.len(), false);
+    for (done, addresses) in shards.into_iter().enumerate() {
+        let mut admin = Admin::new(addresses, login.clone());
+        is_changed |= switch_over(&mut admin, region, arguments.timeout).map_err(|failure| match count {
+            1 => failure,
+            _ => Failure::Running(format!(
+                "{done} of {count} shards are in {region}, so repeat this command; in the shard of {}, {}",
+                admin.seed(),
+                failure.into_line()
+            )),
+        })?;
+    }
+    let text = match is_changed {
+        true => format!("{region} now has the votes; send your clients there"),
+        false => format!("{region} already has the votes"),
+    };
+    arguments
+        .format
+        .print(text, json!({"region": region, "changed": is_changed}))
+}
+
+fn await_leader(look: impl Fn() -> Vec<Row>, patience: Duration) -> Result<Status, Failure> {
+    let mut waiting = Waiting::new(patience.min(ELECTION_TIME));
+    loop {
+        let rows = look();
+        let is_unanswered = rows.iter().all(|it| it.node.is_err());
+        let status = Status::new(rows);
+        // The request itself explains a wrong address or login.
+        if status.is_healthy() || is_unanswered {
+            return Ok(status);
+        }
+        if !waiting.pause("waiting for a leader") {
+            return Err(Failure::running(format!(
+                "{}; nothing was changed; if the region of the voters is lost, use `quorate failover`",
+                status.sentence()
+            )));
+        }
+    }
+}
+
+/// Returns false if the group's leader was in the region already.
+fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bool, Failure> {
+    let (mut waiting, mut is_changed) = (Waiting::new(patience), false);
+    loop {
+        // A new leader may lack the change, so each one is asked for it.
+        let reply = admin.ask(&["QUORATE", "REGION", "SWITCHOVER", region], true)?;
+        let leader = parse_report(&reply).map_err(Failure::running)?;
+        if leader.name == region && leader.voters.is_subset(&leader.nodes) {
+            return Ok(is_changed);
+        }
+        is_changed = true;
+        if !waiting.pause("waiting for a leader in the new region") {
+            return Err(Failure::running(format!(
+                "no node of {region} leads yet, but the switchover may still end: see `quorate status`"
+            )));
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! The regions of a cluster, and the lag of its standbys.
+
+use replica::internal::{RegionReport, RegionRole, StandbyReport};
+use serde_json::{Value, json};
+
+use super::health::time_text;
+use super::problems::{Problem, Severity};
+use super::{NodeInfo, Row, Status, grouped, node_list};
+
+/// This limit equals that of the alert in packaging/monitoring.
+const LAG_MS_MAX: u64 = 10_000;
+
+#[doc(hidden)]
+impl NodeInfo {
+    /// Returns `None` if the node knows of no regions.
+    pub fn region(&self) -> Option<&RegionReport> {
+        self.status.region.as_ref()
+    }
+
+    /// Returns a member's region as this node's log has it.
+    pub fn region_of(&self, id: u64) -> Option<&str> {
+        self.status.members.get(&id)?.region.as_deref()
+    }
+
+    /// Returns true if both logs have the same beginning, or if one is still empty.
+    pub fn shares_history(&self, other: &NodeInfo) -> bool {
+        self.history() == other.history() || self.history().is_empty() || other.history().is_empty()
+    }
+
+    pub(super) fn has_role(&self, role: RegionRole) -> bool {
+        self.region().is_some_and(|it| it.role == role)
+    }
+}
+
+impl Status {
+    /// Returns the first reason why the standbys have not all applied the log up to `index`.
+    #[doc(hidden)]
+    pub fn standby_obstacle(&self, index: u64) -> Option<String> {
+        let (Some(regions), Some((_, report))) = (self.regions(), self.standby()) else {
+            return Some("there is no standby".to_owned());
+        };
+        let (up, all) = (report.nodes_up, regions.standbys.len() as u64);
+        let mut rows = self.rows.iter().filter(|row| self.is_standby(row));
+        (rows.find_map(|row| row.obstacle(index)))
+            .or_else(|| (up < all).then(|| format!("{up} of {all} standbys follow the leader")))
+            .or_else(|| self.changes().into_iter().next())
+    }
+
+    #[doc(hidden)]
+    pub fn is_standby(&self, row: &Row) -> bool {
+        (self.regions().zip(row.id)).is_some_and(|(it, id)| it.standbys.contains(&id))
+    }
+
+    pub(super) fn standby_line(&self) -> Option<String> {
+        let ((region, report), count) = (self.standby()?, self.regions()?.standbys.len());
+        if report.nodes_up == 0 {
+            return Some(format!("standby in {region}: 0 of {count} nodes follow"));
+        }
+        let (entries, time) = (grouped(report.lag_entries), time_text(report.lag_ms));
+        Some(format!(
+            "standby in {region}: {} of {count} nodes follow, {entries} entries and {time} behind",
+            report.nodes_up
+        ))
+    }
+
+    pub(super) fn add_regions(&self, document: &mut Value) {
+        document["region"] = self.regions().and_then(|it| it.active.clone()).into();
+        let standby = self.standby().map(|(region, it)| {
+            json!({"region": region, "nodes_up": it.nodes_up, "lag_entries": it.lag_entries, "lag_ms": it.lag_ms})
+        });
+        document["standby"] = standby.into();
+    }
+
+    pub(super) fn region_problems(&self) -> Vec<Problem> {
+        let those = |test: &dyn Fn(&RegionReport) -> bool| {
+            node_list(
+                self.nodes()
+                    .filter(|it| it.region().is_some_and(test))
+                    .map(|it| it.id),
+            )
+        };
+        let mut superseded = self
+            .regions()
+            .map(|it| it.left_behind.clone())
+            .unwrap_or_default();
+        superseded.extend(
+            self.nodes()
+                .filter(|it| it.has_role(RegionRole::Superseded))
+                .map(|it| it.id),
+        );
+        let lag = self
+            .standby()
+            .filter(|(_, it)| it.lag_ms >= LAG_MS_MAX && superseded.is_empty());
+        let alarm = |text, advice, command: &str| Severity::Alarm.problem(text, advice, command);
+        let (sealed_advice, sealed_command) = match self.is_healthy() {
+            true => (
+                "The cluster serves without these nodes. To take them back",
+                "quorate rejoin --help",
+            ),
+            false => (
+                "If the other region is still lost, repeat the failover",
+                "quorate failover --help",
+            ),
+        };
+        // A node that catches up does not know its own record yet.
+        let is_ignored = |it: &RegionReport| {
+            let recorded = self.authority().and_then(|node| node.region_of(it.node));
+            !it.configured.is_empty() && it.configured != recorded.unwrap_or(&it.name)
+        };
+        let problems = [
+            lag.map(|(region, it)| alarm(
+                format!("the standbys in {region} are {} behind, which a failover would lose", time_text(it.lag_ms)),
+                "Check those nodes and the link between the regions. Then",
+                "quorate status --wait standby",
+            )),
+            node_list(superseded.into_iter()).map(|nodes| alarm(
+                format!("a failover has superseded {nodes}"),
+                "Send clients to the new region. To take these nodes back when they run",
+                "quorate rejoin --help",
+            )),
+            those(&|it| it.role == RegionRole::Sealed).map(|nodes| alarm(
+                format!("an unfinished failover has sealed {nodes}"),
+                sealed_advice,
+                sealed_command,
+            )),
+            those(&|it| it.is_overfull).map(|nodes| alarm(
+                format!("lack of memory keeps {nodes} from following as a standby"),
+                "Give standbys as much memory as the voters have. Then",
+                "quorate status --wait standby",
+            )),
+            those(&is_ignored).map(|nodes| Severity::Warning.problem(
+                format!("the setting region is not in force on {nodes}"),
+                "It needs feature level 8, allows two regions, and cannot change while there are standbys. For the level",
+                "quorate finish-upgrade",
+            )),
+        ];
+        problems.into_iter().flatten().collect()
+    }
+
+    /// Returns a region whose standbys answer.
+    pub(super) fn answering_standby_region(&self) -> Option<&str> {
+        let standby = self.nodes().find(|it| it.has_role(RegionRole::Standby))?;
+        Some(&standby.region().filter(|it| it.obstacle.is_none())?.name)
+    }
+
+    pub(super) fn regions(&self) -> Option<&RegionReport> {
+        self.authority()?.region()
+    }
+
+    fn standby(&self) -> Option<(&str, StandbyReport)> {
+        let leader = self.leader_info()?;
+        let mut ids = leader.region()?.standbys.iter();
+        Some((
+            ids.find_map(|id| leader.region_of(*id))?,
+            leader.status.standby?,
+        ))
+    }
+}

@@ -1,0 +1,166 @@
+//! Judges a log that failovers divide into branches. The other judges know only one history.
+//!
+//! Each write appends its own number to one list, so its reply says where it must stand in the end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft::{EntryId, LogIndex, NodeId};
+use replica::{ClientId, Replica};
+
+use crate::judges::{Fact, Violation};
+
+#[derive(Debug, Default)]
+pub struct Branches {
+    /// The hash of the state after an index of an era.
+    states: BTreeMap<(u32, LogIndex), u64>,
+    /// The last entry after which each node's state was compared.
+    compared: BTreeMap<NodeId, EntryId>,
+    /// The latest era with a committed entry.
+    committed_era: u32,
+    /// The latest era for which each node has reported a durable seal.
+    seals: BTreeMap<NodeId, u32>,
+    /// The eras that an operator has asked each node for.
+    asked: BTreeSet<(NodeId, u32)>,
+    /// The nodes that have durably recorded that they are superseded, with their last kept entries.
+    superseded: BTreeMap<NodeId, LogIndex>,
+    /// The entry of each session's reply.
+    positions: BTreeMap<(NodeId, ClientId), LogIndex>,
+    acknowledged: Vec<Acknowledged>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Acknowledged {
+    number: u64,
+    /// The length of the list after it.
+    length: usize,
+    index: LogIndex,
+    /// The era of its gateway's committed log.
+    era: u32,
+}
+
+fn broken(property: &'static str, detail: String) -> Result<(), Violation> {
+    Err(Violation { property, detail })
+}
+
+impl Branches {
+    /// Checks a node after each of its steps.
+    ///
+    /// # Errors
+    /// If a property is broken.
+    pub fn see(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
+        let Fact::Stepped { node, replica, .. } = *fact else {
+            return Ok(());
+        };
+        let (raft, group) = (replica.raft(), replica.group());
+        let era = raft.term().era();
+        self.committed_era = self.committed_era.max(raft.committed().term.era());
+        if era > self.committed_era && !self.asked.contains(&(node, era)) {
+            return broken(
+                "eras",
+                format!("{node} has entered era {era} without a seal or a committed fork"),
+            );
+        }
+        if self.seals.get(&node).is_some_and(|sealed| era < *sealed) {
+            return broken(
+                "seals",
+                format!("{node} has forgotten its seal, and is in era {era}"),
+            );
+        }
+        match group.last_kept() {
+            Some(_) if era > self.committed_era => {
+                return broken(
+                    "eras",
+                    format!("{node} is superseded by a fork that is not committed"),
+                );
+            }
+            Some(kept) if raft.is_synced() => drop(self.superseded.insert(node, kept)),
+            None if self.superseded.contains_key(&node) => {
+                return broken(
+                    "superseded",
+                    format!("{node} has forgotten that it is superseded"),
+                );
+            }
+            _ => {}
+        }
+        self.compare_state(node, replica)
+    }
+
+    pub fn note_request(&mut self, node: NodeId, era: u32) {
+        self.asked.insert((node, era));
+    }
+
+    pub fn note_seal(&mut self, node: NodeId, era: u32) {
+        self.seals.insert(node, era);
+    }
+
+    pub fn note_position(&mut self, node: NodeId, session: ClientId, index: LogIndex) {
+        self.positions.insert((node, session), index);
+    }
+
+    /// Notes the reply to a write.
+    pub fn note_write(&mut self, gateway: &Replica, session: ClientId, number: u64, length: usize) {
+        self.acknowledged.push(Acknowledged {
+            number,
+            length,
+            index: self.positions[&(gateway.config().node, session)],
+            era: gateway.raft().committed().term.era(),
+        });
+    }
+
+    /// Checks the final list. A write may be lost only from the first era, and every superseded node must list it.
+    ///
+    /// # Errors
+    /// If a property is broken.
+    pub fn finish(&self, list: &[u64]) -> Result<(), Violation> {
+        if BTreeSet::from_iter(list).len() < list.len() {
+            broken(
+                "kept writes",
+                format!("a write took effect twice in {list:?}"),
+            )?;
+        }
+        let lost = self
+            .acknowledged
+            .iter()
+            .filter(|it| list.get(it.length - 1) != Some(&it.number));
+        for Acknowledged {
+            number, index, era, ..
+        } in lost
+        {
+            if *era > 0 || self.superseded.is_empty() {
+                broken(
+                    "kept writes",
+                    format!("write {number} in entry {index} is lost, but its node has gone on"),
+                )?;
+            }
+            if let Some((node, kept)) = self.superseded.iter().find(|(_, kept)| index <= *kept) {
+                broken(
+                    "listed writes",
+                    format!("entry {index} is lost, but {node} lists only those after {kept}"),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn compare_state(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
+        let last = replica.raft().committed();
+        let is_applied = replica.has_whole_state() && replica.raft().applied_index() == last.index;
+        // A fork may commit a stale entry, in whose place the earlier era has another.
+        let is_of_era = last.term.era() == replica.raft().term().era();
+        if is_applied && is_of_era && self.compared.insert(node, last) != Some(last) {
+            let hash = replica.state_hash();
+            if *self
+                .states
+                .entry((last.term.era(), last.index))
+                .or_insert(hash)
+                != hash
+            {
+                return broken(
+                    "one history",
+                    format!("{node} has a second state after {last}"),
+                );
+            }
+        }
+        Ok(())
+    }
+}
