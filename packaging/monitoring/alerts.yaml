@@ -68,6 +68,28 @@ groups:
           summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} has damaged data.
           first_command: quorate replace-node {{ $labels.node }}
 
+      - alert: QuorateStandbyBehind
+        expr: |
+          max by (cluster) (
+            (quorate_standby_lag_seconds >= 10)
+            * on (job, instance) group_left (cluster) quorate_node_info
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The standby region of {{ $labels.cluster }} is behind, so a failover would lose those writes.
+          first_command: quorate status
+
+      - alert: QuorateRegionStopped
+        expr: |
+          (quorate_region_stopped == 1)
+          * on (job, instance) group_left (cluster, node) quorate_node_info
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A failover has sealed or superseded node {{ $labels.node }} of {{ $labels.cluster }}.
+          first_command: quorate status
+
       - alert: QuorateSpillDisk
         expr: |
           (quorate_spill_disk_faulty == 1)

@@ -25,6 +25,7 @@ HEALTHY = {
     LAG: "3*", "archive_lag_target_seconds": "5*", "archive_failing": "0*", GAP: "0*", RESTORABLE: "1*",
     "shard_number": "1*", "shard_open": "1*", "shards_silent": "0*", "shards_pending": "0*", "slots_lacking": "0*",
     "shards_outdated": "0*", "shards_full": "0*", SPREAD: "0*", "shards_balanced": "1*",
+    "standby_lag_seconds": "0*", "region_stopped": "0*",
 }
 
 # The name, the minute of the check, the number of affected nodes, their series, the firing alerts.
@@ -47,6 +48,8 @@ CASES = [
     ("filling disk", 20, 1, {"disk_free_bytes": "1000-5*"}, ["DiskFull warning"]),
     ("slow disk", 15, 1, {f'{SYNCS} le="0.1"': "0+90*"}, ["SlowDisk warning"]),
     ("faulty spill disk", 2, 1, {"spill_disk_faulty": "1*"}, ["SpillDisk warning"]),
+    ("lagging standbys", 3, 1, {"standby_lag_seconds": "0+60*"}, ["StandbyBehind warning"]),
+    ("a superseded node", 2, 1, {"region_stopped": "1*"}, ["RegionStopped warning"]),
     ("rolling update", 12, 3, {"raft_leader_changes_total": "1 2 3 4*"}, []),
     ("flapping leader", 12, 3, {"raft_leader_changes_total": "1+1*"}, ["LeaderChanges warning"]),
     ("full memory", 2, 1, {"memory_full": "1*"}, ["MemoryFull critical"]),

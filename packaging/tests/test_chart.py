@@ -69,6 +69,16 @@ class Rendering(Case):
         self.assertIn("--max-entry-size=8388608", container["args"])
         self.assertIn({"name": "QUORATE_MAXMEMORY", "value": "6144MiB"}, container["env"])
 
+    def test_a_second_region_joins_and_never_founds(self) -> None:
+        values = {"region": "west", "join": "east.example:6379", "clusterName": "quorate.east", "advertiseDomain": "west.example"}
+        container = container_of(render(**values))
+        variables = {it["name"]: it.get("value") for it in container["env"]}
+        self.assertEqual(container["args"], ["serve", "--join=east.example:6379", "--region=west"])
+        self.assertNotIn("QUORATE_CLUSTER", variables)
+        self.assertEqual(variables["QUORATE_CLUSTER_NAME"], "quorate.east")
+        self.assertEqual(variables["QUORATE_ADVERTISE_PEER"], "$(POD_NAME).west.example:7379")
+        self.assertEqual(render(**dict.fromkeys(values)), render())
+
     def test_spilling_lifts_the_limit_of_the_data(self) -> None:
         container = container_of(render(spill={"enabled": True}))
         self.assertEqual(container["args"][2:], ["--spill=yes"])

@@ -105,6 +105,15 @@ settings: {}
 shutdownTimeoutSeconds: 10
 clusterDomain: cluster.local
 
+# Two regions need one release each: see docs/operating/regions.md.
+region: ""
+# In the second region, HOST:PORT of the first one's Service. Such a release never founds a cluster.
+join: ""
+# In the second region, the name of the first one's cluster. The default is STATEFULSET.NAMESPACE.
+clusterName: ""
+# Both regions must reach each pod at POD.DOMAIN. The default is the domain of the headless Service.
+advertiseDomain: ""
+
 # A PodMonitor for the Prometheus operator.
 podMonitor:
   enabled: false

@@ -75,6 +75,16 @@ The server rewrites a size such as 1024Mi, so this compares whole Mi, Gi and Ti,
 {{- end }}
 {{- end }}
 
+{{/* Refuses a second region that could not work. Without a region, its pods would vote. */}}
+{{- define "quorate.regionGuard" -}}
+{{- if and .Values.join (not (and .Values.region .Values.clusterName)) }}
+  {{- fail "a release with join is a standby region: set region and clusterName too" }}
+{{- end }}
+{{- if and .Values.shards (or .Values.join .Values.clusterName) }}
+  {{- fail "the chart has no standby region for shards: unset join and clusterName" }}
+{{- end }}
+{{- end }}
+
 {{/* Yields "true" for a ready pod that is not being deleted, and otherwise nothing. */}}
 {{- define "quorate.isReady" -}}
 {{- if not (dig "metadata" "deletionTimestamp" "" .) }}

@@ -56,7 +56,7 @@ labels:
 {{- end }}
 
 {{- define "quorate.peerDomain" -}}
-{{ include "quorate.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{ .Values.advertiseDomain | default (printf "%s-peers.%s.svc.%s" (include "quorate.name" .) .Release.Namespace .Values.clusterDomain) }}
 {{- end }}
 
 {{/* The list does not depend on `replicas`, so scaling restarts no pod. */}}

@@ -1,4 +1,5 @@
 {{- include "quorate.shardGuard" . }}
+{{- include "quorate.regionGuard" . }}
 {{- include "quorate.eachShard" (list . "quorate.statefulSet") }}
 
 {{- define "quorate.statefulSet" }}
@@ -62,7 +63,10 @@ spec:
           # One command line serves the first start, a restart, a lost volume and a new pod.
           args:
             - serve
-            - --join={{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:6379
+            - --join={{ .Values.join | default (printf "%s.%s.svc.%s:6379" $name .Release.Namespace .Values.clusterDomain) }}
+            {{- with .Values.region }}
+            - {{ print "--region=" . | quote }}
+            {{- end }}
             {{- if .Values.tls.clients }}
             - --tls
             - --cacert=/certs/ca.crt
@@ -101,8 +105,10 @@ spec:
             - name: QUORATE_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: QUORATE_NODE_ID, value: hostname}
-            - {name: QUORATE_CLUSTER_NAME, value: "{{ $name }}.{{ .Release.Namespace }}"}
+            - {name: QUORATE_CLUSTER_NAME, value: {{ .Values.clusterName | default (printf "%s.%s" $name .Release.Namespace) | quote }}}
+            {{- if not .Values.join }}
             - {name: QUORATE_CLUSTER, value: "{{ include "quorate.founders" . }}"}
+            {{- end }}
             - {name: QUORATE_PEER_BIND, value: "0.0.0.0:7379"}
             - {name: QUORATE_ADVERTISE_PEER, value: "$(POD_NAME).{{ include "quorate.peerDomain" . }}:7379"}
             - {name: QUORATE_ADVERTISE_CLIENT, value: "$(POD_NAME).{{ include "quorate.peerDomain" . }}:6379"}
