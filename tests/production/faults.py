@@ -10,6 +10,7 @@ from clients import Client
 from jobs import Queues
 from nodes import Failure, request, wait_until
 from pressure import Pressure, save_all
+from standbys import switch_over_and_back
 from zones import MEMORY_BYTES, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
@@ -100,6 +101,10 @@ class Scene:
             self.leader = leader_among(self.followers)
             self.followers = [node for node in self.members if node != self.leader]
         return self.leader
+
+    def switch_over(self) -> None:
+        self.harm.electing |= {node.shard for node in self.zones.nodes}
+        switch_over_and_back(self.zones)
 
     def vanish(self) -> None:
         self.cut_off([self.mortal_leader()])
@@ -195,6 +200,7 @@ FAULTS: dict[str, Callable[[Scene], None]] = {
     "frozen-follower": lambda it: it.stop_disks(it.followers[:1], "frozen"),
     "hung-spill-disk": Scene.hang_spill_disk,
     "far-zones": lambda it: it.zones.link_zones(round_trip_ms=70),
+    "switchover": Scene.switch_over,
     "large-value": Scene.send_large_value,
     "cut-leader": lambda it: it.cut_off([it.leader]),
     "cut-zone": lambda it: it.cut_off([node for node in it.zones.nodes if node.zone == it.followers[0].zone]),

@@ -62,6 +62,10 @@ class Node(nodes.Node):
         except subprocess.TimeoutExpired:
             raise Failure(f"quorate {words[0]} hangs at {self}") from None
 
+    def succeed(self, *words: str) -> None:
+        if (result := self.tool(*words)).returncode != 0:
+            raise Failure(f"quorate {words[0]} failed at {self}: {result.stderr.strip()}")
+
     def status(self) -> dict[str, Any]:
         return dict(json.loads(self.tool("status", "--json").stdout or "{}"))
 
@@ -118,26 +122,30 @@ class Zones:
         self.bed = Bed()
         self.shards = [[Node(self.bed, folder, shard + 1, zone, spills) for zone in (1, 2, 3)] for shard in range(shard_count)]
         self.nodes = [node for shard in self.shards for node in shard]
+        # They run only for a switchover.
+        self.standbys = [Node(self.bed, folder, node.shard, node.zone + 3, spills) for node in self.nodes]
         for node in self.nodes:
-            settings = SETTINGS | {"peer-bind": at(node.peer_port), "advertise-peer": at(node.proxy.port)}
-            settings["admin-bind"] = at(node.admin_port)
-            if spills:
-                settings |= SPILL_SETTINGS
-            if shard_count > 1:
-                settings["direct-bind"] = at(node.direct_port)
-            if node.shard > 1:
-                settings["shard-of"] = at(self.nodes[0].proxy.port)
             peers = [peer.proxy.port for peer in self.shards[node.shard - 1]]
-            flags = (f"--{name}={value}" for name, value in settings.items())
+            flags = self.flags_of(node, "east")
             node.command += serve_command(os.environ["QUORATE"], node.zone, node.port, peers, node.data, *flags)
+
+    def flags_of(self, node: Node, region: str) -> list[str]:
+        settings = SETTINGS | {"peer-bind": at(node.peer_port), "advertise-peer": at(node.proxy.port)}
+        settings |= {"admin-bind": at(node.admin_port), "region": region}
+        if self.spills:
+            settings |= SPILL_SETTINGS
+        if len(self.shards) > 1:
+            settings["direct-bind"] = at(node.direct_port)
+        if node.shard > 1:
+            settings["shard-of"] = at(self.nodes[0].proxy.port)
+        return [f"--{name}={value}" for name, value in settings.items()]
 
     def start(self) -> None:
         self.heal()
         steps = [(shard[0], ["status", "--wait", "caught-up"]) for shard in self.shards]
         steps += [(self.nodes[0], ["add-shard", at(shard[0].proxy.port), "--force"]) for shard in self.shards[1:]]
         for node, words in steps:
-            if (result := node.tool(*words)).returncode != 0:
-                raise Failure(f"quorate {words[0]} failed at {node}: {result.stderr.strip()}")
+            node.succeed(*words)
 
     def heal(self) -> None:
         """Gives all links and disks their usual speed and all machines their memory, and starts the nodes that were killed."""
