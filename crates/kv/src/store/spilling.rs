@@ -99,13 +99,9 @@ impl Store {
         if std::mem::replace(&mut sweeper.had_views, has_views) && !has_views {
             (sweeper.held_bytes, sweeper.unmet_bytes) = (0, 0);
         }
-        if self.is_paused() {
-            return;
-        }
-        // Otherwise the bales of the last command would stay open until another one takes its place.
-        self.state.work().take_held();
-        if self.baled_bytes() == 0 {
+        if self.baled_bytes() == 0 && !self.is_paused() {
             self.spill.empty_cache();
+            self.state.work().take_held();
             self.sweeper.warming.clear();
             self.state.bale_gate.take_if(|_| !is_on);
         }
