@@ -23,7 +23,7 @@ const LEFT_OUT: [&str; 3] = [
     // These dial another server, or change the members.
     "migrate replicaof slaveof failover cluster|failover sentinel|failover quorate|follow quorate|sources \
      quorate|shard quorate|add-node quorate|join quorate|replace quorate|remove-node quorate|promote \
-     quorate|demote quorate|transfer",
+     quorate|demote quorate|transfer quorate|region",
     // The replies to these are not RESP.
     "sync psync",
 ];
