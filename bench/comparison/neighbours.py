@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, TypedDict
 
 from . import plots, report
-from .ratios import figure, rate, ratio, with_spread
+from .ratios import figure, rate, ratio
 
 PAGE, RESULTS, PLOT = "bench/results/vectors.md", "bench/results/vectors.json", "bench/results/vectors.svg"
 LABELS = {"hnsw": "Quorate HNSW", "hnswlib": "hnswlib", "redis": "Redis", "flat": "Quorate FLAT", "faiss": "faiss flat"}
@@ -72,13 +72,6 @@ def parts(results: Results) -> dict[str, list[str]]:
         return report.table([title, "vectors", *(LABELS[name] for name in names)], rows)
 
     graphs = ["hnsw", "hnswlib", "redis"]
-    efforts = [
-        [f"{int(count):,}", LABELS[name], title, str(point["effort"] or ""), f"{point['recall']:.3f}", with_spread(point["rates"], rate)]
-        for count, systems in results["sizes"].items()
-        for name, own in systems.items()
-        for title, points in [("none", own["all"]), ("1 %", own["few"])]
-        for point in points
-    ]
     return {
         "run": report.origin(results["machine"], results["command"])[:-1],
         "exact": compared("", ["flat", "faiss"], {
@@ -93,7 +86,6 @@ def parts(results: Results) -> dict[str, list[str]]:
             "seconds until they have full speed": lambda it, _: figure(it["insert_seconds"] + it["finish_seconds"]),
             "bytes a vector": lambda it, count: report.number(it["bytes"] / count),
         }),
-        "efforts": report.table(["vectors", "system", "filter", "effort", "recall", "queries a second"], efforts, text_columns=3),
     }  # fmt: skip
 
 
