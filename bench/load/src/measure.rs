@@ -1,6 +1,7 @@
 //! Records throughput and latency.
 
 use hdrhistogram::Histogram;
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::schedule::Window;
 
@@ -32,13 +33,33 @@ pub(crate) enum Outcome<'a> {
 /// Latencies, in nanoseconds.
 pub(crate) type Latencies = Histogram<u64>;
 
+/// The measured commands, one by one.
+#[derive(Debug)]
+pub(crate) struct Samples {
+    /// The start of the run on `CLOCK_MONOTONIC`, which other processes can read too.
+    pub(crate) origin: u64,
+    /// Each command with its latency.
+    pub(crate) commands: Vec<(Started, u64)>,
+}
+
+impl Samples {
+    /// Returns an empty list for a run that begins now.
+    pub(crate) fn start() -> Samples {
+        let now = clock_gettime(ClockId::Monotonic);
+        Samples {
+            origin: now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64,
+            commands: Vec::new(),
+        }
+    }
+}
+
 /// Counts the commands of a run.
 ///
 /// A command counts towards throughput if its reply arrived within the window. It counts towards
 /// latency if it was *due* within the window, so that the slowest commands are not omitted.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    window: Window,
+    pub(crate) window: Window,
     /// Latencies of reads that were due in the window.
     pub(crate) reads: Latencies,
     /// Latencies of writes that were due in the window.
@@ -59,6 +80,8 @@ pub(crate) struct Recorder {
     pub(crate) last_reply: u64,
     /// With `--cluster`, each master's address and the longest latency of a command that it answered.
     pub(crate) longest_by_master: Vec<(String, u64)>,
+    /// `None` without `--samples`.
+    pub(crate) samples: Option<Samples>,
 }
 
 impl Recorder {
@@ -75,6 +98,7 @@ impl Recorder {
             unanswered: 0,
             last_reply: 0,
             longest_by_master: Vec::new(),
+            samples: None,
         }
     }
 
@@ -118,7 +142,11 @@ impl Recorder {
             true => &mut self.reads,
             false => &mut self.writes,
         };
-        latencies.saturating_record(now.saturating_sub(started.at));
+        let latency = now.saturating_sub(started.at);
+        latencies.saturating_record(latency);
+        if let Some(samples) = &mut self.samples {
+            samples.commands.push((started, latency));
+        }
     }
 
     /// Reads and writes together.

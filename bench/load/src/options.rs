@@ -21,6 +21,8 @@ const IN_FLIGHT_MAX: usize = 1 << 22;
 const SECONDS_MAX: f64 = 86_400.0;
 /// More commands a second than one thread can send.
 const RATE_MAX: f64 = 1e7;
+/// The flags that rule out a plain open loop over RESP.
+const OTHER_MODES: [&str; 4] = ["protocol", "cluster", "fill", "wait_aof"];
 
 /// Measures the throughput and latency of a key-value store.
 ///
@@ -101,6 +103,14 @@ pub(crate) struct Flags {
     /// Print one JSON object instead of a table.
     #[arg(long)]
     json: bool,
+    /// Add each measured command to the JSON, as [start, latency, is_read].
+    /// Times are microseconds, and the start is on CLOCK_MONOTONIC.
+    #[arg(long, requires_all = ["json", "rate"], conflicts_with_all = OTHER_MODES)]
+    samples: bool,
+    /// End an open loop early when the standard input, a pipe, closes.
+    /// A line on the standard error announces the start.
+    #[arg(long, requires = "rate", conflicts_with_all = OTHER_MODES)]
+    until_eof: bool,
 }
 
 /// The protocol of the target.
@@ -157,6 +167,10 @@ pub(crate) struct Plan {
     pub(crate) is_fill: bool,
     /// Print JSON.
     pub(crate) is_json: bool,
+    /// Report each measured command.
+    pub(crate) keeps_samples: bool,
+    /// End the window when the standard input closes. Invariant: the loop is open.
+    pub(crate) ends_at_eof: bool,
 }
 
 /// A node's name and address.
@@ -234,6 +248,8 @@ impl Flags {
             seed: self.seed,
             is_fill: self.fill,
             is_json: self.json,
+            keeps_samples: self.samples,
+            ends_at_eof: self.until_eof,
         })
     }
 }
@@ -320,5 +336,7 @@ mod tests {
         assert!(error.contains("--connections times --pipeline"), "{error}");
         assert!(plan(&["--fill", "--rate", "5"]).is_err());
         assert!(plan(&["--wait-aof", "--rate", "5"]).is_err());
+        assert!(plan(&["--until-eof"]).is_err());
+        assert!(plan(&["--samples", "--json", "--rate=5", "--cluster"]).is_err());
     }
 }

@@ -64,7 +64,7 @@ impl<'a> Report<'a> {
             measured_seconds: if plan.is_fill {
                 run.elapsed as f64 / 1e9
             } else {
-                plan.duration.as_secs_f64()
+                (run.recorder.window.until - run.recorder.window.from) as f64 / 1e9
             },
             cpu_seconds: cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9,
             run,
@@ -135,6 +135,13 @@ impl<'a> Report<'a> {
             if !recorder.reads.is_empty() && !recorder.writes.is_empty() {
                 object.insert("read_latency_us".into(), latency_json(&recorder.reads));
                 object.insert("write_latency_us".into(), latency_json(&recorder.writes));
+            }
+            if let Some(samples) = &recorder.samples {
+                let rows = samples.commands.iter().map(|(started, latency)| {
+                    let start = samples.origin + started.at;
+                    json!([start / 1000, latency / 1000, started.is_read])
+                });
+                object.insert("samples_us".into(), rows.collect());
             }
             let curve = CURVE.map(|at| json!([at, microseconds_at(&self.latencies, at)]));
             object.insert("latency_curve_us".into(), json!(curve));

@@ -13,7 +13,7 @@ use mio::{Events, Interest, Poll, Token, event::Event, unix::SourceFd};
 use self::connection::Connection;
 use crate::{
     commands::{Command, RespEncoder, ValuePool},
-    measure::{Recorder, Started},
+    measure::{Recorder, Samples, Started},
     options::Plan,
     report::{Run, Traffic},
     schedule::{Clock, OpenLoop, Window},
@@ -28,6 +28,7 @@ const READ_BYTES: usize = 256 << 10;
 const RETRY_NANOSECONDS: u64 = 20_000_000;
 /// Connections have their own number as token.
 const TIMER: Token = Token(usize::MAX);
+const INPUT: Token = Token(usize::MAX - 1);
 
 /// Runs the plan. An error is one line, and means that nothing was measured.
 pub(crate) fn run(plan: &Plan) -> Result<Run, String> {
@@ -101,7 +102,16 @@ impl<'a> Driver<'a> {
 
     fn run(&mut self) -> Result<(), String> {
         let mut events = Events::with_capacity(EVENTS_MAX);
+        if self.plan.ends_at_eof {
+            let input = std::io::stdin().as_raw_fd();
+            self.poll
+                .registry()
+                .register(&mut SourceFd(&input), INPUT, Interest::READABLE)
+                .map_err(|error| format!("--until-eof needs a pipe as input: {error}"))?;
+            eprintln!("quorate-load: running until the input closes");
+        }
         self.clock = Clock::start();
+        self.recorder.samples = self.plan.keeps_samples.then(Samples::start);
         if self.schedule.is_none() {
             for number in 0..self.connections.len() {
                 self.send_pipeline(number);
@@ -122,13 +132,24 @@ impl<'a> Driver<'a> {
                 _ => {}
             }
             for event in &events {
-                if event.token() != TIMER {
-                    self.serve(event);
+                match event.token() {
+                    INPUT if event.is_read_closed() => self.end_window(),
+                    INPUT | TIMER => {}
+                    _ => self.serve(event),
                 }
             }
         }
         self.abandon_the_rest();
         Ok(())
+    }
+
+    /// Ends the measured window now. Commands that are already due still count.
+    fn end_window(&mut self) {
+        self.window.end_at(self.clock.now());
+        self.recorder.window = self.window;
+        if let Some(schedule) = &mut self.schedule {
+            schedule.end_at(self.window.until);
+        }
     }
 
     /// Sends the commands that are due in an open loop. Returns the next wake-up time.

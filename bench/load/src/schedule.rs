@@ -59,6 +59,13 @@ impl Window {
         }
     }
 
+    /// Ends the window at `moment`, unless it ends earlier. Late replies keep their patience.
+    pub(crate) fn end_at(&mut self, moment: u64) {
+        let cut = self.until.saturating_sub(moment.max(self.from));
+        self.until -= cut;
+        self.give_up -= cut;
+    }
+
     /// Returns true if `moment` lies in the measured window.
     pub(crate) fn contains(&self, moment: u64) -> bool {
         (self.from..self.until).contains(&moment)
@@ -86,6 +93,12 @@ impl OpenLoop {
             next: 0,
             count: (window.until as f64 / nanoseconds_per_command).ceil() as u64,
         }
+    }
+
+    /// Drops the commands that are due from `moment` on.
+    pub(crate) fn end_at(&mut self, moment: u64) {
+        let count = (moment as f64 / self.nanoseconds_per_command).ceil() as u64;
+        self.count = self.count.min(count);
     }
 
     /// Returns the next command's due time, if any remain.

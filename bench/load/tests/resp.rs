@@ -3,7 +3,7 @@
 use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
-    process::{Command, Output},
+    process::{Command, Output, Stdio},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -376,4 +376,33 @@ fn a_cluster_client_follows_moved() {
     assert_eq!(target_keys.try_iter().collect::<Vec<_>>(), [MOVED.0]);
     assert_eq!(redirects.load(Ordering::Relaxed), 1);
     assert!(report["longest_us"][&target].as_u64().unwrap() > 0);
+}
+
+#[test]
+fn a_run_that_ends_with_its_input_has_a_sample_of_each_due_command() {
+    static REQUESTS: AtomicUsize = AtomicUsize::new(0);
+    let server = server(|name, number, stream| {
+        REQUESTS.fetch_add(1, Ordering::Relaxed);
+        pausing(name, number, stream)
+    });
+    let mut child = Command::new(harness::built("quorate-load"))
+        .args(["--json", "--samples", "--until-eof", "--connections=1"])
+        .args(["--rate=1000", "--warm-up=0", "--duration=60"])
+        .args(["--target", &server.target])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    while REQUESTS.load(Ordering::Relaxed) <= 10 && child.try_wait().unwrap().is_none() {
+        thread::yield_now();
+    }
+    // This closes the input, while the server stands still.
+    let report = json(&child.wait_with_output().unwrap());
+    let seconds = report["measured_seconds"].as_f64().unwrap();
+    let samples: Vec<(u64, u64, bool)> =
+        serde_json::from_value(report["samples_us"].clone()).unwrap();
+    assert!(seconds < 60.0);
+    assert!((samples.len() as f64 - seconds * 1000.0).abs() <= 1.0);
+    assert_eq!(samples[10].0 - samples[0].0, 10_000);
+    assert!(samples[10].1 >= 200_000);
 }
