@@ -8,7 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from comparison import churn, clusters, memory, neighbours, pages, passages, ratios, reader, searches, threads
+from comparison import churn, clusters, memory, neighbours, pages, passages, ratios, reader, searches, tails, threads
 from comparison.machine import ROOT
 
 PAGES = pages.PAGES
@@ -92,6 +92,23 @@ class Pages(unittest.TestCase):
         for name, lines in searches.parts(searches.stored()).items():
             self.assertIn(f"{name} -->\n" + "\n".join(lines) + "\n<!--", page, "bench/run search --render writes it")
         self.assertEqual(reader.mistakes(page), [])
+
+    @unittest.skipUnless((ROOT / tails.RESULTS).exists(), "bench/run tail has stored no results")
+    def test_the_page_of_tails_is_that_of_its_stored_results(self) -> None:
+        results = json.loads((ROOT / tails.RESULTS).read_text())
+        self.assertEqual(tails.page(results), (ROOT / tails.PAGE).read_text(), "bench/run tail --render writes it")
+        self.assertEqual(tails.plot(results), (ROOT / tails.PLOT).read_text())
+
+    def test_a_tail_is_the_median_p99_with_its_range_and_a_mark_for_stolen_time(self) -> None:
+        def turn(factor: int, stolen_percent: float) -> tails.Turn:
+            samples = [(1000 * it, factor * it * (10 if is_read else 20), is_read) for it in range(1, 101) for is_read in (True, False)]
+            return tails.turn_of(samples, stolen_percent)
+
+        self.assertEqual(turn(1, 0)["longest_ms"], [1, 2])
+        rows = {"steady": {"quorate": [turn(5, 0), turn(1, 3), turn(2, 0)], "redis": [turn(4, 3.1)]}}
+        self.assertEqual(tails.table({"rows": rows, "stolen_percent_max": 3}, " / ")[2:], [
+            "| steady | 1.98 [0.99–4.95] / 3.96 [1.98–9.90] | 3.96 [3.96–3.96]† / 7.92 [7.92–7.92]† | 0.50 / 0.50 |",
+        ])
 
     def test_search_renders_any_subset_of_its_results_with_right_ratios(self):
         for seed in range(40):
