@@ -273,11 +273,12 @@ class Platform(Case):
 class Shards(Case):
     def test_a_restore_keeps_the_numbers_of_the_shards(self) -> None:
         # Without quotes, as a user types it.
-        text = "restore: {from: s3://b/a, time: 2025-06-01T12:30:00Z, shards: [1, 4]}\nshards: 2\nstorage: {subPath: june}\n"
-        objects = {name: it["spec"] for name, it in parse(helm_template(CHART, (), text + yaml.dump(REQUIRED))).items()}
-        self.assertEqual(objects["StatefulSet-s2"]["template"]["spec"]["initContainers"][0]["args"],
-                         ["restore", "--from=s3://b/a", "--time=2025-06-01T12:30:00Z", "--shard=4"])
-        self.assertIn("--replace=4", job_commands(objects)[0])
+        text = "restore: {from: s3://b/a, time: 2025-06-01T12:30:00Z, shards: [1, 4]}\nshards: 2\n"
+        objects = {name: it.get("spec") for name, it in parse(helm_template(CHART, (), text + yaml.dump(REQUIRED))).items()}
+        # With another name, an upgrade of the chart would restore again.
+        self.assertEqual(objects["StatefulSet-r3ab833-s2"]["template"]["spec"]["initContainers"][0]["args"],
+                         ["restore", "--from=s3://b/a", "--time=2025-06-01T12:30:00Z", "--shard=4", "$(RESTORE_FLAG)"])
+        self.assertIn("--replace=4", job_commands(objects)[2])
 
     def test_each_selector_finds_its_own_pods(self) -> None:
         objects = render(shards=3, podMonitor={"enabled": True})

@@ -4,7 +4,6 @@ import re
 import time
 from datetime import UTC, datetime
 
-from kube.control_plane import is_true
 from kube.release import Client, Release
 from store import ADDRESS
 from support import get
@@ -32,7 +31,7 @@ class Archive(Release):
     def wait_for_archive(self, pod: str, moment: float) -> None:
         def archived() -> float:
             # The time of an idle log stands still.
-            self.quorate("cli", "incr", "clock")
+            self.quorate("cli", "incr", "clock", pod=pod)
             metrics = get(f"http://{self.kubelet.pods[pod].host.address}:8379/metrics")[1]
             return float(re.findall(r"^quorate_archive_restorable_to_timestamp_seconds (.*)", metrics, re.M)[0])
 
@@ -59,25 +58,20 @@ class Archive(Release):
         self.settle()
         self.assertEqual(self.quorate("cli", "dbsize").split()[-1], "0")
 
-    def test_two_shards_stop_and_a_new_installation_restores_them(self) -> None:
+    def test_two_shards_stop_and_one_value_restores_them(self) -> None:
         self.install("--wait", "--wait-for-jobs", shards=2, archive={"address": ADDRESS}, **STORE)
         self.status("balanced")
         client = self.write_and_lose_all()
         self.api.wait("a refusal", lambda: any("the archive has data" in self.log(f"quorate-{it}").read_text() for it in range(3)))
         self.assertFalse(self.api.call("GET", "statefulsets/quorate")["status"].get("readyReplicas"))
 
-        self.api.helm("uninstall", "quorate", "--wait")
-        self.install("--wait", "--wait-for-jobs", shards=2, archive={"address": f"{ADDRESS}-2"}, createSecret={"enabled": False},
-                     restore={"from": ADDRESS}, storage={"subPath": "restored"}, **STORE)
-        client.check_keys()
-        self.settle()
-        with self.rolling():
-            self.upgrade("--wait", "--wait-for-jobs", "--set=restore.from=")
+        self.step("restore both shards")
+        self.upgrade("--wait", "--wait-for-jobs", "--set=restore.time=latest")
         client.check_keys()
 
-    def replace_all_pods(self) -> None:
-        self.api.kubectl("delete", "pods", "--selector=app.kubernetes.io/instance=quorate")
-        self.api.wait("three ready pods", lambda: sum(is_true(it, "Ready") for it in self.api.items("pods").values()) == 3)
+        self.step("a later shard restores nothing")
+        self.upgrade("--wait", "--wait-for-jobs", shards=3)
+        client.check_keys()
 
     def test_a_release_returns_to_a_time_and_keeps_its_old_data(self) -> None:
         self.install("--wait", archive={"address": ADDRESS}, **STORE)
@@ -91,24 +85,51 @@ class Archive(Release):
             self.quorate("cli", *mistake.split())
         self.wait_for_archive("quorate-0", time.time())
 
-        self.upgrade(f"--set=restore.from={ADDRESS},restore.time={moment.isoformat()}",
-                     f"--set=storage.subPath=restored,archive.address={ADDRESS}-2")
-        self.replace_all_pods()
-        client.check_keys()
-        self.assertEqual(self.quorate("cli", "exists", "later"), "0\n")
-        self.assertIn("ann", self.quorate("cli", "acl", "users").split())
+        self.step("a time that the archive lacks changes nothing")
+        self.assertIn("-check", self.upgrade("--set=restore.time=2020-01-01T00:00:00Z", code=1))
+        self.assertIn("choose a point within", next(self.logs.glob("*-check-*")).read_text())
+        self.assertIn("still runs", self.upgrade("--set=restore.time=latest", code=1))
+        self.assertEqual(set(self.api.items("statefulsets")), {"quorate"})
 
-        self.step("a pod that is replaced too early restores nothing again")
-        self.quorate("cli", "set", "new", "kept")
-        self.api.kubectl("delete", "pod", "quorate-2")
-        self.assertIn("is not empty", self.wait_for_exit("quorate-2", 2))
-        self.upgrade("--set=restore.from=,restore.time=")
+        self.step("one value restores, although one pod gets its volume late")
+        self.api.create("resourcequotas", "claims", spec={"hard": {"persistentvolumeclaims": "5"}})
+        self.upgrade(f"--set=restore.time={moment.isoformat()}")
+        self.api.call("DELETE", "resourcequotas/claims")
         self.settle()
-        self.assertEqual(self.quorate("cli", "get", "new", pod="quorate-2"), "kept\n")
+        first, _, last = pods = self.first_pods()
+        self.assertEqual(self.status(pod=first)["voters"], 3)
         client.check_keys()
+        self.assertEqual(self.quorate("cli", "exists", "later", pod=first), "0\n")
+        self.assertIn("ann", self.quorate("cli", "acl", "users", pod=first).split())
 
-        self.step("back to the old folder")
-        self.assertIn('Keep storage.subPath="restored"', self.upgrade(storage={"subPath": ""}, code=1))
-        self.upgrade(storage={"subPath": ""}, archive={"address": ADDRESS}, updateStrategy="OnDelete")
-        self.replace_all_pods()
+        self.step("the value stays: new pods and a lost volume restore nothing")
+        self.quorate("cli", "set", "new", "kept", pod=first)
+        self.api.kubectl("delete", "pods", *pods)
+        self.settle()
+        self.lose_volumes(last)
+        self.assertIn("has run before", self.wait_for_exit(last, 2))
+        self.quorate("replace-node", "3", pod=first)
+        self.settle()
+        self.upgrade("--wait", replicas=4)
+        self.assertEqual(self.quorate("cli", "get", "new", pod=last), "kept\n")
+        self.assertIn("Keep the values", self.upgrade("--set=restore.time=", code=1))
+
+        self.step("a second restore has more pods than founders, and is interrupted before its hooks")
+        again = f"--set=restore.time={datetime.now(UTC).isoformat()}"
+        self.wait_for_archive(first, time.time())
+        [source] = re.findall(r"--set (restore.from=\S+)", self.upgrade(again, code=1))
+        self.upgrade(again, f"--set={source}", "--no-hooks")
+        third = self.first_pods()[2]
+        self.api.wait("three pods", lambda: self.api.call("GET", f"statefulsets/{third[:-2]}")["status"].get("readyReplicas") == 3)
+        self.api.kubectl("delete", "pod", third)
+        self.assertIn("is not empty", self.wait_for_exit(third, 2))
+        self.upgrade(again, f"--set={source}")
+        self.settle()
+        self.assertEqual(self.quorate("cli", "get", "new", pod=self.first_pods()[3]), "kept\n")
+        self.assertIn("restored before", self.upgrade(f"--set=restore.from=,restore.time={moment.isoformat()}", code=1))
+
+        self.step("back to the old volumes")
+        self.api.helm("rollback", "quorate", "1")
+        self.settle()
         self.assertEqual(self.quorate("cli", "get", "later"), "yes\n")
+        self.assertNotIn("quorate/restore", self.api.call("GET", "services/quorate")["spec"]["selector"])

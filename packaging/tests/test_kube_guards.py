@@ -76,6 +76,8 @@ class Guards(Release):
     def test_the_server_accepts_the_longest_name(self) -> None:
         self.api.helm("install", "x" * 53, CHART, "--no-hooks", "--set=image.repository=q,auth.existingSecret=a,tls.existingSecret=t",
                       "--set=shards=10,backup.existingClaim=b")
+        self.api.helm("upgrade", "x" * 53, CHART, "--no-hooks", "--reuse-values", "--set=restore.from=s3://b/a")
+        self.assertLessEqual(max(map(len, self.api.items("statefulsets"))), 52)
 
     def test_a_running_release_takes_the_values_of_a_platform(self) -> None:
         self.upgrade(PLATFORM)
@@ -90,17 +92,25 @@ class Guards(Release):
             self.assertEqual(self.api.kubectl("diff", *flags, "--filename=-", input=self.api.helm(*arguments)), "")
         self.assertEqual(self.api.helm(*arguments, "--dry-run=server", "--take-ownership"), self.api.helm(*arguments))
 
+    def test_a_finished_restore_is_installed_again_only_with_its_volumes(self) -> None:
+        self.upgrade("--no-hooks", "--set=restore.from=s3://b/a")
+        [name] = self.api.items("statefulsets")
+        self.api.create("configmaps", f"{name}-done")
+        self.api.helm("uninstall", "quorate")
+        values = "--set=image.repository=q,auth.existingSecret=a,tls.existingSecret=t,restore.from=s3://b/a"
+        self.assertIn(f"delete configmap {name}-done", self.api.helm("install", "quorate", CHART, values, code=1))
+        self.create_claim(f"data-{name}-1")
+        self.api.helm("install", "quorate", CHART, values)
+
     def test_values_that_cannot_work_are_refused(self) -> None:
         source = {"from": "s3://b/a"}
-        restore = {"restore": source, "storage": {"subPath": "new"}}
         for values, message in [
-                ({"restore": source}, "storage.subPath"), ({"restore": {"before": 7}}, "set restore.from"),
-                (restore | {"replicas": 5}, "set founders"), (restore | {"archive": {"address": "s3://b/a/"}}, "another prefix"),
-                (restore | {"restore": source | {"time": "1 hour ago"}}, "time"),
-                (restore | {"restore": source | {"time": "2025-06-01T12:30:00Z", "before": 7}}, "one point"),
-                (restore | {"restore": source | {"before": 7}, "shards": 2}, "only restore.time"),
-                (restore | {"restore": source | {"shards": [1]}, "shards": 2}, "one number for each"),
-                ({"storage": {"subPath": "../a"}}, "subPath"), ({"storage": {"subPath": "a"}}, "leave their data behind"),
+                ({"restore": {"before": 7}}, "needs its source"), ({"restore": source, "join": "a:1"}, "unset join"),
+                ({"restore": source | {"time": "2999-01-01T00:00:00+02:00"}}, "in the future"),
+                ({"restore": source | {"time": "1 hour ago"}}, "time"),
+                ({"restore": source | {"time": "2025-06-01T12:30:00Z", "before": 7}}, "one point"),
+                ({"restore": source | {"before": 7}, "shards": 2}, "only restore.time"),
+                ({"restore": source | {"shards": [1]}, "shards": 2}, "one number for each"),
                 ({"shards": 2, "join": "a:1", "region": "west", "clusterName": "a"}, "one address for each shard"),
                 ({"requireThreeZones": True, "replicas": 1, "founders": 1}, "three replicas"),
                 ({"settings": {"maxmemory": 2**53 + 1}}, "in quotes"), ({"env": {"SWITCH": False}}, "SWITCH"),

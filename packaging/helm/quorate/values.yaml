@@ -62,12 +62,14 @@ archive:
   # stop: the pods exit. restore: a single pod restores the latest state. allow: the cluster starts empty.
   emptyStart: stop
 
-# Each new pod restores a past state before it serves. Follow docs/starting/kubernetes.md.
+# Replaces the cluster with a past state, in new pods and volumes: see docs/starting/kubernetes.md.
+# Keep these values afterwards. A change of the first four starts another restore.
 restore:
-  # The s3:// address of an archive or of backups, or a path in `extraVolumeMounts`. Empty: no restore.
-  from: ""
-  # Such as 2025-06-01T12:30:00Z. Empty: the latest state.
+  # Such as 2025-06-01T12:30:00Z, or latest. This value alone starts a restore.
   time: ""
+  # The s3:// address of an archive or of backups, or a path in `extraVolumeMounts`. Empty: archive.address.
+  # Without a point, it restores the latest state.
+  from: ""
   # Without shards: an entry of the log instead of a time, and one of several timelines.
   before: ""
   timeline: ""
@@ -85,7 +87,7 @@ backup:
   keep: 7
   # Backups have the pods' env, extraVolumes and extraVolumeMounts. To replace one, set it here.
 
-# The Jobs that write backups, add shards and create the Secret.
+# The Jobs that write backups, add shards, check a restore and create the Secret.
 jobs:
   # A Job that is still pending or running after this time fails. The next backup waits until then.
   deadlineSeconds: 10800
@@ -125,9 +127,8 @@ storage:
   className: ""
   labels: {}
   annotations: {}
-  # The folder of each volume that holds the data. Only a restore needs one. Keep it afterwards.
-  subPath: ""
 # Such as {whenScaled: Delete}. Empty: the claims outlast their pods and the release.
+# With whenDeleted: Delete, a restore deletes the old volumes, and its rollback deletes the new ones.
 persistentVolumeClaimRetentionPolicy: {}
 
 # Backlogs and rarely used values go to disk when memory runs short.

@@ -23,7 +23,7 @@ SERVICE_NETWORK = "2001:db8:1::/112" if ONLY_IPV6 else "198.51.100.0/24"
 NAMESPACE = "shop"
 PATIENCE_SECONDS = 600
 GROUPS = {"statefulsets": "apps", "jobs": "batch", "cronjobs": "batch", "poddisruptionbudgets": "policy",
-          "endpointslices": "discovery.k8s.io"}
+          "endpointslices": "discovery.k8s.io", "networkpolicies": "networking.k8s.io"}
 CLUSTER_WIDE = ("namespaces", "nodes", "persistentvolumes")
 # The nodes send no heartbeats, so the controllers of their life cycle stay off.
 CONTROLLERS = ("statefulset", "job", "cronjob", "disruption", "endpointslice", "garbagecollector", "resourcequota", "serviceaccount",

@@ -150,6 +150,14 @@ class Pod:
     def secret(self, name: str) -> dict[str, str]:
         return {key: base64.b64decode(value).decode() for key, value in self.api.call("GET", f"secrets/{name}")["data"].items()}
 
+    def config_map(self, reference: Object) -> dict[str, str]:
+        try:
+            return dict(self.api.call("GET", f"configmaps/{reference['name']}")["data"])
+        except Refusal as refusal:
+            if refusal.code != 404 or not reference.get("optional"):
+                raise
+            return {}
+
     def container(self, spec: Object) -> Container:
         environment: dict[str, str] = {}
 
@@ -157,7 +165,7 @@ class Pod:
             return re.sub(r"\$\((\w+)\)", lambda match: environment.get(match[1], match[0]), text)
 
         for source in spec.get("envFrom", []):
-            environment |= self.secret(source["secretRef"]["name"])
+            environment |= self.secret(source["secretRef"]["name"]) if "secretRef" in source else self.config_map(source["configMapRef"])
         for variable in spec.get("env", []):
             field = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath")
             name, _, key = (field or "").removeprefix("metadata.").removesuffix("']").partition("['")

@@ -96,6 +96,11 @@ class Release(Case):
     def status(self, condition: str = "caught-up", pod: str = "quorate-0") -> Object:
         return dict(json_of(self.quorate("status", "--wait", condition, TIMEOUT, "--json", pod=pod)))
 
+    def first_pods(self) -> list[str]:
+        """Returns the pods of the first shard, whose names change with a restore."""
+        name, pods = min(self.api.items("statefulsets").items())
+        return [f"{name}-{ordinal}" for ordinal in range(pods["spec"]["replicas"])]
+
     def settle(self) -> None:
         """Waits until every StatefulSet has all its pods, and they are updated and ready."""
 

@@ -7,7 +7,7 @@ one is a danger. A cluster that has not started, or whose highest pod is broken,
 `lookup` finds nothing at the installation and in `helm template`.
 */}}
 {{- define "quorate.guard" -}}
-{{- $name := include "quorate.shardName" . }}
+{{- $name := include "quorate.statefulSetName" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
   {{- $broken := list }}
   {{- range $ordinal := until (min .spec.replicas $.Values.replicas | int) }}
@@ -27,7 +27,7 @@ Refuses an upgrade that would delete a member, which would go on counting as a f
 A removed node exits, so its pod is not ready.
 */}}
 {{- define "quorate.memberGuard" -}}
-{{- $name := include "quorate.shardName" . }}
+{{- $name := include "quorate.statefulSetName" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
   {{- range $ordinal := untilStep (int $.Values.replicas) (int .spec.replicas) 1 }}
     {{- $podName := printf "%s-%d" $name $ordinal }}
@@ -46,7 +46,7 @@ Refuses an upgrade that would delete a shard that may have slots. The pods of a 
 {{- $hasEnded := false }}
 {{- range $offset := until 999 }}
   {{- if not $hasEnded }}
-    {{- $name := include "quorate.shardName" (dict "Shard" (add $index $offset 1) "Release" $.Release "Values" $.Values) }}
+    {{- $name := include "quorate.statefulSetName" (dict "Shard" (add $index $offset 1) "Release" $.Release "Values" $.Values) }}
     {{- $pods := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
     {{- $hasEnded = empty $pods }}
     {{- if dig "status" "readyReplicas" 0 $pods }}
@@ -61,7 +61,7 @@ Refuses other volumes. Kubernetes would refuse them too, but only after Helm has
 The server rewrites a size such as 1024Mi, so this compares whole Mi, Gi and Ti, and leaves other forms to it.
 */}}
 {{- define "quorate.storageGuard" -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.shardName" .) }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.statefulSetName" .) }}
   {{- $old := (first .spec.volumeClaimTemplates).spec }}
   {{- $sizes := list }}
   {{- range list $old.resources.requests.storage $.Values.storage.size }}

@@ -36,6 +36,15 @@ app.kubernetes.io/instance: {{ empty $isRenamed | ternary .Release.Name (include
 {{- end }}
 {{- end }}
 
+{{/* A restore renames the StatefulSets, and so the pods and volumes. The Services keep their names. */}}
+{{- define "quorate.statefulSetName" -}}
+{{- if include "quorate.restoreId" . }}
+  {{- include "quorate.restoreName" . }}{{ if gt (.Shard | default 1 | int) 1 }}-s{{ .Shard }}{{ end }}
+{{- else }}
+  {{- include "quorate.shardName" . }}
+{{- end }}
+{{- end }}
+
 {{/* The selector of the first shard can never change, so further shards must not match it. */}}
 {{- define "quorate.selector" -}}
 {{- $isFurther := gt (.Shard | default 1 | int) 1 -}}
@@ -44,11 +53,13 @@ app.kubernetes.io/name: quorate{{ if $isFurther }}-shard{{ end }}
 {{- if $isFurther }}
 app.kubernetes.io/component: s{{ .Shard }}
 {{- end }}
+{{- include "quorate.fields" (dict "quorate/restore" (include "quorate.restoreId" .)) }}
 {{- end }}
 
 {{- define "quorate.allSelector" -}}
 {{ include "quorate.instance" . }}
 app.kubernetes.io/part-of: quorate
+{{- include "quorate.fields" (dict "quorate/restore" (include "quorate.restoreId" .)) }}
 {{- end }}
 
 {{/* Joins a list of maps, as JSON. A later key wins, also with the value false. */}}
@@ -131,7 +142,7 @@ annotations: {{ include "quorate.overlay" (list .Values.commonAnnotations $own.a
 {{- end }}
 {{- range $ordinal := until (int .Values.founders) }}
   {{- if $ordinal }},{{ end }}
-  {{- add1 $ordinal }}={{ include "quorate.shardName" $ }}-{{ $ordinal }}.{{ include "quorate.peerDomain" $ }}:7379
+  {{- add1 $ordinal }}={{ include "quorate.statefulSetName" $ }}-{{ $ordinal }}.{{ include "quorate.peerDomain" $ }}:7379
 {{- end }}
 {{- end }}
 

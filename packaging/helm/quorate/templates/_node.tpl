@@ -59,7 +59,7 @@ volumeMounts:
 - {name: QUORATE_ADVERTISE_DIRECT, value: "$(POD_NAME).{{ include "quorate.peerDomain" . }}:9379"}
 {{- end }}
 {{- if gt .Shard 1 }}
-- {name: QUORATE_SHARD_OF, value: "{{ include "quorate.name" . }}-0.{{ include "quorate.peerDomain" . }}:7379"}
+- {name: QUORATE_SHARD_OF, value: "{{ include "quorate.statefulSetName" (omit . "Shard") }}-0.{{ include "quorate.peerDomain" . }}:7379"}
 {{- end }}
 - {name: QUORATE_MAXMEMORY, value: "{{ include "quorate.maxmemory" . }}"}
 - {name: QUORATE_SHUTDOWN_TIMEOUT, value: "{{ .Values.shutdownTimeoutSeconds }}s"}
@@ -87,8 +87,9 @@ volumeMounts:
 - {name: QUORATE_BIND, value: "[::]:6379"}
 - {name: QUORATE_ADMIN_BIND, value: "[::]:8379"}
 {{- end }}
-{{- with .Values.storage.subPath }}
-- {name: QUORATE_DATA_DIR, value: "/data/{{ . }}"}
+{{- /* A restore needs an empty directory, and a new volume has lost+found. */}}
+{{- if include "quorate.restoreId" . }}
+- {name: QUORATE_DATA_DIR, value: /data/restored}
 {{- end }}
 {{- end }}
 

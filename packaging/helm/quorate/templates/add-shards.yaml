@@ -23,23 +23,25 @@ spec:
     spec:
       {{- include "quorate.jobPod" . | nindent 6 }}
       automountServiceAccountToken: false
+      {{- if or (gt (int .Values.shards) 2) (include "quorate.restoreId" .) }}
+      initContainers:
+      {{- end }}
+      {{- /* The hook has the same steps, but --wait-for-jobs and Argo CD run it only after this Job. */}}
+      {{- if include "quorate.restoreId" . }}
+        {{- include "quorate.restoreSteps" . | indent 8 }}
+      {{- end }}
       {{- range $shard := untilStep 2 (add1 .Values.shards | int) 1 }}
       {{- if eq $shard (int $.Values.shards) }}
       containers:
-      {{- else if eq $shard 2 }}
-      initContainers:
       {{- end }}
         {{- $context := dict "Shard" $shard "Release" $.Release "Values" $.Values }}
         - name: s{{ $shard }}
           {{- include "quorate.tool" $ | nindent 10 }}
           args:
             - add-shard
-            - {{ include "quorate.shardName" $context }}-0.{{ include "quorate.peerDomain" $ }}:7379
+            - {{ include "quorate.statefulSetName" $context }}-0.{{ include "quorate.peerDomain" $ }}:7379
             - --no-wait
             {{- include "quorate.jobLogin" $ | nindent 12 }}
-            {{- if ($.Values.restore).from }}
-            - --replace={{ include "quorate.restoredShard" $context }}
-            {{- end }}
             {{- if $.Values.forceShards }}
             - --force
             {{- end }}

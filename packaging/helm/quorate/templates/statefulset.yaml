@@ -1,11 +1,13 @@
 {{- include "quorate.nameGuard" . }}
 {{- include "quorate.restoreGuard" . }}
+{{- include "quorate.replacementGuard" . }}
+{{- include "quorate.reinstallGuard" . }}
 {{- include "quorate.shardGuard" . }}
 {{- include "quorate.regionGuard" . }}
 {{- include "quorate.eachShard" (list . "quorate.statefulSet") }}
 
 {{- define "quorate.statefulSet" }}
-{{- $name := include "quorate.shardName" . }}
+{{- $name := include "quorate.statefulSetName" . }}
 {{- include "quorate.memberGuard" . }}
 {{- include "quorate.storageGuard" . }}
 apiVersion: apps/v1
@@ -20,9 +22,7 @@ spec:
   podManagementPolicy: Parallel
   minReadySeconds: 10
   {{- include "quorate.fields" (pick .Values "persistentVolumeClaimRetentionPolicy") | indent 2 }}
-  {{- /* A restore cannot roll, because old and restored pods refuse each other. */}}
-  {{- if and (ne (toString .Values.updateStrategy) "OnDelete") (not (.Values.restore).from) }}
-  {{- include "quorate.folderGuard" . }}
+  {{- if ne (toString .Values.updateStrategy) "OnDelete" }}
   {{- include "quorate.guard" . }}
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   {{- else }}
@@ -51,10 +51,10 @@ spec:
       {{- include "quorate.fields" (pick .Values "priorityClassName" "runtimeClassName" "nodeSelector" "tolerations" "affinity") | indent 6 }}
       topologySpreadConstraints:
         {{- include "quorate.spread" . | indent 8 }}
-      {{- if or .Values.extraInitContainers (.Values.restore).from }}
+      {{- if or .Values.extraInitContainers (include "quorate.restoreId" .) }}
       initContainers:
         {{- include "quorate.items" .Values.extraInitContainers | indent 8 }}
-        {{- if (.Values.restore).from }}
+        {{- if include "quorate.restoreId" . }}
         {{- include "quorate.restoreContainer" . | nindent 8 }}
         {{- end }}
       {{- end }}
@@ -76,7 +76,7 @@ spec:
             {{- end }}
             {{- end }}
             {{- if (.Values.archive).address }}
-            - {{ print "--archive=" .Values.archive.address | quote }}
+            - {{ print "--archive=" (include "quorate.archiveAddress" .) | quote }}
             {{- with .Values.archive.keep }}
             - {{ print "--archive-keep=" . | quote }}
             {{- end }}
