@@ -32,3 +32,30 @@ class Tarball(Case):
         listed = {it["name"]: it["purl"] for it in sbom["components"]}
         self.assertEqual(listed["rustls"], f"pkg:cargo/rustls@{locked['rustls']}")
         self.assertIn("proptest", locked.keys() - listed.keys())
+
+
+class Release(Case):
+    def test_the_draft_has_every_file_with_its_checksum(self) -> None:
+        """Wrappers of the program stand in for the two builds, and scripts for rustup, Docker and GitHub's client."""
+        version, machine = run(QUORATE, "--version").split()[1], os.uname().machine
+        tools, files = self.directory / "tools", self.directory / "files"
+        tools.mkdir()
+        for name in ("rustup", "musl-gcc", "docker", "gh"):
+            (tools / name).write_text('#!/bin/sh\necho "$@"\ncat >/dev/null\n')
+            (tools / name).chmod(0o755)
+        for target, flag in {f"{machine}-unknown-linux-musl": "-static", "old-glibc": "-pie"}.items():
+            (self.directory / target / "dist").mkdir(parents=True)
+            run("cc", flag, "-xc", "-", "-o", self.directory / target / "dist/quorate",
+                input=f'#include <unistd.h>\nint main(int count, char **words) {{ return execv("{QUORATE}", words); }}')
+        environment = os.environ | {"PATH": f"{tools}:{os.environ['PATH']}", "CARGO": "true", "CARGO_TARGET_DIR": str(self.directory),
+                                    "IMAGE": "", "ENGINE": "docker"}
+        self.assertIn("nothing was built", run(PACKAGING / "release/build", "v0.0.0", files, env=environment, input="", code=2))
+        run(PACKAGING / "release/build", f"v{version}", files, env=environment, input="")
+        request = run(PACKAGING / "release/publish", f"v{version}", files, env=environment, input="")
+
+        checked = run("sha256sum", "--check", "SHA256SUMS", cwd=files).replace(": OK", "").split()
+        self.assertEqual(sorted(name.rpartition(".")[2] for name in checked), ["deb", "gz", "gz", "json", "json"])
+        self.assertEqual({it for it in request.split() if it.startswith("/")}, {str(files / it) for it in [*checked, "SHA256SUMS"]})
+        for library in ("musl", "gnu"):
+            sbom = json.loads((files / f"quorate-{version}-{machine}-unknown-linux-{library}.cdx.json").read_text())
+            self.assertIn("rustls", [it["name"] for it in sbom["components"]])
