@@ -1,5 +1,6 @@
 """A strict platform, in a real cluster: only IPv6, three binding zones, and a certificate for every client."""
 
+from kube.control_plane import Object
 from kube.release import Release
 from store import ADDRESS
 from support import run
@@ -16,7 +17,7 @@ class StrictPlatform(Release):
         self.install(ipFamily="IPv6", requireThreeZones=True, shards=1, s3={"existingSecret": "s3"}, archive={"address": ADDRESS},
                      backup={"address": ADDRESS}, service={"port": 6380, "trafficDistribution": "PreferClose"},
                      tls={"existingSecret": "quorate", "clients": True, "requireClientCertificate": True},
-                     serviceAccount={"create": True}, settings={"read-lease": False})
+                     serviceAccount={"create": True}, networkPolicy={"enabled": True}, settings={"read-lease": False})
 
         self.step("the third pod waits for a third zone")
         self.api.wait("a pending pod", lambda: "didn't match pod topology spread" in str(self.api.items("pods")))
@@ -35,6 +36,27 @@ class StrictPlatform(Release):
         self.assertEqual(self.quorate(*login, "--cert=/certs/tls.crt", "--key=/certs/tls.key", "mget", "a", "b").split(), ["1", "2"])
         self.assertIn("good", self.back_up("first"))
         store.wait_for_archive()
+        self.check_network_policy()
+
+    def check_network_policy(self) -> None:
+        """Nothing enforces the policy here, so this compares it with the pods' sockets. The server evaluates its selectors."""
+        policy = self.api.call("GET", "networkpolicies/quorate")["spec"]
+        pods = self.api.items("pods")
+        nodes = {name for name, pod in pods.items() if "hostname" in pod["spec"]}
+        self.assertEqual(self.select(policy["podSelector"]), nodes)
+        self.assertLess(nodes, set(pods))
+        sockets = "".join(run(*self.kubelet.pods[name].host.enter, "ss", "-Hltn") for name in nodes)
+        ports = {int(line.split()[3].rpartition(":")[2]) for line in sockets.splitlines()}
+        admitted: dict[int, set[str]] = {port: set() for port in ports}
+        for rule in policy["ingress"]:
+            for port in [it["port"] for it in rule.get("ports", [])] or ports:
+                admitted[port].update(*(self.select(it["podSelector"]) for it in rule["from"]))
+        self.assertEqual(admitted, {6379: set(pods), 7379: nodes, 8379: set(pods), 9379: set(pods)})
+
+    def select(self, selector: Object) -> set[str]:
+        terms = [f"{key}={value}" for key, value in selector.get("matchLabels", {}).items()]
+        terms += [f"{it['key']} {it['operator'].lower()} ({','.join(it['values'])})" for it in selector.get("matchExpressions", [])]
+        return set(self.api.kubectl("get", "pods", f"--selector={','.join(terms)}", "--output=jsonpath={.items[*].metadata.name}").split())
 
     def move_machine_to(self, zone: str) -> None:
         self.api.call("PATCH", "nodes/c", {"metadata": {"labels": {ZONE: zone}}})
