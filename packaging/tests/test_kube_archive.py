@@ -4,9 +4,11 @@ import re
 import time
 from datetime import UTC, datetime
 
+from kube.addons import DOMAIN
+from kube.argo import sync
 from kube.release import Client, Release
 from store import ADDRESS
-from support import get
+from support import QUORATE, get, run
 
 STORE = {"s3": {"existingSecret": "s3"}}
 
@@ -72,6 +74,36 @@ class Archive(Release):
         self.step("a later shard restores nothing")
         self.upgrade("--wait", "--wait-for-jobs", shards=3)
         client.check_keys()
+
+    def test_argo_cd_installs_and_restores_and_further_syncs_change_nothing(self) -> None:
+        certs = self.directory / "certs"
+        run(QUORATE, "cert", "--dir", certs, "--with-password", f"--host=*.quorate-peers.{DOMAIN}", f"--host=quorate.{DOMAIN}")
+        files = {"password": "password", "ca.crt": "ca.crt", "tls.crt": "node.crt", "tls.key": "node.key"}
+        secret = self.api.create("secrets", "quorate", stringData={key: (certs / name).read_text() for key, name in files.items()})
+        self.restrict()
+        values = STORE | {"archive": {"address": ADDRESS}, "tls": {"existingSecret": "quorate", "clients": True},
+                          "networkPolicy": {"enabled": True}}
+
+        def sync_twice(**more: object) -> None:
+            manifests = sync(self, **values, **more)
+            pods = [self.kubelet.pods[name] for name in self.first_pods()]
+            self.assertEqual(sync(self, **values, **more), manifests)
+            self.assertEqual([self.kubelet.pods[name] for name in self.first_pods()], pods)
+            self.assertEqual([it["metadata"]["generation"] for it in self.api.items("statefulsets").values()], [1])
+            self.assertEqual(set(self.api.items("secrets")), {"quorate", "s3"})
+            self.assertEqual(self.api.call("GET", "secrets/quorate"), secret)
+
+        sync_twice()
+        self.quorate("cli", "set", "old", "1")
+        moment = datetime.now(UTC)
+        self.wait_for_archive("quorate-0", moment.timestamp())
+        self.quorate("cli", "flushall")
+        sync_twice(restore={"time": moment.isoformat()})
+        first = self.first_pods()[0]
+        self.quorate("cli", "set", "new", "2", pod=first)
+        with self.rolling():
+            sync(self, **values, restore={"time": moment.isoformat()}, podAnnotations={"a": "b"})
+        self.assertEqual(self.quorate("cli", "mget", "old", "new", pod=first).split(), ["1", "2"])
 
     def test_a_release_returns_to_a_time_and_keeps_its_old_data(self) -> None:
         self.install("--wait", archive={"address": ADDRESS}, **STORE)
