@@ -36,6 +36,7 @@ pub mod inspect;
 mod apply_position;
 mod failover;
 mod output;
+mod reopening;
 mod replica;
 
 /// The name in release 0.1.0.
@@ -91,6 +92,7 @@ pub mod internal {
     pub use crate::failover::{
         Failover, FailoverError, Region, fail_over, parse_report, rehearse_failover,
     };
+    pub use crate::reopening::{Enrolment, ShardReport};
 }
 
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use replica::internal::Enrolment;
 use server::config::Address;
 
 use super::view::{FIRST, View};
@@ -25,40 +26,27 @@ pub(crate) fn reopen(
     loop {
         let views = addresses.iter().map(|it| ask_view(it, login));
         let views = views.collect::<Result<Vec<View>, _>>()?;
-        let shards = || leaders.iter().zip(&views);
-        let Some(((closed, _), _)) = shards().rfind(|(_, it)| it.is_closed()) else {
+        let Some(closed) = views.iter().rfind(|it| it.is_closed()) else {
             return Ok(());
         };
-        // Without an open shard, the first one begins anew when it enrols another. Otherwise it must be enrolled first.
-        let begins_anew = views.len() > 1 && !views.iter().any(View::is_open);
-        let next = shards().find(|(_, it)| !(it.is_enrolled || (begins_anew && it.own == FIRST)));
-        let mut obstacle = format!("shard {closed} waits for its slots");
-        let lacking = views
-            .iter()
-            .map(|it| &it.lacking)
-            .find(|it| !it.is_empty() && next.is_none());
-        let lossy = shards().rfind(|((number, _), it)| {
-            lacking.is_some() && it.is_closed() && !accepted.contains(*number)
-        });
-        if let Some(((number, leader), _)) = next.or(lossy) {
-            let request = [
-                "ADD",
-                &leader.peer_address,
-                "REPLACE",
-                &number.to_string(),
-                "ACCEPT-LOSS",
-            ];
-            let request = &request[..request.len() - usize::from(lacking.is_none())];
-            match (
-                Control::find(&addresses, login, *number == FIRST)?.change(request),
-                lacking,
-            ) {
+        let mut obstacle = format!("shard {} waits for its slots", closed.own);
+        if let Some(next) =
+            Enrolment::next(&Vec::from_iter(views.iter().map(View::report)), &accepted)
+            && let Some(leader) = leaders.get(&next.number.0)
+        {
+            let words = next.words(&leader.peer_address);
+            let control = Control::find(&addresses, login, next.number.0 == FIRST)?;
+            let lacking = views
+                .iter()
+                .map(|it| &it.lacking)
+                .find(|it| next.accepts_loss && !it.is_empty());
+            match (control.change(&Vec::from_iter(words.split(' '))), lacking) {
                 // The other shards need a few seconds to take the old life for lost.
                 (Err(refusal), _) => {
                     obstacle = refusal.into_line().replace(". Nothing was changed", "")
                 }
                 (Ok(_), Some(slots)) => {
-                    accepted.insert(*number);
+                    accepted.insert(next.number);
                     eprintln!(
                         "quorate: warning: slots {slots} lack their data or the last changes of lent keys, and serve what is left"
                     );

@@ -1,5 +1,6 @@
 //! One node's view of the shards: the reply of QUORATE SHARD STATUS.
 
+use replica::internal::ShardReport;
 use resp::Value;
 use server::config::Address;
 use shards::{ShardId, ShardView, Status};
@@ -65,6 +66,16 @@ impl View {
             lacking: text(value, "lacking")?,
             shards: shards.iter().map(Shard::parse).collect::<Option<_>>()?,
         })
+    }
+
+    pub(super) fn report(&self) -> ShardReport {
+        ShardReport {
+            number: ShardId(self.own),
+            is_open: self.is_open(),
+            is_closed: self.is_closed(),
+            is_enrolled: self.is_enrolled,
+            lacks_slots: !self.lacking.is_empty(),
+        }
     }
 
     pub(super) fn is_sharded(&self) -> bool {
