@@ -18,9 +18,7 @@ use crate::{
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for a change. It exceeds a node's default `request-timeout`.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time limit for finding a leader and for waiting on another change.
+/// It exceeds a node's default `request-timeout`.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The delay between attempts.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -33,6 +31,8 @@ pub(crate) struct Admin {
     /// Known client addresses, with the likely leader first.
     addresses: Vec<Address>,
     login: Login,
+    /// The time limit for an answer, for finding a leader, and for waiting on another change.
+    patience: Duration,
 }
 
 /// The reason why a request was refused. It had no effect.
@@ -123,7 +123,16 @@ pub(crate) fn text(value: &Value, name: &str) -> Option<String> {
 impl Admin {
     /// A cluster with nodes at these addresses. There is at least one.
     pub(crate) fn new(addresses: Vec<Address>, login: Login) -> Admin {
-        Admin { addresses, login }
+        Admin {
+            addresses,
+            login,
+            patience: PATIENCE,
+        }
+    }
+
+    /// Lets requests give up earlier.
+    pub(crate) fn limit_patience(&mut self, most: Duration) {
+        self.patience = most.min(PATIENCE);
     }
 
     /// Sends a request to the leader and returns its reply. Retries temporary refusals, and lost
@@ -173,7 +182,7 @@ impl Admin {
                     error.to_string()
                 }
             };
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > self.patience {
                 return Err(Failure::running(last_refusal.unwrap_or(problem)));
             }
             thread::sleep(PAUSE);
@@ -208,7 +217,7 @@ impl Admin {
                     }
                 }
             }
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > self.patience {
                 return Err(Failure::running(if has_answer {
                     NO_LEADER
                 } else {
@@ -232,7 +241,7 @@ impl Admin {
         let mut connection = Connection::open(address, &self.login, CONNECT_TIMEOUT)
             .map_err(CallError::BeforeSent)?;
         connection
-            .call(args, ANSWER_TIMEOUT)
+            .call(args, self.patience)
             // A TLS port refuses a plaintext request unread.
             .map_err(|error| match error.is_of_the_login() {
                 true => CallError::BeforeSent(error),

@@ -17,6 +17,9 @@ use crate::{
 
 const ELECTION_TIME: Duration = Duration::from_secs(10);
 
+/// The time in which a standby that has caught up tells the leader that it is ready.
+const READINESS_TIME: Duration = Duration::from_secs(3);
+
 #[derive(Debug, Args)]
 #[command(
     after_help = "Both regions must run. The old voters become the standbys, and keep their clients."
@@ -90,11 +93,29 @@ fn await_leader(look: impl Fn() -> Vec<Row>, patience: Duration) -> Result<Statu
 fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bool, Failure> {
     let (mut waiting, mut is_changed) = (Waiting::new(patience), false);
     loop {
+        admin.limit_patience(
+            patience
+                .saturating_sub(waiting.started.elapsed())
+                .max(Duration::from_secs(1)),
+        );
         // A new leader may lack the change, so each one is asked for it.
-        let reply = admin.ask(&["QUORATE", "REGION", "SWITCHOVER", region], true).map_err(|failure| match is_changed {
-true => Failure::running(format!("the switchover has begun, but: {}; if the regions have lost each other, mend the link or use `quorate failover`", failure.into_line())),
-false => failure,
-})?;
+        let reply = match admin.ask(&["QUORATE", "REGION", "SWITCHOVER", region], true) {
+            Ok(reply) => reply,
+            Err(Failure::Running(reason))
+                if reason.contains("is not ready")
+                    && waiting.started.elapsed() < READINESS_TIME
+                    && waiting.pause("waiting for the standbys") =>
+            {
+                continue;
+            }
+            Err(failure) if is_changed => {
+                return Err(Failure::running(format!(
+                    "the switchover has begun, but: {}; if the regions have lost each other, mend the link or use `quorate failover`",
+                    failure.into_line()
+                )));
+            }
+            Err(failure) => return Err(failure),
+        };
         let leader = parse_report(&reply).map_err(Failure::running)?;
         if leader.name == region && leader.voters.is_subset(&leader.nodes) {
             if leader.voters.len() < 3 && leader.voters.len() < leader.standbys.len() {
