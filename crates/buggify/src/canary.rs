@@ -581,6 +581,12 @@ canaries! {
     LostWritesListedLate = 102, hidden;
     /// A fork that is not committed stops the nodes that it leaves behind.
     UncommittedForkSupersedes = 102, hidden;
+    /// A node believes the evidence of an incoming greeting that no dial has confirmed.
+    GreetingBelieved = 102, hidden;
+    /// The archive continues its timeline after a failover.
+    NewEraKeepsTip = 102, hidden;
+    /// The source of a move drops its keys before the standbys of the target have them.
+    MoveFinishesEarly = 102, hidden;
 }
 
 impl Canary {

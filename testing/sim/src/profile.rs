@@ -45,6 +45,8 @@ pub enum Profile {
     Switchover,
     /// The same faults, while one region is cut off and the other fails over.
     Failover,
+    /// Shards fail over while slots move, and their standbys lag unequally.
+    FailoverShards,
 }
 
 impl Profile {
@@ -69,6 +71,7 @@ impl Profile {
         Profile::SpillShards,
         Profile::Switchover,
         Profile::Failover,
+        Profile::FailoverShards,
     ];
 
     /// Its name on a command line.
@@ -93,6 +96,7 @@ impl Profile {
             Profile::SpillShards => "spill-shards",
             Profile::Switchover => "switchover",
             Profile::Failover => "failover",
+            Profile::FailoverShards => "failover-shards",
         }
     }
 
@@ -100,7 +104,11 @@ impl Profile {
     pub fn has_shards(self) -> bool {
         matches!(
             self,
-            Profile::Shards | Profile::ManyShards | Profile::SpillShards | Profile::SlowShards
+            Profile::Shards
+                | Profile::ManyShards
+                | Profile::SpillShards
+                | Profile::SlowShards
+                | Profile::FailoverShards
         )
     }
 
@@ -134,12 +142,17 @@ impl Profile {
             }
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
-            Profile::Calm | Profile::ManyShards | Profile::Slow | Profile::SlowShards => false,
+            Profile::Calm
+            | Profile::ManyShards
+            | Profile::Slow
+            | Profile::SlowShards
+            | Profile::FailoverShards => false,
             Profile::Network => is_network || is_members || class == F::Buggify,
             Profile::Switchover | Profile::Failover => {
                 is_network
                     || is_process
                     || matches!(class, F::SlowDisk | F::HungDisk | F::MemoryShort)
+                    || class.is_of_store()
             }
             Profile::Crash => is_process || is_members || class == F::Buggify,
             Profile::Disk => is_disk || is_process || class == F::Buggify,

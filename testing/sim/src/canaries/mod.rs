@@ -285,6 +285,7 @@ fn profile_for(canary: Canary) -> Option<Profile> {
         | Canary::LaneLeavesLargeBatch => Some(Profile::SlowShards),
         Canary::HungDiskLeads => Some(Profile::Slow),
         _ if matches!(canary.row(), 93 | 94) => Some(Profile::Slow),
+        Canary::MoveFinishesEarly => Some(Profile::FailoverShards),
         Canary::DemotionEndsBound => Some(Profile::Switchover),
         _ if canary.row() == 102 => Some(Profile::Failover),
         _ if canary.row() == 101 => Some(Profile::Spill),

@@ -76,6 +76,7 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Failover => {
             "the same faults, while one region is cut off and the other fails over"
         }
+        Profile::FailoverShards => "shards fail over while slots move; --duration has no effect",
         Profile::Slow => "links that stay narrow, disks that stay slow, and large values",
         Profile::SlowShards => "the same between two shards; --duration has no effect",
         Profile::ManyShards => {

@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft::{EntryId, LogIndex, NodeId};
+use archive::{Name, Segment, TimelineId};
+use raft::{EntryId, LogIndex, NodeId, Term};
 use replica::{ClientId, Replica};
 
 use crate::judges::{Fact, Violation};
@@ -26,6 +27,8 @@ pub struct Branches {
     /// The entry of each session's reply.
     positions: BTreeMap<(NodeId, ClientId), LogIndex>,
     acknowledged: Vec<Acknowledged>,
+    /// The term of each entry that was sent to the archive.
+    archived: BTreeMap<(TimelineId, LogIndex), Term>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -83,6 +86,31 @@ impl Branches {
             _ => {}
         }
         self.compare_state(node, replica)
+    }
+
+    /// Sees an object leave a node for the archive.
+    ///
+    /// # Errors
+    /// If its timeline has another entry at one of its indexes.
+    pub fn object_sent(&mut self, name: Name, bytes: &[u8]) -> Result<(), Violation> {
+        let mut ids = vec![name.last.id];
+        if let Ok(segment) = Segment::decode(&name, bytes) {
+            ids.push(segment.previous.id);
+            ids.extend(segment.entries.iter().map(|it| it.id));
+        }
+        for id in ids {
+            let term = *self
+                .archived
+                .entry((name.timeline, id.index))
+                .or_insert(id.term);
+            if term != id.term {
+                broken(
+                    "timelines",
+                    format!("{name} has {id}, but its timeline has that index in {term}"),
+                )?;
+            }
+        }
+        Ok(())
     }
 
     pub fn note_request(&mut self, node: NodeId, era: u32) {

@@ -48,12 +48,12 @@ impl Node {
     }
 
     /// The newest run that it remembers of a node that greets it.
-    fn known_run(&self, theirs: &Hello) -> Option<PeerRun> {
+    pub(super) fn known_run(&self, theirs: &Hello) -> Option<PeerRun> {
         self.process.as_ref()?.known_peers.run(theirs.node.0)
     }
 
     /// Returns the members last reported to the process.
-    fn member_list(&self) -> MemberList {
+    pub(super) fn member_list(&self) -> MemberList {
         let membership = self.process.as_ref().map(|process| &process.membership);
         membership.map_or_else(MemberList::default, |known| MemberList {
             members: known.members.keys().copied().collect(),

@@ -1,6 +1,6 @@
 //! Audits of the archive: restores to random points, and the demands after the faults have ended.
 
-use archive::{Object, Point, State, Status};
+use archive::{Catalog, Object, Point, State, Status};
 use raft::LogIndex;
 
 use crate::judges::archive::{Range, Restore};
@@ -34,6 +34,9 @@ impl World {
 
     /// Checks what the nodes report. Sometimes restores a point.
     pub(in crate::world) fn audit(&mut self) {
+        if self.branches.is_some() {
+            return;
+        }
         self.audit_later();
         self.audit_statuses();
         match self.audit_choice(AUDITS_PER_RESTORE) {
@@ -73,6 +76,38 @@ impl World {
         let idle_ms = 2 * config.lag_ms + keep_ms.min(WATCHED_KEEP_MS_MAX);
         self.demand_idle_archive(idle_ms * 1_000, core);
         self.demand_equality(election_us, core);
+    }
+
+    /// After a failover, demands that a restore reaches the leader's state, whatever the old region has uploaded.
+    pub(in crate::world) fn demand_archive_of_last_era(&mut self) {
+        let Some(config) = self.archive.as_ref().map(|it| it.options.config) else {
+            return;
+        };
+        self.land_late_requests();
+        let patience_us = self.election_patience_us() + 30 * config.lag_ms * 1_000;
+        self.demand(patience_us, |world| {
+            world
+                .restore_of_leader()
+                .is_none()
+                .then(|| "the archive lacks the last era".to_owned())
+        });
+        if let Some(restore) = self.restore_of_leader() {
+            self.restore(restore);
+        }
+    }
+
+    /// Returns the restore of the latest point, if that point is the leader's last applied entry.
+    fn restore_of_leader(&self) -> Option<Restore> {
+        let leader = &self.nodes[self.office()?.1].process.as_ref()?.replica;
+        let catalog: Catalog = self.archive.as_ref()?.contents.objects().collect();
+        let last = catalog.plan(Point::Latest, None).ok()?.span.to.id;
+        let is_applied = leader.has_whole_state() && leader.raft().applied_index() == last.index;
+        (is_applied && last == leader.raft().committed()).then(|| Restore {
+            point: Point::Latest,
+            timeline: None,
+            index: last.index,
+            hash: Some(leader.state_hash()),
+        })
     }
 
     /// Checks what the nodes report, and restores several points. The archive must have caught up.

@@ -77,6 +77,7 @@ impl ArchiveOptions {
             | Profile::Spill
             | Profile::Ruin
                 if pick(0, &[0, 0, 0, 1]) == 1 => {}
+            Profile::Switchover | Profile::Failover if pick(0, &[0, 1]) == 1 => {}
             _ => return None,
         }
         let classes = FaultClass::ALL.iter().filter(|class| class.is_of_store());
@@ -117,7 +118,7 @@ impl World {
         let (Some(archive), Some(process)) = (&mut self.archive, &place.process) else {
             return;
         };
-        if place.wrong_directory.is_some() {
+        if place.wrong_directory.is_some() || self.branches.is_some() {
             return;
         }
         let full_us = archive.nodes[node].full_us;
@@ -141,6 +142,7 @@ impl World {
         let place = &self.nodes[node];
         if let (Some(archive), Some(process)) = (&self.archive, &place.process)
             && place.wrong_directory.is_none()
+            && self.branches.is_none()
         {
             let segment_bytes = self.swarm.segment_bytes;
             let result = (archive.judge).compacted(&process.replica, segment_bytes, &self.shadow);
@@ -157,7 +159,10 @@ impl World {
         let (replica, raft) = (&process.replica, process.replica.raft());
         // A node can begin a timeline and step down within one turn.
         let has_led = matches!(place.shown_role, Some((raft::Role::Leader, _)));
-        if !(raft.is_leader() || has_led) || place.wrong_directory.is_some() {
+        if !(raft.is_leader() || has_led)
+            || place.wrong_directory.is_some()
+            || self.branches.is_some()
+        {
             return;
         }
         archive.judge.note_time(replica.log_time_ms().unwrap_or(0));

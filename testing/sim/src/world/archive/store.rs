@@ -254,7 +254,10 @@ impl World {
 
     fn begin_put(&mut self, name: Name, bytes: Bytes) -> Stage {
         if let Some(archive) = &mut self.archive {
-            let result = archive.judge.object_sent(name, &bytes, &self.shadow);
+            let result = match &mut self.branches {
+                Some(branches) => branches.object_sent(name, &bytes),
+                None => archive.judge.object_sent(name, &bytes, &self.shadow),
+            };
             self.judged(result);
         }
         Stage::Put(name, bytes)
@@ -314,7 +317,13 @@ impl World {
             return failure("there is no store");
         };
         let rest = names.split_off(names.len().min(archive.options.page_objects));
-        let result = (archive.judge).delete(&names, &mut archive.contents, &self.shadow);
+        let result = match self.branches {
+            Some(_) => Ok(names
+                .iter()
+                .filter(|it| archive.contents.delete(it))
+                .count() as u64),
+            None => (archive.judge).delete(&names, &mut archive.contents, &self.shadow),
+        };
         let count = self.judged(result).unwrap_or(0);
         self.report.archive.deleted += count;
         self.note(0x401, count);

@@ -58,7 +58,9 @@ impl World {
             self.write_for(writers, 8);
         }
         let end_us = self.now_us + self.options.duration_us;
+        let copies = &mut Vec::new();
         while self.failure.is_none() && self.now_us < end_us {
+            self.drill(copies);
             let _ = fail_over(&mut Operator::new(self, writers, false));
             if self.choose(6) == 0 {
                 let node = west.start + self.choose(STANDBY_COUNT);
@@ -77,6 +79,13 @@ impl World {
         self.phase("the regions meet again");
         self.network.heal();
         self.demand_one_region(writers);
+        self.demand_archive_of_last_era();
+    }
+
+    /// Fails over a shard whose east has stopped, without further faults or writes.
+    pub(in crate::world) fn fail_shard_over(&mut self) {
+        self.branches = Some(Box::default());
+        self.demand_failover(&mut Writers::default());
     }
 
     fn demand_unhindered_east(&mut self) {
@@ -175,7 +184,7 @@ impl World {
         }
     }
 
-    fn cut_from_east(&mut self, node: usize) {
+    pub(in crate::world) fn cut_from_east(&mut self, node: usize) {
         self.phase(&format!("n{} is cut off from the east", node + 1));
         for other in 0..self.swarm.nodes {
             self.network.link(node, other).cuts += 1;
@@ -192,7 +201,7 @@ impl World {
 
     fn write_once(&mut self, writers: &mut Writers) {
         let node = self.choose(self.nodes.len());
-        if writers.open.len() < OPEN_WRITES_MAX {
+        if writers.open.len() < OPEN_WRITES_MAX && self.swarm.shard.is_none() {
             writers.count += 1;
             let call = self.begin_call(node, &format!("RPUSH list {}", writers.count));
             writers.open.extend(call.map(|it| (it, writers.count)));

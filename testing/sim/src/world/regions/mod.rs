@@ -2,6 +2,7 @@
 //!
 //! A switchover keeps one history, so all the usual judges see it.
 
+mod copies;
 mod failover;
 
 use raft::NodeId;
@@ -10,6 +11,7 @@ use resp::{ReplyBuffer, Value};
 
 use crate::judges::Violation;
 use crate::profile::Profile;
+use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
 use crate::world::queue::Event;
@@ -25,6 +27,8 @@ impl Swarm {
         self.nodes = self.nodes.min(3);
         self.places = self.nodes + STANDBY_COUNT;
         (self.has_regions, self.churns) = (true, true);
+        // The last restore names no timeline, so it must find only one cluster.
+        self.rates[FaultClass::StoreShared as usize] = 0;
     }
 
     pub(super) fn region(&self, id: NodeId) -> &'static str {
@@ -39,8 +43,6 @@ impl Swarm {
 impl World {
     /// Runs all phases.
     pub(super) fn live_in_regions(&mut self) {
-        self.is_healing = true;
-        self.run_until(self.now_us + NEMESIS_PERIOD_US);
         self.add_standbys();
         if self.options.profile == Profile::Failover {
             return self.lose_east();
@@ -48,10 +50,12 @@ impl World {
         self.resume_faults();
         self.with_clients(|clients, scene| clients.begin(scene));
         let end_us = self.now_us + self.options.duration_us;
+        let copies = &mut Vec::new();
         while self.failure.is_none() && self.now_us < end_us {
             let wait_us = self.choose(1_500_000) as u64;
             self.run_until(self.now_us + wait_us + 1);
             self.check_standby_leases();
+            self.drill(copies);
             self.ask_for_switchover();
         }
         if self.failure.is_none() {
@@ -60,7 +64,9 @@ impl World {
     }
 
     /// Adds the western nodes as any others. Only their region keeps them from voting.
-    fn add_standbys(&mut self) {
+    pub(super) fn add_standbys(&mut self) {
+        self.is_healing = true;
+        self.run_until(self.now_us + NEMESIS_PERIOD_US);
         let (first, all) = (self.swarm.nodes, self.nodes.len());
         self.demand_on(0..first, "know its region", |it| {
             !it.group().region(it.config().node).is_empty()
@@ -139,12 +145,17 @@ impl World {
         self.wait_for(REPLY_US, |world| {
             world.nodes[node].life != call.life || world.reply_to(call).is_some()
         });
+        self.end_call(call)
+    }
+
+    /// Closes the connection, and returns its reply.
+    pub(super) fn end_call(&mut self, call: Call) -> Option<Value> {
         let reply = self.reply_to(call);
-        self.client_left(node, call.life, call.session);
+        self.client_left(call.node, call.life, call.session);
         reply
     }
 
-    fn begin_call(&mut self, node: usize, line: &str) -> Option<Call> {
+    pub(super) fn begin_call(&mut self, node: usize, line: &str) -> Option<Call> {
         let life = self.nodes[node]
             .is_awake(self.now_us)
             .then_some(self.nodes[node].life)?;
@@ -156,7 +167,7 @@ impl World {
         })
     }
 
-    fn reply_to(&self, call: Call) -> Option<Value> {
+    pub(super) fn reply_to(&self, call: Call) -> Option<Value> {
         let place = Some(&self.nodes[call.node]).filter(|it| it.life == call.life)?;
         let mut buffer = ReplyBuffer::default();
         buffer.feed(place.process.as_ref()?.replica.client_output(call.session));
@@ -166,7 +177,7 @@ impl World {
 
 /// A request that waits for its reply.
 #[derive(Clone, Copy)]
-struct Call {
+pub(super) struct Call {
     node: usize,
     life: u32,
     session: ClientId,

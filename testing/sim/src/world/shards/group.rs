@@ -159,6 +159,9 @@ impl Cluster {
             // Each entry then reaches each follower as an entry.
             swarm.snapshot_log_bytes = (64 << 20, 64 << 20);
         }
+        if self.options.profile == Profile::FailoverShards {
+            swarm.fit_regions();
+        }
         let first = first_address(self.first as u8 + 1, NodeId(1));
         swarm.shard = Some(ShardOptions {
             host,

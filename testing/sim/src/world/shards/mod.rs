@@ -16,11 +16,13 @@
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
 //! | `slowness` | large values on links that stay narrow |
+//! | `failover` | standbys that lag unequally, and take over |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
 //! | `plan` | the options of a run |
 
 mod clients;
+mod failover;
 mod faults;
 mod feed;
 mod group;
@@ -133,7 +135,10 @@ enum Event {
 pub(super) fn run(options: &RunOptions) -> RunReport {
     let mut tape = tape_of(options);
     let mut plan = Plan::draw(options.profile, &mut tape);
-    if options.profile == Profile::ManyShards {
+    if matches!(
+        options.profile,
+        Profile::ManyShards | Profile::FailoverShards
+    ) {
         plan.fit_many_shards();
     } else if options.profile == Profile::SlowShards {
         plan.fit_slowness();
@@ -162,6 +167,9 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
     let (outcome, decisions) = armed(options, &points, |silence| {
         if options.profile == Profile::SlowShards {
             return cluster.live_slowly();
+        }
+        if options.profile == Profile::FailoverShards {
+            return cluster.live_in_regions();
         }
         cluster.live();
         // Only whole leases let all keys of a large operation meet for certain.

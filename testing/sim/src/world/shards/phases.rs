@@ -224,7 +224,7 @@ impl Cluster {
         }
     }
 
-    fn stalled(&mut self, what: &str) {
+    pub(super) fn stalled(&mut self, what: &str) {
         self.fail(Violation {
             property: "liveness",
             detail: format!("{PATIENCE_US} us after healing, this still holds or waits: {what}"),
