@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::Args;
-use server::{BlockingStream, ClientTlsNames, config::Address};
+use server::{BlockingStream, config::Address};
 
 use crate::{failure::Failure, local};
 
@@ -75,22 +75,14 @@ pub(crate) fn get(
     settings: Option<&Path>,
 ) -> io::Result<(bool, String)> {
     let config = local::config(settings).ok().filter(|it| it.admin_tls);
-    let names = ClientTlsNames {
-        ca: "tls-cert",
-        cert: "tls-cert",
-        key: "tls-key",
-    };
     let tls = config
-        .as_ref()
-        .map(|it| names.load(local::authority(it), None))
+        .and_then(|it| it.tls_cert)
+        .map(|it| server::probe_client(&it))
         .transpose()
         .map_err(io::Error::other)?;
-    // The admin port's address is rarely in the certificate.
-    let host = config
-        .and_then(|it| server::certified_host(it.tls_cert.as_deref()?))
-        .unwrap_or_else(|| address.host.clone());
     // Linux connects a wildcard address to the loopback interface.
-    let mut stream = BlockingStream::dial(&address.resolve()?, tls.as_ref(), &host, TIMEOUT)?;
+    let mut stream =
+        BlockingStream::dial(&address.resolve()?, tls.as_ref(), &address.host, TIMEOUT)?;
     stream.send(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
     let response = io::read_to_string(stream.take(RESPONSE_BYTES_MAX))?;
     let (head, body) = response.split_once("\r\n\r\n").ok_or_else(|| {

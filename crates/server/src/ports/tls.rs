@@ -170,10 +170,17 @@ pub(crate) fn verify_client_port_certificate(config: &Config) -> Result<(), Serv
         .map_err(|error| refuse("tls-cert", cert, &tls_error_in_words(&error)))
 }
 
-/// Returns a host for which the certificate in a file is valid.
-pub fn certified_host(cert: &Path) -> Option<String> {
-    let names = Names::of(certificates("tls-cert", cert).ok()?.first()?);
-    Some(names.hosts.first()?.replace('*', "any"))
+/// Returns the client of a health probe, for a node with this `tls-cert`. It must send no secret, because it takes any
+/// certificate, as a probe of Kubernetes does. After a renewal, the node shows the old one for some seconds.
+pub fn probe_client(cert: &Path) -> Result<Arc<rustls::ClientConfig>, ServeError> {
+    let others = verifier_of_servers("tls-cert", cert)?;
+    let builder = rustls::ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions");
+    let builder = builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(pinned::AnyServer { others }));
+    Ok(Arc::new(builder.with_no_client_auth()))
 }
 
 fn verifier_of_servers(
@@ -295,10 +302,7 @@ mod tests {
         ] {
             std::fs::write(dir.path().join(name), text).expect("a file");
         }
-        assert_eq!(
-            certified_host(&dir.path().join("tls.crt")).as_deref(),
-            Some("web.test")
-        );
+
         for (names, is_allowed) in [("web.test", true), ("db.test", false)] {
             let flags = [
                 ("certs-dir", dir.path().display().to_string()),

@@ -13,7 +13,7 @@ use crate::config::UserField;
 pub(crate) struct Names {
     common: Option<String>,
     uris: Vec<String>,
-    pub(super) hosts: Vec<String>,
+    hosts: Vec<String>,
 }
 
 impl Names {

@@ -150,6 +150,27 @@ impl ServerCertVerifier for Pinned<Arc<WebPkiServerVerifier>> {
     leave_signatures_to_rustls!();
 }
 
+/// Takes any certificate whose key the server has.
+#[derive(Debug)]
+pub(super) struct AnyServer {
+    pub(super) others: Arc<dyn ServerCertVerifier>,
+}
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    leave_signatures_to_rustls!();
+}
+
 impl ClientCertVerifier for Pinned<Arc<dyn ClientCertVerifier>> {
     fn offer_client_auth(&self) -> bool {
         self.others.offer_client_auth()
