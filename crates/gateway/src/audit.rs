@@ -15,6 +15,9 @@ pub(crate) const EVENTS_MAX: usize = 10_000;
 
 const DEPARTED_MAX: usize = 1_024;
 
+/// The most words of an event.
+pub(crate) const ARGUMENTS_MAX: usize = 64;
+
 /// Longer texts of a client are cut.
 const TEXT_BYTES_MAX: usize = 256;
 
@@ -87,6 +90,8 @@ pub(crate) enum Shape {
 pub(crate) struct Audit {
     /// True if the shell takes the events.
     pub(crate) is_on: bool,
+    /// True if this process has sent the batch that is being applied.
+    pub(crate) is_own_batch: bool,
     pub(crate) events: Vec<AuditEvent>,
     /// The events that were dropped since the start, also by the shell.
     pub(crate) lost_count: u64,
@@ -216,6 +221,15 @@ impl Outcome {
             Self::Unknown => "unknown",
         }
     }
+}
+
+/// Marks the end of a list that has too many words.
+pub(crate) fn shortened(words: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut shown = Vec::from_iter(words.into_iter().take(ARGUMENTS_MAX + 1));
+    if let Some(last) = shown.get_mut(ARGUMENTS_MAX) {
+        "...".clone_into(last);
+    }
+    shown
 }
 
 /// Returns the beginning of a client's bytes as text.

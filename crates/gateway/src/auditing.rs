@@ -24,6 +24,24 @@ impl Gateway {
         (&mut self.audit.events, &mut self.audit.lost_count)
     }
 
+    /// Notes the sender of the next batch. Its scripts are recorded here, even if their requests have timed out.
+    #[inline]
+    pub fn audit_batch(&mut self, is_own: bool) {
+        self.audit.is_own_batch = is_own;
+    }
+
+    /// Records a connection that the peer port has refused.
+    pub fn audit_peer(&mut self, address: String, reason: &str) {
+        self.audit.record(AuditEvent {
+            actor: Some(Actor {
+                address,
+                ..Actor::default()
+            }),
+            args: vec![text(reason.as_bytes())],
+            ..self.audit_event(AuditKind::Login, None, "peer", Outcome::Denied)
+        });
+    }
+
     /// Records a client's failed TLS handshake.
     pub fn audit_handshake(&mut self, client: ClientId, reason: String) {
         let mut event = self.audit_event(AuditKind::Login, Some(client), "tls", Outcome::Denied);
@@ -134,7 +152,12 @@ impl Gateway {
 
     /// Records the flushes of a write that has just ended without being undone, if it is a script.
     #[cold]
-    pub(crate) fn audit_script(&mut self, client: ClientId, command: CommandId, store: &Store) {
+    pub(crate) fn audit_script(
+        &mut self,
+        client: Option<ClientId>,
+        command: CommandId,
+        store: &Store,
+    ) {
         if !self
             .commands
             .by_id(command)
@@ -153,7 +176,7 @@ impl Gateway {
             self.audit.record(AuditEvent {
                 actor: Some(Actor {
                     user: user.clone(),
-                    ..self.actor(client)
+                    ..client.map(|it| self.actor(it)).unwrap_or_default()
                 }),
                 args: Vec::from_iter(database.map(|it| it.to_string())),
                 context: Context::Script.name(),

@@ -6,7 +6,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -41,6 +41,8 @@ struct Counts {
     queued_lines: AtomicUsize,
     /// The lines that the sink has refused, until the reactor has counted them.
     refused_lines: AtomicU64,
+    /// True if the sink has refused the last line.
+    has_failed: AtomicBool,
 }
 
 impl AuditLog {
@@ -57,7 +59,7 @@ impl AuditLog {
             node: replica.config().node.0,
             counts: Arc::default(),
             reported_count: 0,
-            has_failed: false,
+
             is_torn: false,
         };
         let ((batches, received), (end, ended), counts) =
@@ -106,6 +108,12 @@ impl AuditLog {
             let _ = self.batches.send(Some((events.split_off(0), self.told.0)));
         }
     }
+
+    /// Returns true if the sink refuses lines, or is so slow that the queue drops some.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.counts.has_failed.load(Relaxed)
+            || self.counts.queued_bytes.load(Relaxed) >= QUEUED_BYTES_MAX / 2
+    }
 }
 
 impl Drop for AuditLog {
@@ -126,7 +134,7 @@ struct Sink {
     counts: Arc<Counts>,
     /// The lost lines that the log itself has reported.
     reported_count: u64,
-    has_failed: bool,
+
     /// True if the last line lacks its end.
     is_torn: bool,
 }
@@ -137,9 +145,10 @@ impl Sink {
             self.file = None;
         }
         let count = lost_count - self.reported_count;
-        if count > 0 && self.write_line(json!({"time": format!("{:.3}", jiff::Timestamp::now()), "event": "lost", "count": count})) {
-self.reported_count = lost_count;
-}
+        let time = || format!("{:.3}", jiff::Timestamp::now());
+        if count > 0 && self.write_line(json!({"time": time(), "event": "lost", "count": count})) {
+            self.reported_count = lost_count;
+        }
         for event in events {
             if !self.write_line(json_of(&event)) {
                 self.counts.refused_lines.fetch_add(1, Relaxed);
@@ -157,7 +166,7 @@ self.reported_count = lost_count;
         let written = self.append(line_of(&fields, self.is_torn).as_bytes());
         match (
             &written,
-            std::mem::replace(&mut self.has_failed, written.is_err()),
+            self.counts.has_failed.swap(written.is_err(), Relaxed),
         ) {
             (Err(error), false) => error!(
                 "cannot write to the audit-log {}, so its lines are lost: {error}",

@@ -126,12 +126,14 @@ fn a_certificate_names_its_user_and_no_other() {
 fn the_peer_port_takes_only_the_allowed_names() {
     let dir = tempfile::tempdir().expect("a directory");
     let [own, web] = issue(dir.path(), ["tls", "web"]);
+    let audit_log = dir.path().join("audit.log");
     let address = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
     let _node = start(
         dir.path(),
         &[
             ("peer-bind", &address),
             ("peer-tls-allowed-names", "spiffe://test/t*"),
+            ("audit-log", crate::tls::text(&audit_log)),
         ],
     );
     let is_refused = |shown| {
@@ -143,6 +145,11 @@ fn the_peer_port_takes_only_the_allowed_names() {
         .contains("AccessDenied")
     };
     assert_eq!([is_refused(&own), is_refused(&web)], [false, true]);
+    harness::poll("the refusal's line", || {
+        std::fs::read_to_string(&audit_log)
+            .ok()
+            .filter(|it| it.contains(r#""command":"peer""#))
+    });
 }
 
 #[test]
@@ -211,6 +218,25 @@ fn the_admin_port_has_tls_and_all_ports_can_refuse_version_1_2() {
             );
         }
     }
+}
+
+#[test]
+fn a_probe_passes_while_the_node_still_shows_its_old_certificate() {
+    let [old, new] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    for dir in [&old, &new] {
+        issue(dir.path(), ["tls"]);
+    }
+    let node = start(
+        old.path(),
+        &[("admin-bind", "127.0.0.1:0"), ("admin-tls", "yes")],
+    );
+    let probe = server::probe_client(&new.path().join("tls.crt")).expect("a certificate");
+    let answer = exchange(
+        node.admin_addr.expect("a port"),
+        probe,
+        "GET /healthz HTTP/1.0\r\n\r\n",
+    );
+    assert!(answer.contains("OK\r\n"), "{answer}");
 }
 
 #[test]

@@ -70,6 +70,12 @@ fn a_hung_sink_stalls_nothing_and_each_line_is_written_or_counted() {
     (0..LOGIN_COUNT).for_each(|_| client.send(&["AUTH", "default", "any"]));
     (0..LOGIN_COUNT).for_each(|_| assert_eq!(client.receive(), ok()));
     assert_eq!(client.call(&["FLUSHALL"]), ok());
+    poll("the warning", || {
+        http_get(node.admin_addr?, "/")
+            .1
+            .contains("the audit log of node 1 loses lines")
+            .then_some(())
+    });
     let (mut written_count, mut lost_count, mut has_flush) = (0, 0, false);
     let mut lines = BufReader::new(File::open(&path).expect("the pipe")).lines();
     while written_count + lost_count <= LOGIN_COUNT {

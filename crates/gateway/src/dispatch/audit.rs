@@ -8,14 +8,15 @@ use kv::{CommandFlags, CommandSpec, ShardRule};
 
 use super::multi::leaves_queue;
 use super::{Run, Taken, Target};
-use crate::audit::{AuditEvent, AuditKind, EVENTS_MAX, Outcome, Shape, Unanswered, text};
+use crate::audit::{
+    ARGUMENTS_MAX, AuditEvent, AuditKind, EVENTS_MAX, Outcome, Shape, Unanswered, shortened, text,
+};
 use crate::client::{ClientId, ClientPort};
 use crate::commands::kinds::kind;
 use crate::commands::{COMMANDS, parameter_name};
 use crate::node::Node;
 use crate::stats::slowlog::secret_arguments;
 
-const ARGUMENTS_MAX: usize = 64;
 const REDACTED: &str = "(redacted)";
 
 /// Returns false for most commands that are never recorded.
@@ -124,6 +125,7 @@ fn kind_of(spec: &CommandSpec, args: &[&[u8]]) -> Option<AuditKind> {
         ("", "flushall" | "flushdb" | "swapdb") | ("function", "flush") => AuditKind::Flush,
         ("acl", "setuser" | "deluser" | "load") => AuditKind::Users,
         ("config", "set") if sets_password() => AuditKind::Users,
+        ("acl", "log") if has_form("reset") => AuditKind::Settings,
         ("config" | "quorate", "set") => AuditKind::Settings,
         ("", "sync" | "psync" | "monitor" | "migrate") => AuditKind::Copy,
         ("quorate", "backup") if has_form("begin") => AuditKind::Copy,
@@ -163,7 +165,7 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
             .map(|it| unless(it.contains(&b'@'), it))
             .collect()
     };
-    let mut shown: Vec<String> = match spec.name {
+    let shown: Vec<String> = match spec.name {
         _ if spec.shard_rule() == ShardRule::FlushDatabase => vec![database.to_string()],
         "setuser" if hide_passwords(&COMMANDS, u32::MAX, args).is_err() => Vec::new(),
         "setuser" | "deluser" => own.iter().take(ARGUMENTS_MAX + 1).map(rule).collect(),
@@ -177,10 +179,7 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
         "feed" => first(ARGUMENTS_MAX + 1),
         _ => first(2),
     };
-    if let Some(last) = shown.get_mut(ARGUMENTS_MAX) {
-        "...".clone_into(last);
-    }
-    shown
+    shortened(shown)
 }
 
 #[cfg(test)]

@@ -225,8 +225,8 @@ impl Node<'_> {
         let session = self.session(client);
         let has_script =
             matches!(spec.bound, Bound::Script) || session.multi().is_some_and(|it| it.has_script);
-        // With shards, a script can flush only the other databases.
-        if has_script && (session.db() != 0 || self.gateway.audit.is_on) {
+        // Only the shard that runs a script sees its flushes and refusals.
+        if has_script {
             let origin = self.gateway.actor(client).origin();
             self.gateway.relay().name_client(client, origin);
         }

@@ -2,7 +2,7 @@
 
 use kv::users::{CHANGE, NodeChange, Sha256};
 
-use crate::audit::AuditKind;
+use crate::audit::{AuditKind, shortened, text};
 use crate::commands::COMMANDS;
 use crate::node::{Gateway, Node};
 use crate::users::shards::owns_common_state;
@@ -75,13 +75,18 @@ impl Node<'_> {
                 .sources
                 .pending(users, requirepass.filter(|_| replacement.is_none()), level);
         let changes = changes.iter().map(|change| match change {
-            NodeChange::Requirepass(_) => ("requirepass", change.to_args()),
-            NodeChange::File(..) => ("acl-file", change.to_args()),
-            NodeChange::Reset { .. } => ("reset-password", change.to_args()),
+            NodeChange::Requirepass(_) => ("requirepass", Vec::new(), change.to_args()),
+            NodeChange::File(file, _) => (
+                "acl-file",
+                shortened(file.names().map(text)),
+                change.to_args(),
+            ),
+            NodeChange::Reset { .. } => ("reset-password", Vec::new(), change.to_args()),
         });
-        for (file, args) in Vec::from_iter(changes.chain(replacement.map(|it| ("requirepass", it))))
+        for (file, names, args) in
+            Vec::from_iter(changes.chain(replacement.map(|it| ("requirepass", Vec::new(), it))))
         {
-            self.gateway.audit_file(AuditKind::Users, file, Vec::new());
+            self.gateway.audit_file(AuditKind::Users, file, names);
             self.gateway.send_user_change(&args);
             self.gateway.access.next_offer_us = now_us + self.gateway.timeout_us();
         }

@@ -106,6 +106,9 @@ impl Sink for Gateway {
         if outcome != WriteOutcome::Paused {
             self.blocked.note_began(&mut self.sessions, None, false);
         }
+        if self.audit.is_own_batch && outcome == WriteOutcome::Done {
+            self.audit_script(None, command.id, group.store());
+        }
     }
 }
 

@@ -314,9 +314,7 @@ impl Sink for Reporter<'_> {
             .iter()
             .for_each(|it| replies.fail_command(it.as_bytes()));
         self.after_command(store, command);
-        if !store.script_flushes().1.is_empty()
-            && let (Some(client), None) = (client, &error)
-        {
+        if !store.script_flushes().1.is_empty() && client.is_some() && error.is_none() {
             self.gateway.audit_script(client, command.id, store);
         }
         if let Some(error) = error.filter(|_| self.replies.transaction.is_some()) {

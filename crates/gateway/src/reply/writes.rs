@@ -36,9 +36,8 @@ impl<'a> Runner<'a> {
                 _ => None,
             })
         };
-        if let Some(client) = self.client.or_else(of_plan) {
-            self.gateway.audit_script(client, command.id, group.store());
-        }
+        self.gateway
+            .audit_script(self.client.or_else(of_plan), command.id, group.store());
     }
 
     /// Moves past a write that has its reply.

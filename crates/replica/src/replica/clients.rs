@@ -162,6 +162,11 @@ impl Replica {
         self.gateway.audit_handshake(client, reason);
     }
 
+    /// Records a connection that the peer port has refused.
+    pub fn peer_refused(&mut self, address: String, reason: &str) {
+        self.gateway.audit_peer(address, reason);
+    }
+
     pub fn keepalive_seconds(&self) -> u64 {
         self.gateway.keepalive_seconds()
     }

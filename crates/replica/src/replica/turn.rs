@@ -249,6 +249,7 @@ impl Replica {
         let is_own = header.gateway == config.node && header.incarnation == config.incarnation;
         match admission {
             Admission::Apply => {
+                self.gateway.audit_batch(is_own);
                 let plan = is_own
                     .then(|| self.gateway.take_plan(header.sequence))
                     .flatten();

@@ -53,6 +53,7 @@ fn take(world: &mut World, id: u64) -> Vec<String> {
 fn each_request_has_one_line_without_secrets() {
     let cases = [
         ("SET own secret;GET own;CONFIG GET timeout;ACL LIST", ""),
+        ("ACL LOG;ACL LOG RESET", "settings acl|log RESET ok"),
         (
             "SET own 1;FLUSHALL;GET own;FLUSHDB nonsense",
             "flush flushall ok;flush flushdb 0 failed",
@@ -164,4 +165,31 @@ fn a_flood_of_refusals_is_counted_and_hides_no_flush() {
     let (events, lost_count) = node.shards.group(1).replica(1).audit_events();
     assert_eq!(events.len() as u64 + *lost_count, 3_002);
     assert!(*lost_count >= 1_000 && events.last().is_some_and(|it| it.command == "flushall"));
+}
+
+#[test]
+fn a_flush_of_a_script_has_a_line_after_its_request_has_timed_out() {
+    let mut world = World::ready(3);
+    let (id, leader) = (world.follower(), world.leader());
+    world.replica(leader).start_audit();
+    let client = world.client(leader);
+    let others = Vec::from_iter((1..=3).filter(|it| *it != leader));
+    others.iter().for_each(|it| world.kill(*it));
+    assert!(
+        world
+            .show(client, &["EVAL", "redis.call('flushall')", "0"])
+            .contains("UNCERTAIN")
+    );
+    world.start(id);
+    world.replica(id).start_audit();
+    world.run_until("the line", |it| {
+        !it.replica(leader).audit_events().0.is_empty()
+    });
+    world.run_ms(500);
+    let events = world.replica(leader).audit_events().0.split_off(0);
+    let lines = events
+        .iter()
+        .map(|it| (&*it.command, it.actor.as_ref().map(|it| &*it.user)));
+    assert_eq!(Vec::from_iter(lines), [("flushall", Some("default"))]);
+    assert_eq!(take(&mut world, id), [""; 0]);
 }

@@ -121,6 +121,8 @@ impl Peers {
         let address = inbound.address.to_string();
         let (Denial::Refuse(refused) | Denial::Stop(refused)) = &denial;
         self.log_refusal(Some(node), now_us, refused, &address);
+        self.events
+            .push(PeerEvent::Denied(address, refused.text.clone()));
         if let Denial::Stop(refused) = denial {
             self.events.push(PeerEvent::Outdated(refused));
         }

@@ -55,7 +55,7 @@ use wal::{KnownPeers, PeerRun};
 
 use crate::config::PeerCompression;
 use crate::net::resolver::Alarm;
-use crate::net::tls_failures::TlsFailures;
+use crate::net::tls_failures::{self, TlsFailures};
 use crate::net::tokens::Source;
 use crate::net::transport::PeerTls;
 use crate::net::transport::Transport;
@@ -172,6 +172,8 @@ pub(crate) enum PeerEvent {
     Removed(Refused),
     /// A member reports a feature level that this release does not support.
     Unfit(Refused),
+    /// This node has refused a connection from an address, for a reason.
+    Denied(String, String),
 }
 
 /// Figures about one peer, for /metrics.
@@ -705,6 +707,10 @@ impl Peers {
                         debug!(%address, %error, "a connection at the peer port failed its handshake");
                         self.tls_failures
                             .note("a node", address.ip(), &error, now_us);
+                        self.events.extend(
+                            tls_failures::reason(&error)
+                                .map(|it| PeerEvent::Denied(address.to_string(), it)),
+                        );
                     }
                 }
                 self.end_inbound(index, Disconnect::Lost);

@@ -381,6 +381,7 @@ impl Reactor {
                     let applied = LogIndex(replica.metrics().applied_index);
                     parts.snapshots.receive(node, connection, applied);
                 }
+                PeerEvent::Denied(address, reason) => replica.peer_refused(address, &reason),
                 // Return at once: no output of this turn may leave the node.
                 PeerEvent::Outdated(refused) => return Err(ServeError::Outdated(refused)),
                 PeerEvent::Removed(_) if replica.group().has_two_branches() => {}
@@ -602,6 +603,7 @@ impl Reactor {
             turns: self.turns,
             is_stopping: self.parts.replica.is_leaving(),
             has_bad_users: self.parts.user_files.has_failed(),
+            has_audit_failed: self.parts.audit.iter().any(AuditLog::has_failed),
             has_bad_settings: self.parts.reload.iter().any(Reload::has_failed),
             ..Snapshot::default()
         };

@@ -39,6 +39,7 @@ const CLIENTS_INTERVAL_US: u64 = 1_000_000;
 pub(crate) struct Observer {
     free_space: FreeSpace,
     admin_address: Option<Address>,
+    has_admin_tls: bool,
     has_peer_tls: bool,
     allows_plain: bool,
     certificates: CertificateMetrics,
@@ -74,12 +75,14 @@ record! {
     /// "ready", or the reason why not.
     "node_state" pub(super) state: Option<String> = Some(state(snapshot, replica).into());
     "node_admin_address" pub(super) admin_address: Option<Address> = observer.admin_address.clone();
+    "node_admin_tls" pub(super) has_admin_tls: Option<bool> = observer.has_admin_tls.then_some(true);
     "node_disk_free_bytes" pub(crate) disk_free_bytes: Option<u64> = observer.free_space.bytes();
     "node_disk_full" pub(super) is_disk_full: bool = snapshot.replica.disk_full;
     "node_snapshot_failed" pub(super) has_snapshot_failed: bool = snapshot.replica.snapshot_failed;
     "node_reload_failed_certificates" has_bad_certificates: bool = observer.certificates.has_renewal_failed();
     "node_reload_failed_users" has_bad_users: bool = snapshot.has_bad_users;
     "node_reload_failed_settings" has_bad_settings: bool = snapshot.has_bad_settings;
+    "node_audit_failed" pub(super) has_audit_failed: Option<bool> = snapshot.has_audit_failed.then_some(true);
     "node_damage_found" pub(super) damage_count: u64 = snapshot.snapshots.damage_found + observer.disk.damage_found();
     /// `None` until the running node finds damage in its log.
     "node_log_repaired" pub(super) is_log_repaired: Option<bool> =
@@ -181,6 +184,7 @@ impl Observer {
         Observer {
             free_space: FreeSpace::watch(&config.data_dir),
             admin_address: admin.first().and_then(|bound| page_address(config, *bound)),
+            has_admin_tls: config.admin_tls,
             has_peer_tls: config.has_peer_tls(),
             allows_plain: (config.has_client_tls() && !config.requires_client_tls())
                 || (config.has_peer_tls()

@@ -81,6 +81,7 @@ impl Status {
             problems.extend(failed_snapshot(node));
             problems.extend(failed_reloads(node));
             problems.extend(ignored_password(node));
+            problems.extend(failed_audit_log(node));
             problems.extend(optional_tls(node));
             problems.extend(self.certificate(node));
             problems.extend(clock(node));
@@ -331,20 +332,34 @@ fn failed_snapshot(node: &NodeInfo) -> Option<Problem> {
     })
 }
 
+fn failed_audit_log(node: &NodeInfo) -> Option<Problem> {
+    node.shell.has_audit_failed?;
+    Some(Severity::Warning.problem(
+        format!("the audit log of node {} loses lines", node.id),
+        "Free its disk, or start its collector. To see the setting audit-log, on its machine",
+        "quorate serve --print-config",
+    ))
+}
+
 fn ignored_password(node: &NodeInfo) -> Option<Problem> {
-    node.status.ignores_requirepass.map(|_| Severity::Warning.problem(
-format!("the requirepass of node {} is not in force, because a command or acl-file has changed the default user", node.id),
-"Correct or remove that setting. To make it the only password instead",
-"quorate cli config set requirepass PASSWORD",
-))
+    node.status.ignores_requirepass?;
+    Some(Severity::Warning.problem(
+        format!(
+            "the requirepass of node {} is not in force, because a command or acl-file has changed the default user",
+            node.id
+        ),
+        "Correct or remove that setting. To make it the only password instead",
+        "quorate cli config set requirepass PASSWORD",
+    ))
 }
 
 fn optional_tls(node: &NodeInfo) -> Option<Problem> {
-    node.shell.allows_plain.map(|_| Severity::Warning.problem(
-format!("node {} also takes connections without TLS", node.id),
-"When all clients and nodes use TLS, remove tls-mode and peer-tls-mode. To see its settings, on its machine",
-"quorate serve --print-config",
-))
+    node.shell.allows_plain?;
+    Some(Severity::Warning.problem(
+        format!("node {} also takes connections without TLS", node.id),
+        "When all clients and nodes use TLS, remove tls-mode and peer-tls-mode. To see its settings, on its machine",
+        "quorate serve --print-config",
+    ))
 }
 
 fn failed_reloads(node: &NodeInfo) -> impl Iterator<Item = Problem> {

@@ -29,6 +29,8 @@ pub(crate) struct Snapshot {
     pub(crate) has_bad_users: bool,
     /// True if the last reload of the settings found a mistake.
     pub(crate) has_bad_settings: bool,
+    /// True while the audit log takes no lines.
+    pub(crate) has_audit_failed: bool,
     pub(crate) traffic: Traffic,
     /// This node's description of itself.
     pub(crate) own: Option<NodeInfo>,

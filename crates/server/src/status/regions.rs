@@ -175,8 +175,13 @@ impl Status {
             leaders().min_by_key(|it| it.era)?,
             leaders().max_by_key(|it| it.era)?,
         );
-        (old.era < new.era).then(|| format!(
-"TWO LEADERS answer: {} has taken over, but node {} in {} still takes writes, and those are lost: stop its region or its clients now", new.name, old.node, old.name))
+        (old.era < new.era).then(|| {
+            format!(
+                "TWO LEADERS answer: {} has taken over, but node {} in {} still takes writes, and those are lost: \
+                 stop its region or its clients now",
+                new.name, old.node, old.name
+            )
+        })
     }
 
     /// Returns a region whose standbys answer.

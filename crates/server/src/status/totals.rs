@@ -20,6 +20,7 @@ record! {
     pub(super) fn of(status: &Status);
     /// The status page of the leader.
     "page" pub(super) page: Option<Address> = status.authority().and_then(|it| it.shell.admin_address.clone());
+    "page_tls" pub(super) has_page_tls: Option<bool> = status.authority().and_then(|it| it.shell.has_admin_tls);
     "hindrance" pub(super) hindrance: Option<String> = status.hindrance();
     "standby_trouble" pub(super) standby_trouble: Option<String> = status.standby_trouble();
     "crowded_zone" pub(super) crowded_zone: Option<String> = status.authority().and_then(crowded_zone).map(|it| it.0.to_owned());

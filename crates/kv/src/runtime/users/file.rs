@@ -85,6 +85,11 @@ impl UsersFile {
         self.digest
     }
 
+    #[doc(hidden)]
+    pub fn names(&self) -> impl Iterator<Item = &[u8]> {
+        self.users.keys().map(Vec::as_slice)
+    }
+
     /// Returns the reason why a cluster at this feature level cannot take the file, if there is one.
     pub fn refusal_at(&self, feature_level: u32) -> Option<String> {
         let (line, needed) = self.later_rule.filter(|(_, it)| *it > feature_level)?;

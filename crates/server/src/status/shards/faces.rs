@@ -172,7 +172,7 @@ fn shard_json(shard: &ShardInfo) -> Value {
         "keys": shard.figures.map(|it| it.key_count),
         "data_bytes": shard.figures.map(|it| it.bytes),
         "full": shard.is_full(),
-        "page": shard.vitals.as_ref().and_then(|it| Some(format!("http://{}/", it.page.as_ref()?))),
+        "page": shard.vitals.as_ref().and_then(|it| Some(format!("{}://{}/", it.has_page_tls.map_or("http", |_| "https"), it.page.as_ref()?))),
         "hindrance": shard.hindrance(),
         "clients": shard.current_vitals().and_then(|it| it.client_count),
         "commands_per_second": shard.current_vitals().and_then(|it| it.command_rate),
