@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use shards::ShardId;
 
 /// The state of a shard, as its leader reports it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct ShardReport {
     pub number: ShardId,
     pub is_open: bool,
@@ -14,6 +14,19 @@ pub struct ShardReport {
     pub is_enrolled: bool,
     /// True if it knows of slots whose data no shard has.
     pub lacks_slots: bool,
+    /// The shards that have left the cluster.
+    pub removed: Vec<ShardId>,
+}
+
+impl ShardReport {
+    /// Leaves out the removed shards. Their own standbys may have missed the removal, but their keys are elsewhere.
+    pub fn of_members(all: impl IntoIterator<Item = ShardReport>) -> Vec<ShardReport> {
+        let mut all = Vec::from_iter(all);
+        let first = all.iter().find(|it| it.number == ShardId::FIRST);
+        let removed = first.map(|it| it.removed.clone()).unwrap_or_default();
+        all.retain(|it| !removed.contains(&it.number));
+        all
+    }
 }
 
 /// A request that gives a closed shard its place again.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replica::internal::Enrolment;
+use replica::internal::{Enrolment, ShardReport};
 use server::config::Address;
 
 use super::view::{FIRST, View};
@@ -26,12 +26,12 @@ pub(crate) fn reopen(
     loop {
         let views = addresses.iter().map(|it| ask_view(it, login));
         let views = views.collect::<Result<Vec<View>, _>>()?;
-        let Some(closed) = views.iter().rfind(|it| it.is_closed()) else {
+        let members = ShardReport::of_members(views.iter().map(View::report));
+        let Some(closed) = members.iter().rfind(|it| it.is_closed) else {
             return Ok(());
         };
-        let mut obstacle = format!("shard {} waits for its slots", closed.own);
-        if let Some(next) =
-            Enrolment::next(&Vec::from_iter(views.iter().map(View::report)), &accepted)
+        let mut obstacle = format!("shard {} waits for its slots", closed.number);
+        if let Some(next) = Enrolment::next(&members, &accepted)
             && let Some(leader) = leaders.get(&next.number.0)
         {
             let words = next.words(&leader.peer_address);

@@ -75,6 +75,7 @@ impl View {
             is_closed: self.is_closed(),
             is_enrolled: self.is_enrolled,
             lacks_slots: !self.lacking.is_empty(),
+            removed: self.removed_numbers().map(ShardId).collect(),
         }
     }
 
@@ -117,6 +118,10 @@ impl View {
 
     pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> {
         self.shards.iter().map(|it| it.number)
+    }
+
+    pub(crate) fn removed_numbers(&self) -> impl Iterator<Item = u32> {
+        self.removed.iter().map(|it| it.number)
     }
 
     pub(super) fn slot_count(&self, number: u32) -> u64 {

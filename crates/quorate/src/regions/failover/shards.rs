@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use replica::internal::Failover;
 use serde_json::json;
 use server::config::Address;
+use shards::ShardId;
 
 use super::{Arguments, json_of, take_over, text_of};
 use crate::regions::{Waiting, leader_of};
@@ -19,19 +20,24 @@ const WARNING: &str = "each shard keeps another moment, so a write across shards
 pub(super) struct Shards {
     /// The seeds of each shard. No shard knows the standbys of another.
     seeds: BTreeMap<u32, Vec<Address>>,
-    /// The shards that any seed lists.
+    /// The shards that any seed lists, unless the first shard has removed them.
     listed: BTreeSet<u32>,
 }
 
 /// Returns `None` unless a seed belongs to a shard.
 pub(super) fn find(seeds: &[Address], login: &Login) -> Option<Shards> {
-    let mut shards = Shards::default();
+    let (mut shards, mut removed) = (Shards::default(), Vec::new());
     for seed in seeds {
         if let Some(view) = ask_view(seed, login).ok().filter(|it| it.own != 0) {
             shards.seeds.entry(view.own).or_default().push(seed.clone());
             shards.listed.extend(view.numbers());
+            removed.extend(
+                view.removed_numbers()
+                    .filter(|_| view.own == ShardId::FIRST.0),
+            );
         }
     }
+    shards.listed.retain(|it| !removed.contains(it));
     (!shards.seeds.is_empty()).then_some(shards)
 }
 

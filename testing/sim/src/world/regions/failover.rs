@@ -84,7 +84,6 @@ impl World {
 
     /// Fails over a shard whose east has stopped, without further faults or writes.
     pub(in crate::world) fn fail_shard_over(&mut self) {
-        self.branches = Some(Box::default());
         self.demand_failover(&mut Writers::default());
     }
 

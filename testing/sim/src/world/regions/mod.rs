@@ -6,7 +6,7 @@ mod copies;
 mod failover;
 
 use raft::NodeId;
-use replica::{ClientId, Replica};
+use replica::{ClientId, FeatureLevels, Replica};
 use resp::{ReplyBuffer, Value};
 
 use crate::judges::Violation;
@@ -79,7 +79,11 @@ impl World {
                 && !self.shadow.conf_committed().1.contains(id)
             {
                 if let Some((_, leader)) = self.office() {
-                    self.call(leader, &format!("QUORATE ADD-NODE {address}"));
+                    let FeatureLevels { least, newest } = FeatureLevels::OF_THIS_RELEASE;
+                    self.call(
+                        leader,
+                        &format!("QUORATE JOIN {address} {node} LEVELS {least} {newest}"),
+                    );
                 }
                 self.run_until(self.now_us + NEMESIS_PERIOD_US);
             }

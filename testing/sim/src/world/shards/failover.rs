@@ -26,7 +26,9 @@ const PAUSE_US: u64 = 50_000;
 impl Cluster {
     /// Runs all phases.
     pub(super) fn live_in_regions(&mut self) {
-        let count = 2 + self.choose(2);
+        // The judges of clients and of single entries know only one history.
+        self.plan.aim_percent = 0;
+        let count = 2 + self.draw(2);
         for _ in 0..count {
             self.start_group(None);
         }
@@ -35,16 +37,17 @@ impl Cluster {
             self.call(0, &format!("SET {key} {key}"));
         }
         (1..count).for_each(|group| self.add_shard(group));
-        if self.choose(2) == 1 {
+        if self.draw(2) == 1 {
             self.demand(Cluster::missing_rest);
-            let number = 2 + self.choose(count - 1);
+            let number = 2 + self.draw(count - 1);
             self.call(0, &format!("QUORATE SHARD REMOVE {number}"));
         }
         // In some runs, one shard keeps its east.
-        let spared = self.choose(4 * count);
+        let spared = self.draw(4 * count);
         let lost = Vec::from_iter((0..count).filter(|it| *it != spared));
         self.lose_east(&lost);
         self.run_apart(|group, world| {
+            world.branches = Some(Box::default());
             if lost.contains(&group) {
                 world.fail_shard_over();
             }
@@ -69,6 +72,9 @@ impl Cluster {
 
     /// Lets each world run by itself, while all messages between them are lost.
     fn run_apart(&mut self, act: impl Fn(usize, &mut World)) {
+        if self.report.failure.is_some() {
+            return;
+        }
         let start_us = self.now_us;
         for (group, it) in self.groups.iter_mut().enumerate() {
             it.world.now_us = start_us;
@@ -82,7 +88,8 @@ impl Cluster {
         }
     }
 
-    /// Adds a shard, and waits until its standbys and those of the first shard know it.
+    /// Adds a shard, and waits until its standbys and those of the first shard know it. A node that lacks the cluster's
+    /// users takes no command of an operator.
     fn add_shard(&mut self, group: usize) {
         let (number, address) = (
             ShardId(group as u32 + 1),
@@ -96,13 +103,8 @@ impl Cluster {
                 .flat_map(|it| &cluster.groups[it].world.nodes)
                 .flat_map(|it| &it.process);
             let is_known = processes.all(|it| {
-                it.replica
-                    .group()
-                    .store()
-                    .shards()
-                    .roster()
-                    .get(number)
-                    .is_some()
+                let store = it.replica.group().store();
+                store.shards().roster().get(number).is_some() && store.common_version() > 0
             });
             (!is_known).then(|| format!("a node does not know shard {number}"))
         });
@@ -110,13 +112,13 @@ impl Cluster {
 
     /// Cuts the standbys off one by one, and then stops the voters.
     fn lose_east(&mut self, groups: &[usize]) {
-        let gap_us = [2, 10, 50, 300][self.choose(4)] * self.plan.latency_us as usize;
+        let gap_us = [2, 10, 50, 300][self.draw(4)] * self.plan.latency_us as usize;
         let mut left = groups.to_vec();
         while !left.is_empty() {
-            let group = left.remove(self.choose(left.len()));
+            let group = left.remove(self.draw(left.len()));
             for node in 1..self.groups[group].world.nodes.len() {
                 self.with_world(group, |world| world.cut_from_east(node));
-                let wait_us = self.choose(gap_us) as u64;
+                let wait_us = self.draw(gap_us) as u64;
                 self.run_until(self.now_us + wait_us);
             }
         }
@@ -135,7 +137,7 @@ impl Cluster {
             self.run_until(self.now_us + PAUSE_US);
             self.demand(Cluster::missing_leader);
             self.check_owners();
-            let shards = Vec::from_iter(self.leaders().filter_map(report));
+            let shards = ShardReport::of_members(self.leaders().filter_map(report));
             if !shards.iter().any(|it| it.is_closed) {
                 return;
             }
@@ -147,11 +149,13 @@ impl Cluster {
             };
             let deputy = shards
                 .iter()
-                .position(|it| it.is_open)
-                .filter(|_| next.number == ShardId::FIRST);
+                .find(|it| it.is_open && next.number == ShardId::FIRST);
             let world = &self.groups[next.number.0 as usize - 1].world;
             let words = next.words(&world.nodes[world.office().map_or(0, |it| it.1)].peer_addr);
-            let reply = self.call(deputy.unwrap_or(0), &format!("QUORATE SHARD {words}"));
+            let reply = self.call(
+                deputy.map_or(0, |it| it.number.0 as usize - 1),
+                &format!("QUORATE SHARD {words}"),
+            );
             if next.accepts_loss && matches!(reply, Some(Value::Integer(_))) {
                 accepted.insert(next.number);
             }
@@ -240,7 +244,7 @@ impl Cluster {
         reply
     }
 
-    fn choose(&mut self, bound: usize) -> usize {
+    fn draw(&mut self, bound: usize) -> usize {
         self.tape
             .below(Site::new(SiteKind::Region, 0), bound as u64) as usize
     }
@@ -253,6 +257,7 @@ fn report(leader: &Replica) -> Option<ShardReport> {
         is_open: state.standing() == Standing::Open,
         is_closed: state.standing() == Standing::Closed,
         is_enrolled: state.cluster() != 0,
+        removed: state.roster().removed().map(|it| it.0).collect(),
         lacks_slots: leader
             .shards_overview()
             .is_some_and(|it| !it.lacking.is_empty()),
