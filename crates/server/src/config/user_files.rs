@@ -262,7 +262,13 @@ fn read(path: &Path) -> Contents {
 
 /// `requirepass-file` does not pass through this, because its mark is part of an existing password.
 fn plain_lines(contents: Contents) -> io::Result<Vec<u8>> {
-    text_file::plain_lines(&contents?)
+    match contents {
+        Err(io::ErrorKind::FileTooLarge) => Err(io::Error::other(format!(
+            "it has more than {} MiB, so create further users with ACL SETUSER",
+            FILE_BYTES_MAX >> 20
+        ))),
+        contents => text_file::plain_lines(&contents?),
+    }
 }
 
 fn first_line(bytes: Vec<u8>) -> io::Result<String> {

@@ -279,12 +279,13 @@ impl Editor<'_, '_> {
     /// Replaces the users that a file names, and deletes those that only the file before named.
     fn load(&mut self, digest: &[u8], users: &[&[u8]]) {
         let names: Vec<&[u8]> = users.iter().step_by(2).copied().collect();
+        let kept = std::collections::BTreeSet::from_iter(&names);
         for name in self
             .value(&tables::USER_FILE_NAMES)
             .unwrap_or_default()
             .split(|&byte| byte == b' ')
         {
-            if !name.is_empty() && name != DEFAULT_NAME && !names.contains(&name) {
+            if !name.is_empty() && name != DEFAULT_NAME && !kept.contains(&name) {
                 self.delete(name);
             }
         }

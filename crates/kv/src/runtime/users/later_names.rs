@@ -5,6 +5,9 @@
 //! out of the log below [`levels::LATER_NAMES`], because older nodes cannot read it. For the same reason these
 //! lists grow only with a new level, and never shrink.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 const CATEGORIES: &str =
     "@array @bloom @cms @cuckoo @json @ratelimit @search @tdigest @timeseries @topk";
 
@@ -55,9 +58,14 @@ const EARLY_SUBCOMMANDS: &str =
 
 /// Returns true if Redis or Valkey has this name, and release 0.2.0 does not.
 pub(super) fn is_listed(name: &[u8]) -> bool {
-    [CATEGORIES, COMMANDS, MODULE_COMMANDS]
-        .into_iter()
-        .any(|list| contains(list, name))
+    static NAMES: LazyLock<BTreeSet<&[u8]>> = LazyLock::new(|| {
+        let lists = [CATEGORIES, COMMANDS, MODULE_COMMANDS].into_iter();
+        lists
+            .flat_map(|list| list.split(' '))
+            .map(str::as_bytes)
+            .collect()
+    });
+    NAMES.contains(&name.to_ascii_lowercase()[..])
 }
 
 /// Returns true if release 0.2.0 refuses this name, although this release may accept it.

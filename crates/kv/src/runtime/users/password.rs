@@ -39,7 +39,11 @@ impl Sha256 {
 
 impl PartialEq for Sha256 {
     fn eq(&self, other: &Self) -> bool {
-        self.0.ct_eq(&other.0).into()
+        // Each comparison passes an optimization barrier, so four words are quicker than all bytes.
+        let words = |it: &Self| -> [u64; 4] {
+            std::array::from_fn(|at| u64::from_le_bytes(it.0.as_chunks().0[at]))
+        };
+        words(self).ct_eq(&words(other)).into()
     }
 }
 
