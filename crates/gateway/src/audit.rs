@@ -2,6 +2,7 @@
 //!
 //! The client's node writes an event when it has the outcome. An audited request runs alone, so the next reply of its
 //! connection is that outcome, on whichever path it comes. Only a script's commands are noted where they run.
+//! Without an audit log, a flush stays in its pipeline. Behind other requests, it is logged at once and without an outcome.
 
 use std::collections::VecDeque;
 
@@ -15,8 +16,9 @@ pub(crate) const EVENTS_MAX: usize = 10_000;
 
 const DEPARTED_MAX: usize = 1_024;
 
-/// The most words of an event.
+/// The most words of an event, and of a change of users. The last of many rules may grant all rights.
 pub(crate) const ARGUMENTS_MAX: usize = 64;
+pub(crate) const RULES_MAX: usize = 10_000;
 
 /// Longer texts of a client are cut.
 const TEXT_BYTES_MAX: usize = 256;
@@ -104,7 +106,10 @@ pub(crate) struct Audit {
 }
 
 impl Audit {
-    pub(crate) fn record(&mut self, event: AuditEvent) {
+    pub(crate) fn record(&mut self, mut event: AuditEvent) {
+        if event.is_routine() {
+            event.args = shortened(event.args, ARGUMENTS_MAX);
+        }
         if let Some(Actor {
             user,
             address,
@@ -113,7 +118,10 @@ impl Audit {
             && event.kind.is_always_logged()
             && matches!(event.outcome, Outcome::Ok | Outcome::Unknown)
         {
-            let (args, outcome) = (&event.args, event.outcome.name());
+            let (args, outcome) = (
+                shortened(event.args.iter().cloned(), ARGUMENTS_MAX),
+                event.outcome.name(),
+            );
             tracing::info!(
                 ?args,
                 user,
@@ -224,9 +232,9 @@ impl Outcome {
 }
 
 /// Marks the end of a list that has too many words.
-pub(crate) fn shortened(words: impl IntoIterator<Item = String>) -> Vec<String> {
-    let mut shown = Vec::from_iter(words.into_iter().take(ARGUMENTS_MAX + 1));
-    if let Some(last) = shown.get_mut(ARGUMENTS_MAX) {
+pub(crate) fn shortened(words: impl IntoIterator<Item = String>, most: usize) -> Vec<String> {
+    let mut shown = Vec::from_iter(words.into_iter().take(most + 1));
+    if let Some(last) = shown.get_mut(most) {
         "...".clone_into(last);
     }
     shown

@@ -313,14 +313,15 @@ impl Node<'_> {
                 return taken;
             }
         };
-        let is_audited = audit::may_be_audited(spec)
-            && match self.begin_audit(client, run, spec, args) {
-                ControlFlow::Continue(is_audited) => is_audited,
-                ControlFlow::Break(taken) => return taken,
+        let audited =
+            match audit::may_be_audited(spec).then(|| self.begin_audit(client, run, spec, args)) {
+                None => audit::Audited::No,
+                Some(ControlFlow::Continue(audited)) => audited,
+                Some(ControlFlow::Break(taken)) => return taken,
             };
         let taken = self.start_command(client, run, spec, args);
-        if is_audited {
-            self.end_audit(client, run, taken);
+        if audited != audit::Audited::No {
+            self.end_audit(client, run, (audited, taken), spec, args);
         }
         taken
     }

@@ -22,8 +22,8 @@ pub(crate) struct Access {
     pub(crate) next_offer_us: u64,
     /// The last value of CONFIG SET requirepass at this node, for CONFIG GET.
     pub(crate) clear_password: Option<Bytes>,
-    /// The password that `requirepass-file` has replaced, until the default user has followed.
-    pub(crate) replaced_password: Option<kv::users::Sha256>,
+    /// The passwords that `requirepass-file` has replaced, until the default user has followed.
+    pub(crate) replaced_passwords: Vec<kv::users::Sha256>,
     /// The users have changed since the last tick.
     pub(crate) has_changed: bool,
 }

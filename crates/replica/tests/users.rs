@@ -471,6 +471,23 @@ fn a_certificate_logs_in_by_the_current_users_at_a_node_that_lags() {
 }
 
 #[test]
+fn a_password_file_can_change_twice_within_a_moment() {
+    let mut world = World::ready_with(1, |config| config.requirepass = Some("first".into()));
+    visit(
+        &mut world,
+        1,
+        &[("AUTH first", "OK"), ("ACL SETUSER default on", "OK")],
+    );
+    for password in ["second", "third"] {
+        world
+            .replica(1)
+            .user_news(UserNews::Requirepass(password.into()));
+        world.run_ms(100);
+        visit(&mut world, 1, &[(&format!("AUTH {password}"), "OK")]);
+    }
+}
+
+#[test]
 fn a_password_file_stays_in_force_after_a_rotation_or_is_reported() {
     let mut world = World::ready_with(1, |config| config.requirepass = Some("first".into()));
     let store = |world: &mut World, password: &str| {

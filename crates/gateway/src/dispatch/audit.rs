@@ -9,7 +9,8 @@ use kv::{CommandFlags, CommandSpec, ShardRule};
 use super::multi::leaves_queue;
 use super::{Run, Taken, Target};
 use crate::audit::{
-    ARGUMENTS_MAX, AuditEvent, AuditKind, EVENTS_MAX, Outcome, Shape, Unanswered, shortened, text,
+    ARGUMENTS_MAX, AuditEvent, AuditKind, EVENTS_MAX, Outcome, RULES_MAX, Shape, Unanswered,
+    shortened, text,
 };
 use crate::client::{ClientId, ClientPort};
 use crate::commands::kinds::kind;
@@ -25,29 +26,45 @@ pub(super) fn may_be_audited(spec: &CommandSpec) -> bool {
     spec.acl.contains(kv::AclCategories::DANGEROUS) || spec.flags.contains(CommandFlags::NOSCRIPT)
 }
 
+/// The way in which a request gets its events.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audited {
+    No,
+    /// Its reply has the outcome, and later requests wait for it.
+    Alone,
+    /// The same for a flush that later requests may follow.
+    First,
+    /// A flush behind other requests has no known outcome.
+    Behind,
+}
+
 impl Node<'_> {
-    /// Prepares the events of a request. Breaks if it must wait until it is alone. Returns true if it has any.
+    /// Prepares the events of a request. Breaks if it must wait until it is alone.
     pub(super) fn begin_audit(
         &mut self,
         client: ClientId,
         run: &Run,
         spec: &CommandSpec,
         args: &[&[u8]],
-    ) -> ControlFlow<Taken, bool> {
+    ) -> ControlFlow<Taken, Audited> {
         let is_on = self.gateway.audit.is_on;
         let is_wanted = |it: &AuditKind| is_on || it.is_always_logged();
         let own_kind = kind_of(spec, args).filter(is_wanted);
         let session = self.session(client);
         let is_exec = spec.name == "exec" && session.multi().is_some_and(|it| it.has_audited);
         if (own_kind.is_none() && !is_exec) || session.info.port == ClientPort::Relayed {
-            return Continue(false);
+            return Continue(Audited::No);
         }
         if session.multi().is_some() && !leaves_queue(spec, kind(spec.id)) {
             session.note_audited_command();
-            return Continue(false);
+            return Continue(Audited::No);
         }
+        let is_pipelined = !is_on && own_kind == Some(AuditKind::Flush);
         if !self.is_alone(client, run) {
-            return Break(Taken::No);
+            return match is_pipelined && self.seems_allowed(client, spec, args) {
+                true => Continue(Audited::Behind),
+                false => Break(Taken::No),
+            };
         }
         self.gateway.audit_reply(client, None);
         let session = self
@@ -93,20 +110,56 @@ impl Node<'_> {
         };
         self.gateway.audit.lost_count += lost_count;
         self.session(client).audited = Some(Box::new(Unanswered { events, shape }));
-        Continue(true)
+        Continue(if is_pipelined {
+            Audited::First
+        } else {
+            Audited::Alone
+        })
     }
 
     /// Holds back the requests behind an audited one, or drops its events if it has not started.
     #[cold]
-    pub(super) fn end_audit(&mut self, client: ClientId, run: &Run, taken: Taken) {
+    pub(super) fn end_audit(
+        &mut self,
+        client: ClientId,
+        run: &Run,
+        (audited, taken): (Audited, Taken),
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;
         };
-        if taken == Taken::No {
-            session.audited = None;
-        } else if run.target != Target::Undecided || session.has_run_in_flight() {
-            session.run_alone();
+        match audited {
+            Audited::Behind if taken != Taken::No => {
+                let args = shown_arguments(spec, session.db(), args);
+                let event = self.gateway.audit_event(
+                    AuditKind::Flush,
+                    Some(client),
+                    &spec.full_name(),
+                    Outcome::Unknown,
+                );
+                self.gateway.audit.record(AuditEvent { args, ..event });
+            }
+            Audited::Alone | Audited::First if taken == Taken::No => session.audited = None,
+            Audited::Alone if run.target != Target::Undecided || session.has_run_in_flight() => {
+                session.run_alone()
+            }
+            _ => {}
         }
+    }
+
+    /// Returns true if the users that this node has applied allow a request.
+    fn seems_allowed(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        let session = self
+            .gateway
+            .sessions
+            .find(client)
+            .filter(|it| it.is_authenticated());
+        session.is_some_and(|session| {
+            self.user(session.login.name())
+                .is_some_and(|user| user.check_in(spec, session.db(), args).is_ok())
+        })
     }
 }
 
@@ -168,7 +221,7 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
     let shown: Vec<String> = match spec.name {
         _ if spec.shard_rule() == ShardRule::FlushDatabase => vec![database.to_string()],
         "setuser" if hide_passwords(&COMMANDS, u32::MAX, args).is_err() => Vec::new(),
-        "setuser" | "deluser" => own.iter().take(ARGUMENTS_MAX + 1).map(rule).collect(),
+        "setuser" | "deluser" => return shortened(own.iter().map(rule), RULES_MAX),
         "set" => own
             .iter()
             .step_by(2)
@@ -179,7 +232,7 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
         "feed" => first(ARGUMENTS_MAX + 1),
         _ => first(2),
     };
-    shortened(shown)
+    shortened(shown, ARGUMENTS_MAX)
 }
 
 #[cfg(test)]

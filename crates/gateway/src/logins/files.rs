@@ -2,7 +2,7 @@
 
 use kv::users::{CHANGE, NodeChange, Sha256};
 
-use crate::audit::{AuditKind, shortened, text};
+use crate::audit::{AuditKind, RULES_MAX, shortened, text};
 use crate::commands::COMMANDS;
 use crate::node::{Gateway, Node};
 use crate::users::shards::owns_common_state;
@@ -23,7 +23,7 @@ impl Gateway {
                     .replace(password.into())
                     .as_deref()
                     .map(Sha256::of);
-                access.replaced_password = access.replaced_password.or(old);
+                access.replaced_passwords.extend(old);
             }
         }
     }
@@ -64,12 +64,14 @@ impl Node<'_> {
         let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
         let level = self.group.machine().feature_level();
         let access = &mut self.gateway.access;
-        let passwords = access
-            .replaced_password
-            .zip(requirepass)
-            .filter(|_| level >= levels::LOGINS);
-        let replacement = passwords.and_then(|(old, new)| users.password_change(old, new));
-        access.replaced_password.take_if(|_| replacement.is_none());
+        let new = requirepass.filter(|_| level >= levels::LOGINS);
+        let replacement = access
+            .replaced_passwords
+            .iter()
+            .find_map(|old| users.password_change(*old, new?));
+        if replacement.is_none() {
+            access.replaced_passwords.clear();
+        }
         let changes =
             access
                 .sources
@@ -78,7 +80,7 @@ impl Node<'_> {
             NodeChange::Requirepass(_) => ("requirepass", Vec::new(), change.to_args()),
             NodeChange::File(file, _) => (
                 "acl-file",
-                shortened(file.names().map(text)),
+                shortened(file.names().map(text), RULES_MAX),
                 change.to_args(),
             ),
             NodeChange::Reset { .. } => ("reset-password", Vec::new(), change.to_args()),

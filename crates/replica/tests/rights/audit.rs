@@ -193,3 +193,24 @@ fn a_flush_of_a_script_has_a_line_after_its_request_has_timed_out() {
     assert_eq!(Vec::from_iter(lines), [("flushall", Some("default"))]);
     assert_eq!(take(&mut world, id), [""; 0]);
 }
+
+#[test]
+fn many_rules_hide_no_grant() {
+    let (mut node, _) = nodes().next().expect("a node");
+    node.ask(
+        Who::App,
+        &format!("ACL SETUSER ann {}+@all", "on ".repeat(100)),
+    );
+    assert!(take(node.shards.group(1), 1)[0].ends_with("on +@all ok"));
+}
+
+#[test]
+fn without_an_audit_log_a_pipeline_of_flushes_takes_one_entry() {
+    let mut world = World::ready(1);
+    let client = world.client(1);
+    world.call(client, &["SET", "k", "v"]);
+    let before = world.replica(1).raft().commit();
+    let pair: [&[&str]; 2] = [&["FLUSHDB"], &["SET", "k", "v"]];
+    world.pipeline(client, &pair.repeat(10));
+    assert_eq!(world.replica(1).raft().commit(), before.next());
+}
