@@ -247,6 +247,53 @@ fn a_short_list_holds_cold_keys_from_samples() {
 }
 
 #[test]
+fn a_key_that_is_read_after_its_draw_stays() {
+    let (mut replica, chooser) = (with_policy("allkeys-lru"), &mut VictimChooser::default());
+    let keys = Vec::from_iter((0..75_000).map(|index| format!("k{index}")));
+    let (oldest, others) = keys.split_at(15_000);
+    for keys in [oldest, others] {
+        replica.run(&format!("MSET {} v", keys.join(" v ")));
+        replica.advance(60_000);
+    }
+    replica.run(&format!(
+        "QUORATE SET maxmemory {}",
+        replica.store.data_bytes() + 1_000
+    ));
+    lead(&mut replica, chooser, 50);
+    // Less than half of the list goes in a minute, so the leader only draws ahead.
+    replica.advance(60_000);
+    write_pages(&mut replica, "page#", 8);
+    assert_eq!(lead(&mut replica, chooser, 2_000), 0);
+    let touch = format!("TOUCH {}", oldest.join(" "));
+    let left_count = number(&mut replica, &touch);
+    assert!(left_count < 14_500, "{left_count}");
+    lead(&mut replica, chooser, 50);
+    write_pages(&mut replica, "later#", 8);
+    assert_eq!(number(&mut replica, &touch), left_count);
+}
+
+#[test]
+fn each_read_of_a_long_list_is_spared_at_once_and_a_swap_renews_it() {
+    let (mut replica, chooser) = (with_policy("allkeys-lru"), &mut VictimChooser::default());
+    replica.run("QUORATE SET maxmemory 999999");
+    for_each(&mut replica, "SET k# v", 1_000);
+    lead(&mut replica, chooser, 1_000);
+    for index in [499, 0, 250] {
+        replica.advance(100);
+        replica.run(&format!("GET k{index}"));
+        let change = choose(&replica, chooser).expect("a change");
+        assert_eq!(change, VictimChange::Spare(vec![index]));
+        apply(&mut replica, &change);
+    }
+    replica.run("SWAPDB 0 1");
+    replica.advance(100);
+    assert!(matches!(
+        choose(&replica, chooser),
+        Some(VictimChange::Replace(_))
+    ));
+}
+
+#[test]
 fn the_long_list_of_a_burst_shrinks_after_it() {
     let (mut replica, chooser) = (with_policy("allkeys-lru"), &mut VictimChooser::default());
     let keys = Vec::from_iter((0..60_000).map(|index| format!("k{index}")));

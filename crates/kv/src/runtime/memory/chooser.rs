@@ -5,10 +5,10 @@
 
 use std::cell::RefCell;
 
-use super::sample::{Sample, sample};
+use super::candidates::{Candidate, Keys, Listed};
+use super::sample::has_rare_candidates;
 use super::survey::Survey;
-use super::usage::{Mark, Usage};
-use crate::data::{EntryRef, Random};
+use super::usage::Usage;
 use crate::runtime::State;
 use crate::system::{
     DATABASE_COUNT, HeatChange, Policy, VICTIMS_MAX, Victim, VictimChange, Victims,
@@ -25,6 +25,10 @@ const SAMPLES_PER_VICTIM: usize = 8;
 
 /// The most samples for one list. They take some milliseconds.
 const SAMPLES_MAX: usize = 1 << 16;
+
+/// The samples that a tick draws ahead for the next list, and those of them that it keeps.
+const SLICE_SAMPLES: usize = 512;
+const SLICE_KEPT: usize = 2 * SLICE_SAMPLES / SAMPLES_PER_VICTIM;
 
 /// The time between two searches for used victims, when the data is near the limit or far below it.
 const NEAR_CHECK_MS: u64 = 50;
@@ -57,8 +61,10 @@ pub struct VictimChooser {
 struct Chosen {
     policy: Policy,
     version: u64,
-    /// The mark of each victim. Another mark means that the key has been used since.
-    marks: Vec<Mark>,
+    listed: Listed,
+    /// The colder ones of the samples for the next list, and the number of all.
+    pool: Vec<Candidate>,
+    sample_count: usize,
     /// The samples have filled less than half of the list, because most keys were in use.
     is_short: bool,
     at_ms: u64,
@@ -67,11 +73,7 @@ struct Chosen {
 
 /// The inputs of one decision.
 struct Round<'a> {
-    state: &'a State,
-    /// `None` under LRM.
-    usage: Option<&'a Usage>,
-    policy: Policy,
-    now_ms: u64,
+    keys: Keys<'a>,
     evicted_count: u64,
 }
 
@@ -86,39 +88,52 @@ impl VictimChooser {
     ) -> Option<VictimChange> {
         // A cluster that follows another server evicts nothing.
         let policy = (state.policy()).filter(|it| it.lists_victims() && !state.follows())?;
-        let usage = state.memory.usage.as_deref().map(RefCell::borrow);
-        let round = Round {
+        let mut usage = state.memory.usage.as_deref().map(RefCell::borrow_mut);
+        let changes = Some((
+            state.applied(),
+            usage.as_deref().map_or(0, Usage::change_count),
+        ));
+        let keys = Keys {
             state,
-            usage: usage.as_deref(),
+            usage: usage.as_deref_mut(),
             policy,
             now_ms,
+        };
+        let round = &mut Round {
+            keys,
             evicted_count,
         };
         let wanted = round.wanted_count(self.chosen.as_ref());
         let wanted = wanted.min(bytes_max / size_of::<Victim>());
         let Some(chosen) = self.chosen.as_mut().filter(|it| round.is_in_force(it)) else {
-            return self.replace(&round, round.coldest(Vec::new(), wanted), wanted);
+            let samples = round
+                .keys
+                .draw(SAMPLES_MAX.min(wanted * SAMPLES_PER_VICTIM), 0);
+            let coldest = round.keys.coldest(&samples, wanted);
+            return self.replace(round, &coldest, wanted);
         };
+        round.draw_ahead(chosen);
         let is_paid = round.has_paid_for(chosen);
-        let left = chosen.marks.len().saturating_sub(state.memory.queue.next());
+        let left = chosen
+            .listed
+            .len()
+            .saturating_sub(state.memory.queue.next());
         let is_due = now_ms.abs_diff(self.checked_ms) >= check_interval_ms(state);
-        let changes = Some((state.applied(), round.usage.map_or(0, Usage::change_count)));
         // Keys cool without any change, and may then fill a short list.
         let is_settled = self.settled == changes && !(chosen.is_short && is_paid);
         if is_settled || !(is_due || (is_paid && 2 * left < wanted)) {
             return None;
         }
         self.checked_ms = now_ms;
-        let (unused, used) = round.check(chosen);
-        let (unused_count, is_low) = (unused.len(), 2 * unused.len() < wanted);
-        // Each search visits the whole list, so the long list of a burst must not outlast it.
-        if is_paid && unused_count > 2 * wanted.max(VICTIMS_MIN) {
-            return self.replace(&round, round.coldest(unused, wanted), wanted);
-        }
-        if is_low && is_paid {
-            let coldest = round.coldest(unused, wanted);
-            if coldest.len() > unused_count {
-                return self.replace(&round, coldest, wanted);
+        let used = chosen.listed.review(&mut round.keys);
+        let unused_count = chosen.listed.unused(state).count();
+        let is_low = 2 * unused_count < wanted;
+        // Each change stores the whole list, so the long list of a burst must not outlast it.
+        let is_long = unused_count > 2 * wanted.max(VICTIMS_MIN);
+        if is_paid && (is_low || is_long) {
+            let coldest = round.next_list(chosen, wanted);
+            if is_long || coldest.len() > unused_count {
+                return self.replace(round, &coldest, wanted);
             }
             (chosen.is_short, chosen.at_ms) = (true, now_ms);
             chosen.evicted_count = round.evicted_count;
@@ -141,55 +156,61 @@ impl VictimChooser {
     /// Makes these victims the new list. An empty list needs no entry if the queue has none either.
     fn replace(
         &mut self,
-        round: &Round<'_>,
-        coldest: Vec<(Victim, Mark)>,
+        round: &mut Round<'_>,
+        coldest: &[Candidate],
         wanted: usize,
     ) -> Option<VictimChange> {
-        let (state, queued) = (round.state, round.state.memory.queue.victims());
-        let (list, marks): (Vec<_>, _) = coldest.into_iter().unzip();
+        let (state, queued) = (round.keys.state, round.keys.state.memory.queue.victims());
+        let list = Vec::from_iter(coldest.iter().map(|it| it.victim));
         let is_change = !(list.is_empty() && queued.list.is_empty());
         let version = match is_change {
             true => state.current_version(),
             false => queued.version,
         };
         self.chosen = Some(Chosen {
-            policy: round.policy,
+            policy: round.keys.policy,
             version,
-            marks,
+            listed: Listed::new(coldest, &mut round.keys),
+            pool: Vec::new(),
+            sample_count: 0,
             is_short: 2 * list.len() < wanted,
-            at_ms: round.now_ms,
+            at_ms: round.keys.now_ms,
             evicted_count: round.evicted_count,
         });
         is_change.then_some(VictimChange::Replace(Victims { version, list }))
     }
 }
 
-impl<'a> Round<'a> {
+impl Round<'_> {
     /// Returns the length for a new list. It leaves out at least half of the keys.
     fn wanted_count(&self, last: Option<&Chosen>) -> usize {
         let demand = match last.map(|last| self.since(last)) {
-            _ if self.state.exceeds_eviction_limit() => VICTIMS_MAX,
+            _ if self.keys.state.exceeds_eviction_limit() => VICTIMS_MAX,
             Some((elapsed_ms, evictions)) => {
                 (evictions * SUPPLY_MS / elapsed_ms.max(SUPPLY_MS / 4)) as usize
             }
             None => 0,
         };
-        let counts = (0..DATABASE_COUNT).map(|number| self.state.candidate_count(number));
-        let candidates: usize = counts.sum();
-        (demand.clamp(VICTIMS_MIN, VICTIMS_MAX)).min(candidates.div_ceil(2))
+        (demand.clamp(VICTIMS_MIN, VICTIMS_MAX)).min(self.candidate_count().div_ceil(2))
+    }
+
+    fn candidate_count(&self) -> usize {
+        (0..DATABASE_COUNT)
+            .map(|number| self.keys.state.candidate_count(number))
+            .sum()
     }
 
     /// Returns the milliseconds and the evictions since a list was chosen.
     fn since(&self, chosen: &Chosen) -> (u64, u64) {
         let evictions = self.evicted_count.abs_diff(chosen.evicted_count);
-        (self.now_ms.abs_diff(chosen.at_ms), evictions)
+        (self.keys.now_ms.abs_diff(chosen.at_ms), evictions)
     }
 
     /// Returns true if the queue holds this list, and the policy has not changed.
     fn is_in_force(&self, chosen: &Chosen) -> bool {
-        let victims = self.state.memory.queue.victims();
-        (victims.version, victims.list.len(), self.policy)
-            == (chosen.version, chosen.marks.len(), chosen.policy)
+        let victims = self.keys.state.memory.queue.victims();
+        (victims.version, victims.list.len(), self.keys.policy)
+            == (chosen.version, chosen.listed.len(), chosen.policy)
     }
 
     fn has_paid_for(&self, chosen: &Chosen) -> bool {
@@ -197,54 +218,41 @@ impl<'a> Round<'a> {
         if chosen.is_short {
             return elapsed_ms >= SHORT_PAUSE_MS;
         }
-        elapsed_ms * VICTIMS_PER_MS + evictions * VICTIMS_PER_EVICTION >= chosen.marks.len() as u64
+        elapsed_ms * VICTIMS_PER_MS + evictions * VICTIMS_PER_EVICTION >= chosen.listed.len() as u64
     }
 
-    /// Returns the remaining victims that are still unused, and the indexes of those that were read.
-    fn check(&self, chosen: &Chosen) -> (Vec<Sample<'a>>, Vec<u16>) {
-        let (state, mut unused, mut used) = (self.state, Vec::new(), Vec::new());
-        let queue = &state.memory.queue;
-        let victims = queue.victims().list.iter().zip(&chosen.marks);
-        for (index, (&victim, &mark)) in (0..).zip(victims).skip(queue.next()) {
-            match state.queued_entry(victim, self.policy) {
-                Some(entry) if self.mark(victim, entry) == mark => {
-                    unused.push(Sample { victim, entry })
-                }
-                Some(_) => used.push(index),
-                None => {}
-            }
+    /// Draws a slice of the samples that will replace the evicted victims. Only marks show which samples get outdated,
+    /// and among few keys, many would be victims already.
+    fn draw_ahead(&self, chosen: &mut Chosen) {
+        let (keys, state) = (&self.keys, self.keys.state);
+        let evicted_count = state.memory.queue.next().min(chosen.listed.len() / 2);
+        if chosen.sample_count < evicted_count * SAMPLES_PER_VICTIM
+            && keys.usage.is_some()
+            && self.candidate_count() >= SAMPLES_MAX
+            && !(0..DATABASE_COUNT).any(|it| has_rare_candidates(state, it))
+        {
+            chosen
+                .pool
+                .extend(keys.coldest(&keys.draw(SLICE_SAMPLES, chosen.sample_count), SLICE_KEPT));
+            chosen.sample_count += SLICE_SAMPLES;
         }
-        (unused, used)
     }
 
-    /// Returns up to `wanted` of the remaining victims and new samples with their marks, the coldest
-    /// first. Among equal marks, the key with the oldest write comes first.
-    #[expect(clippy::disallowed_methods, reason = "the log holds the choice")]
-    fn coldest(&self, mut samples: Vec<Sample<'a>>, wanted: usize) -> Vec<(Victim, Mark)> {
-        let (state, now_ms) = (self.state, self.now_ms);
-        let count = wanted.saturating_sub(samples.len()) * SAMPLES_PER_VICTIM;
-        let random = &mut Random(state.seed(state.current_version(), now_ms));
-        samples.extend(sample(state, self.policy, count.min(SAMPLES_MAX), random));
-        let ranked = samples.into_iter().map(|Sample { victim, entry }| {
-            let mark = self.mark(victim, entry);
-            ((state.rank_at(mark, now_ms), entry.version), victim, mark)
-        });
-        // A burst evicts the whole list before its own keys. So the list omits keys in use, if the
-        // fallback can choose among them.
-        let has_fallback = state.feature_level() >= levels::HEAT;
-        let scale = state.heat_scale(now_ms);
-        let ranked = ranked.filter(|(.., mark)| !(has_fallback && scale.is_in_use(*mark)));
-        let mut ranked = Vec::from_iter(ranked);
-        ranked.sort_unstable_by_key(|(rank, victim, _)| (*rank, *victim));
-        ranked.dedup_by_key(|(_, victim, _)| *victim);
-        let coldest = ranked.into_iter().take(wanted);
-        coldest.map(|(_, victim, mark)| (victim, mark)).collect()
-    }
-
-    /// Returns a key's mark. Under LRM, all keys have the same.
-    fn mark(&self, victim: Victim, entry: EntryRef<'_>) -> Mark {
-        let mark = |usage: &Usage| usage.mark(victim.database(), entry.key);
-        self.usage.map(mark).unwrap_or_default()
+    /// Returns up to `wanted` of the remaining victims and new samples.
+    fn next_list(&mut self, chosen: &mut Chosen, wanted: usize) -> Vec<Candidate> {
+        if self.keys.usage.is_none() {
+            // The new list's version would hide a write that no review has seen.
+            chosen.listed.look_up_all(&mut self.keys);
+        }
+        let mut candidates = Vec::from_iter(chosen.listed.unused(self.keys.state));
+        let count = SAMPLES_MAX.min(wanted.saturating_sub(candidates.len()) * SAMPLES_PER_VICTIM);
+        let drawn_count = std::mem::take(&mut chosen.sample_count);
+        candidates.append(&mut chosen.pool);
+        candidates.extend(
+            self.keys
+                .draw(count.saturating_sub(drawn_count), drawn_count),
+        );
+        self.keys.coldest(&candidates, wanted)
     }
 }
 

@@ -19,6 +19,7 @@
 //! also keeps a replicated map of the keys' [`heat`], by which the [`fallback`] spares those in use.
 
 mod arrivals;
+mod candidates;
 mod chooser;
 mod fallback;
 mod groups;

@@ -34,7 +34,7 @@ pub(super) fn sample<'a>(
         let database = state.database(number);
         let key_count = database.keys().key_count();
         let share = (count * candidates).div_ceil(total);
-        let entries = match candidates * RARE_RATIO < key_count {
+        let entries = match has_rare_candidates(state, number) {
             true => from_expiries(database, share),
             false => from_keys(database.keys(), share * key_count / candidates, random),
         };
@@ -46,6 +46,12 @@ pub(super) fn sample<'a>(
         }));
     }
     samples
+}
+
+/// Returns true if each draw from a database yields the same keys, because it uses the index of expiries.
+pub(super) fn has_rare_candidates(state: &State, number: u8) -> bool {
+    let count = state.candidate_count(number);
+    count > 0 && count * RARE_RATIO < state.database(number).keys().key_count()
 }
 
 fn from_keys<'a>(

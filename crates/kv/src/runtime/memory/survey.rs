@@ -14,8 +14,12 @@ use crate::system::{HeatChange, Policy};
 const PART_BYTES_MIN: usize = 8;
 const PART_BYTES_MAX: usize = 1_024;
 
-/// A step ends after it has read this many marks, or has filled this many bytes.
-const STEP_MARKS_MAX: usize = 16_384;
+/// The buckets or the marks that are read in each [`check_interval_ms`], at most.
+const INTERVAL_BUCKETS: usize = 4_096;
+const INTERVAL_MARKS: usize = 16_384;
+
+/// A step ends after it has read this many of both together, or has filled this many bytes.
+const STEP_READS_MAX: usize = 4_096;
 const STEP_BYTES_MAX: usize = 8_192;
 
 /// The pause after a step pays for its bytes. So the map adds at most 32 KB a second to the log.
@@ -37,6 +41,8 @@ pub(super) struct Survey {
     cooled_ms: Option<u64>,
     stepped_ms: u64,
     pause_ms: u64,
+    /// The part of [`check_interval_ms`] that the last step has left for the next, in marks.
+    spare_marks: usize,
 }
 
 impl Survey {
@@ -49,8 +55,9 @@ impl Survey {
         bytes_max: usize,
     ) -> Option<HeatChange> {
         let (usage, policy) = (state.memory.usage.as_deref()?.borrow(), state.policy()?);
-        let is_due =
-            now_ms.abs_diff(self.stepped_ms) >= self.pause_ms.max(check_interval_ms(state));
+        let rest_ms = check_interval_ms(state) * (INTERVAL_MARKS - self.spare_marks) as u64
+            / INTERVAL_MARKS as u64;
+        let is_due = now_ms.abs_diff(self.stepped_ms) >= self.pause_ms.max(rest_ms);
         if !is_due || state.feature_level() < levels::HEAT || state.follows() {
             return None;
         }
@@ -87,12 +94,17 @@ impl Survey {
         // The last part may exceed the step's bytes, so each gets half.
         let (step_bytes, part_bytes) = (STEP_BYTES_MAX.min(bytes_max / 2), bytes_max / 2);
         let (mut parts, mut has_risen) = (Vec::new(), false);
-        let (mut keys, mut mark_count, mut bytes) = (Vec::new(), 0, 0);
-        while self.parts_left > 0 && mark_count < STEP_MARKS_MAX && bytes < step_bytes {
+        let (mut keys, mut bucket_count, mut mark_count, mut bytes) = (Vec::new(), 0, 0, 0);
+        while self.parts_left > 0
+            && bucket_count + mark_count < STEP_READS_MAX
+            && bytes < step_bytes
+        {
             let part = self.next_part;
             (self.next_part, self.parts_left) = (part.wrapping_add(1), self.parts_left - 1);
             self.cooling_left = self.cooling_left.saturating_sub(1);
-            let marks = usage.marks_in(part).inspect(|_| mark_count += 1);
+            let (buckets, marks) = usage.reused_in(part);
+            bucket_count += buckets;
+            let marks = marks.inspect(|_| mark_count += 1);
             let heats = marks.map(|(tag, mark)| (tag, scale.heat(mark)));
             keys.clear();
             keys.extend(heats.filter(|(_, heat)| *heat != Heat::Cold));
@@ -109,6 +121,11 @@ impl Survey {
                 parts.push((part, cells));
             }
         }
+        let used_marks = mark_count.max(bucket_count * (INTERVAL_MARKS / INTERVAL_BUCKETS));
+        self.spare_marks = match self.parts_left {
+            0 => 0,
+            _ => INTERVAL_MARKS.saturating_sub(used_marks),
+        };
         (parts, has_risen)
     }
 }

@@ -12,7 +12,7 @@ const TICK_MS: u64 = 100;
 const TICKS_PER_MINUTE: u64 = 60_000 / TICK_MS;
 
 /// The counter of a new key. It lets the key outlive those that have not been used for minutes.
-const NEW_COUNTER: u8 = 5;
+pub(super) const NEW_COUNTER: u8 = 5;
 
 /// The counter of a mark whose time a client has stated. Any use raises it.
 const STATED_COUNTER: u8 = 0;
@@ -151,6 +151,10 @@ impl HeatScale {
                 _ => Heat::Mild,
             },
         }
+    }
+
+    pub(crate) fn rank(self, mark: Mark) -> Rank {
+        self.counting.rank(mark, self.now)
     }
 
     /// Returns true if the keys that a burst has written once must go before this one.

@@ -6,6 +6,7 @@
 
 mod mark;
 mod table;
+mod watch;
 
 use std::cell::RefCell;
 
@@ -18,6 +19,7 @@ use crate::work::meter;
 
 use self::mark::{Counting, HeatScale, Rank, Stamp};
 use self::table::{MarkTable, Owner};
+use self::watch::Watch;
 
 pub(super) use self::mark::Mark;
 pub(super) use self::table::KeyHash;
@@ -45,6 +47,7 @@ pub(super) struct Usage {
     report: Vec<u8>,
     /// The number of marks that were set.
     change_count: u64,
+    pub(super) watch: Watch,
 }
 
 /// The use that a client states for a restored key.
@@ -59,9 +62,9 @@ impl Usage {
         self.mark_of(self.hash(database, key))
     }
 
-    /// Returns the marks of a shard with their tags.
-    pub(super) fn marks_in(&self, shard: u8) -> impl Iterator<Item = (u32, Mark)> {
-        self.table.marks_in(shard)
+    /// See [`MarkTable::reused_in`].
+    pub(super) fn reused_in(&self, shard: u8) -> (usize, impl Iterator<Item = (u32, Mark)>) {
+        self.table.reused_in(shard)
     }
 
     pub(super) fn change_count(&self) -> u64 {
@@ -70,14 +73,15 @@ impl Usage {
 
     fn set(&mut self, state: &State, hash: KeyHash, mark: Mark) {
         self.table.set(hash, mark, state);
+        self.watch.disturb(hash);
         self.change_count += 1;
     }
 
-    fn mark_of(&self, hash: KeyHash) -> Mark {
+    pub(super) fn mark_of(&self, hash: KeyHash) -> Mark {
         self.table.get(hash).unwrap_or(self.unknown)
     }
 
-    fn hash(&self, database: u8, key: &[u8]) -> KeyHash {
+    pub(super) fn hash(&self, database: u8, key: &[u8]) -> KeyHash {
         KeyHash::of(self.seed, database, key)
     }
 }
@@ -107,6 +111,7 @@ impl State {
                 last_write: (0, KeyHash::default()),
                 report: Vec::new(),
                 change_count: 0,
+                watch: Watch::default(),
             })));
         }
     }
@@ -144,6 +149,7 @@ impl State {
         };
         let mut usage = usage.borrow_mut();
         let (hash, version) = (usage.hash(database, key), self.current_version());
+        usage.watch.disturb(hash);
         if !is_new && meter::free(|| self.database(database).raw(key).is_none()) {
             return usage.table.remove(hash);
         }
@@ -209,6 +215,7 @@ impl State {
     pub(crate) fn forget_use(&self, database: u8, key: &[u8]) {
         if let Some(mut usage) = self.memory.usage.as_deref().map(RefCell::borrow_mut) {
             let hash = usage.hash(database, key);
+            usage.watch.disturb(hash);
             usage.table.remove(hash);
         }
     }

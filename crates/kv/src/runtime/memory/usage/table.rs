@@ -3,7 +3,7 @@
 //! The table is lossy: a full bucket drops its coldest mark, whose key the policy would evict soon
 //! anyway. That is rare, and it also clears out the marks of keys that no longer exist.
 
-use super::mark::{Mark, Rank, Stamp};
+use super::mark::{Mark, NEW_COUNTER, Rank, Stamp};
 use crate::data::rolling;
 
 /// Each shard is resized alone, which keeps the pause short.
@@ -119,11 +119,14 @@ impl MarkTable {
         bucket.find(hash.tag).map(|slot| bucket.mark(slot))
     }
 
-    /// Returns the marks of a shard with their tags.
-    pub(super) fn marks_in(&self, shard: u8) -> impl Iterator<Item = (u32, Mark)> {
-        self.shards[usize::from(shard)]
+    /// Returns the number of a shard's buckets, and its marks with their tags. It omits the buckets in which no key was
+    /// used twice, because those are all cold.
+    pub(super) fn reused_in(&self, shard: u8) -> (usize, impl Iterator<Item = (u32, Mark)>) {
+        let buckets = &self.shards[usize::from(shard)];
+        let reused = buckets
             .iter()
-            .flat_map(Bucket::marks)
+            .filter(|it| it.counters.into_iter().fold(0, u8::max) > NEW_COUNTER);
+        (buckets.len(), reused.flat_map(Bucket::marks))
     }
 }
 
