@@ -53,7 +53,7 @@ pub(super) struct Term<'a> {
 /// The documents that have a term in one segment of one field.
 pub(super) struct List<'a> {
     pub(super) postings: Postings<'a>,
-    field: u32,
+    pub(super) field: u32,
     /// The factor of the counts.
     pub(super) weight: u32,
     /// False if the query does not search the field. The list then only adds to scores, as in RediSearch.

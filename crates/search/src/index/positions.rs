@@ -1,6 +1,6 @@
 //! Compares the positions of a query's words, for phrases, slop and some scorers.
 
-use super::plan::{Kind, Plan, Term};
+use super::plan::{Kind, Plan};
 use super::terms::Targets;
 use crate::query::Proximity;
 use crate::{Budget, Error};
@@ -15,9 +15,11 @@ const POSITION_BYTES: usize = 3 * size_of::<Position>();
 type Position = u64;
 
 /// Visits each document with the rising positions of each part. A part that matches no word there is left out.
+/// With `separates_fields`, no two words of different fields are neighbours.
 pub(super) fn visit(
     parts: &[Plan<'_>],
     numbers: &[u32],
+    separates_fields: bool,
     budget: &mut Budget,
     mut visit: impl FnMut(usize, &[&[Position]], &mut Budget) -> Result<(), Error>,
 ) -> Result<(), Error> {
@@ -28,7 +30,7 @@ pub(super) fn visit(
     let (targets, mut all) = (Targets::new(numbers), Vec::new());
     for part in parts {
         let mut positions = Vec::with_capacity(2 * numbers.len());
-        gather(part, &targets, &mut positions, budget)?;
+        gather(part, &targets, separates_fields, &mut positions, budget)?;
         // The stable sort finds the runs of the lists.
         positions.sort();
         all.push(positions);
@@ -101,14 +103,21 @@ pub(super) fn spread(lists: &[&[Position]], budget: &mut Budget) -> Result<u64, 
 fn gather(
     plan: &Plan<'_>,
     targets: &Targets<'_>,
+    separates_fields: bool,
     positions: &mut Vec<Position>,
     budget: &mut Budget,
 ) -> Result<(), Error> {
     budget.charge(1)?;
     let Kind::Words(terms) = &plan.kind else {
-        return (plan.parts().iter()).try_for_each(|it| gather(it, targets, positions, budget));
+        return (plan.parts().iter())
+            .try_for_each(|it| gather(it, targets, separates_fields, positions, budget));
     };
-    for postings in (terms.iter().filter(|it| !it.text.is_empty())).flat_map(Term::searched) {
+    let lists = terms
+        .iter()
+        .filter(|it| !it.text.is_empty())
+        .flat_map(|it| &it.lists);
+    for list in lists.filter(|it| it.is_searched) {
+        let (postings, shift) = (list.postings, list.field * u32::from(separates_fields));
         budget.charge(postings.visit_steps(targets))?;
         let (mut reader, mut count) = (postings.reader(), 0);
         let count_max = (budget.bytes_left() / POSITION_BYTES as u64).min(budget.steps_left());
@@ -117,7 +126,10 @@ fn gather(
                 let (more, own) = reader.positions(hit.rank);
                 count += u64::from(more);
                 if count <= count_max {
-                    own.for_each(|it| positions.push(u64::from(hit.place) << 32 | u64::from(it)));
+                    own.for_each(|it| {
+                        positions
+                            .push(u64::from(hit.place) << 32 | u64::from(it.saturating_add(shift)))
+                    });
                 }
             }
         });

@@ -394,7 +394,7 @@ fn penalize_spread(
     }
     let batches = numbers.chunks(positions::BATCH_MAX);
     for (numbers, scores) in batches.zip(scores.chunks_mut(positions::BATCH_MAX)) {
-        positions::visit(parts, numbers, budget, |place, lists, budget| {
+        positions::visit(parts, numbers, false, budget, |place, lists, budget| {
             scores[place] /= divisor(positions::spread(lists, budget)?);
             Ok(())
         })?;

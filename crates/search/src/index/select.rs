@@ -97,12 +97,18 @@ impl<'a> Selection<'a> {
         };
         let mut close = RoaringBitmap::new();
         in_batches(&found, positions::BATCH_MAX, budget, |numbers, budget| {
-            positions::visit(parts, numbers, budget, |place, lists, budget| {
-                if positions::are_close(lists, proximity, budget)? {
-                    close.try_push(numbers[place]).expect("the numbers rise");
-                }
-                Ok(())
-            })
+            positions::visit(
+                parts,
+                numbers,
+                proximity == Proximity::PHRASE,
+                budget,
+                |place, lists, budget| {
+                    if positions::are_close(lists, proximity, budget)? {
+                        close.try_push(numbers[place]).expect("the numbers rise");
+                    }
+                    Ok(())
+                },
+            )
         })?;
         Ok(close)
     }

@@ -132,7 +132,24 @@ impl<'a> Model<'a> {
                     && proximity.is_none_or(|proximity| {
                         let lists = nodes.iter().map(|node| self.positions(node, it, query));
                         let lists = Vec::from_iter(lists.filter(|it| !it.is_empty()));
-                        are_close(&lists, &mut Vec::new(), proximity)
+                        let is_close_in = |field: Option<usize>| {
+                            let positions = |list: &Vec<(usize, u64)>| {
+                                Vec::from_iter(
+                                    list.iter()
+                                        .filter(|it| field.is_none_or(|field| it.0 == field))
+                                        .map(|it| it.1),
+                                )
+                            };
+                            are_close(
+                                &Vec::from_iter(lists.iter().map(positions)),
+                                &mut Vec::new(),
+                                proximity,
+                            )
+                        };
+                        match lists.first().filter(|_| proximity == Proximity::PHRASE) {
+                            Some(first) => first.iter().any(|it| is_close_in(Some(it.0))),
+                            None => is_close_in(None),
+                        }
                     })
             }
             Clause::Or(nodes) => nodes.iter().any(|node| self.matches(node, it, query)),
@@ -173,13 +190,14 @@ impl<'a> Model<'a> {
         hits
     }
 
-    fn positions(&self, node: &Node, it: &Read, query: &Query) -> Vec<u64> {
+    /// Returns the field and the position of each matching word.
+    fn positions(&self, node: &Node, it: &Read, query: &Query) -> Vec<(usize, u64)> {
         match &node.clause {
             Clause::Text { .. } => {
                 let words = self.hits(node, it, query).into_iter().map(|it| it.0);
                 words
                     .filter(|it| !it.text.is_empty())
-                    .map(|it| it.position)
+                    .map(|it| (it.field, it.position))
                     .collect()
             }
             Clause::And { nodes, .. } | Clause::Or(nodes) => (nodes
