@@ -300,6 +300,12 @@ impl Wal {
         }
     }
 
+    /// Returns true if the next records need [`Wal::prepare_next`] to find prepared space.
+    #[doc(hidden)]
+    pub fn is_short_of_zeros(&self) -> bool {
+        self.writer.is_short_of_zeros()
+    }
+
     /// Returns true if [`Wal::prepare_next`] has work to do.
     pub fn needs_preparation(&self) -> bool {
         self.writer.can_zero_ahead()

@@ -1,8 +1,8 @@
 //! The disk thread's background work: preparing segments, deleting obsolete ones, and scrubbing the
 //! log.
 //!
-//! It runs in bounded steps while the thread is idle. On a busy thread, overdue deletion and
-//! scrubbing run between writes.
+//! It runs in bounded steps while the thread is idle. On a busy thread, overdue steps run between
+//! writes.
 
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,10 @@ const SCRUB_PASS_PERIOD: Duration = Duration::from_secs(1);
 /// Bytes that a busy thread frees per byte written. Deletion must outpace writing.
 const FREED_PER_WRITTEN: i64 = 2;
 
+/// A busy thread prepares space only after a write up to this size. The step takes a sync of its own, which pays only
+/// if it makes several others cheaper.
+const SMALL_WRITE_BYTES: u64 = 32 << 10;
+
 /// A busy thread scrubs once a step is this overdue.
 const SCRUB_LATE: Duration = Duration::from_secs(1);
 
@@ -34,6 +38,8 @@ pub(super) struct SpareTime {
     should_remove: bool,
     /// Bytes that must be freed even if the thread is busy. Negative if deletion is ahead.
     owed_bytes: i64,
+    /// The size of the last write.
+    written_bytes: u64,
     scrub: Option<Scrub>,
 }
 
@@ -65,6 +71,7 @@ impl SpareTime {
             should_prepare: true,
             should_remove: true,
             owed_bytes: 0,
+            written_bytes: 0,
             scrub,
         }
     }
@@ -75,7 +82,7 @@ impl SpareTime {
 
     /// Accounts for written bytes.
     pub(super) fn written(&mut self, bytes: u64) {
-        self.should_prepare = true;
+        (self.should_prepare, self.written_bytes) = (true, bytes);
         if self.should_remove {
             self.owed_bytes += FREED_PER_WRITTEN * bytes.cast_signed();
         }
@@ -101,9 +108,14 @@ impl SpareTime {
         Some(scrub.due.saturating_duration_since(now))
     }
 
-    /// Returns true if some work is overdue.
+    /// Returns true if deletion or scrubbing is overdue.
     pub(super) fn is_late(&self, now: Instant) -> bool {
         self.is_removal_late() || self.is_scrub_late(now)
+    }
+
+    /// Returns true if small writes are about to reach unprepared space, where each sync also writes the journal.
+    pub(super) fn is_preparation_late(&self, wal: &Wal) -> bool {
+        self.written_bytes <= SMALL_WRITE_BYTES && wal.is_short_of_zeros()
     }
 
     fn is_removal_late(&self) -> bool {
@@ -141,6 +153,9 @@ impl SpareTime {
         metrics: &DiskMetrics,
         now: Instant,
     ) -> Result<(), WalError> {
+        if self.is_preparation_late(wal) {
+            wal.prepare_next()?;
+        }
         while self.is_removal_late() {
             self.remove(wal)?;
         }
@@ -329,6 +344,21 @@ mod tests {
             assert!(left <= due.max(needed), "{left} after {turn} turns");
         }
         assert!(metrics.scrubbed_bytes() > 0);
+    }
+
+    #[test]
+    fn a_thread_that_is_never_idle_prepares_space_only_for_small_writes() {
+        for (bytes, is_short) in [(500, false), (60 << 10, true)] {
+            let (_disk, mut wal) = log(3);
+            assert!(wal.is_short_of_zeros());
+            let now = Instant::now();
+            let mut spare = SpareTime::new(0, now);
+            spare.written(bytes);
+            spare
+                .late_steps(&mut wal, &DiskMetrics::new(), now)
+                .expect("a good disk");
+            assert_eq!(wal.is_short_of_zeros(), is_short);
+        }
     }
 
     #[test]

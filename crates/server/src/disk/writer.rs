@@ -307,7 +307,7 @@ impl Writer {
     /// Does overdue background work between two turns.
     fn late_steps(&mut self) -> Result<(), DiskError> {
         let now = Instant::now();
-        if self.spare.is_late(now) {
+        if self.spare.is_late(now) || self.spare.is_preparation_late(&self.wal) {
             self.spare
                 .late_steps(&mut self.wal, &self.metrics, now)
                 .map_err(|source| self.wal_error(source))?;

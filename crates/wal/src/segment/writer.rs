@@ -104,6 +104,11 @@ impl Writer {
         self.zero_from() < self.segment_bytes
     }
 
+    /// Returns true if the records will soon pass the zeros.
+    pub(crate) fn is_short_of_zeros(&self) -> bool {
+        self.can_zero_ahead() && self.zeroed < self.end + ZERO_PIECE_BYTES / 2
+    }
+
     /// Writes and syncs one piece of zeros ahead of the records.
     ///
     /// The first write to preallocated space changes file metadata, which makes the next sync write
