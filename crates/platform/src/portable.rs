@@ -91,6 +91,12 @@ pub fn write_vectored_at(file: &File, offset: u64, buffers: &[IoSlice<'_>]) -> i
     first.map_or(Ok(0), |buffer| file.write_at(buffer, offset))
 }
 
+/// Cannot tell, and so returns false.
+#[doc(hidden)]
+pub fn is_opened_once(_: &File) -> bool {
+    false
+}
+
 /// Leaves the page cache as it is.
 pub fn forget_cached(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Ok(())

@@ -23,6 +23,7 @@ macro_rules! tests_of {
                 }
                 form::forget_cached(file, 0, 0)?;
                 let (file, mut read) = (stored.reopen()?, [0; 20]);
+                assert!(!form::is_opened_once(&file));
                 let count = form::UncachedReads::of(&file).read_at(&file, 1, &mut read)?;
                 assert_eq!(&read[..count], b"\0durable");
                 Ok(())

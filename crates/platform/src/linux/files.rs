@@ -47,6 +47,32 @@ pub fn write_vectored_at(file: &File, offset: u64, buffers: &[IoSlice<'_>]) -> i
     )?)
 }
 
+/// Returns true if no process has opened this file a second time. Only then does the kernel grant a write lease.
+#[doc(hidden)]
+pub fn is_opened_once(file: &File) -> bool {
+    use std::ffi::c_int;
+    use std::os::fd::AsRawFd as _;
+
+    const F_SETSIG: c_int = 10;
+    const F_SETLEASE: c_int = 1024;
+    const F_WRLCK: c_int = 1;
+    const F_UNLCK: c_int = 2;
+    // A broken lease sends a signal. The default one would end the process, and this one is ignored.
+    const SIGURG: c_int = 23;
+    unsafe extern "C" {
+        fn fcntl(descriptor: c_int, command: c_int, ...) -> c_int;
+    }
+    let calls = [
+        (F_SETSIG, SIGURG),
+        (F_SETLEASE, F_WRLCK),
+        (F_SETLEASE, F_UNLCK),
+    ];
+    // SAFETY: The descriptor is open, and each of these commands takes one integer.
+    calls
+        .into_iter()
+        .all(|(command, value)| unsafe { fcntl(file.as_raw_fd(), command, value) } == 0)
+}
+
 /// Drops a range from the page cache. A length of 0 reaches to the end of the file.
 pub fn forget_cached(file: &File, offset: u64, len: u64) -> io::Result<()> {
     Ok(fadvise(

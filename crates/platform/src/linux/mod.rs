@@ -6,6 +6,8 @@ mod memory;
 mod process;
 mod uncached;
 
+#[doc(hidden)]
+pub use files::is_opened_once;
 pub use files::{allocate, forget_cached, is_locked, make_writable, write_vectored_at};
 pub use huge_pages::HugePages;
 pub use memory::{

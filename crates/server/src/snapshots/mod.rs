@@ -29,6 +29,7 @@
 mod backup;
 mod channel;
 mod deliver;
+mod disposal;
 mod fetch;
 mod load;
 mod pace;
@@ -266,6 +267,7 @@ impl Snapshots {
         let (stop, urgency) = (Stop::default(), Arc::<Urgency>::default());
         let scrubbed_bytes = Arc::<AtomicU64>::default();
         let mut writing = Writing {
+            disposal: disposal::Disposal::default(),
             directory: directory.clone(),
             scope: settings.scope,
             compresses: settings.compresses,

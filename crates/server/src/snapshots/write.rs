@@ -19,6 +19,7 @@ use snapshot::{Directory, Found, Meta, Position, SnapshotError, Writer};
 use tracing::{error, info, warn};
 
 use super::channel::Stop;
+use super::disposal::Disposal;
 use super::pace::{Neighbour, Pace};
 use super::scrub::Scrub;
 use super::{Completion, MEASURE_INTERVAL, Outbox};
@@ -51,6 +52,7 @@ pub(super) struct Urgency {
 /// The state of the writer thread.
 pub(super) struct Writing {
     pub(super) directory: Directory,
+    pub(super) disposal: Disposal,
     pub(super) scope: Scope,
     pub(super) compresses: bool,
     pub(super) bytes_per_second: u64,
@@ -64,7 +66,7 @@ pub(super) struct Writing {
 }
 
 impl Writing {
-    /// Runs jobs until the channel closes. Scrubs files while idle.
+    /// Runs jobs until the channel closes. Frees and scrubs files while idle.
     pub(super) fn serve(&mut self, mut todo: Receiver<Job>, mut scrub: Scrub) {
         while let Some(job) = in_background(|| self.scrub_until_job(&mut todo, &mut scrub)) {
             scrub.forget();
@@ -72,14 +74,17 @@ impl Writing {
         }
     }
 
-    fn scrub_until_job(&self, todo: &mut Receiver<Job>, scrub: &mut Scrub) -> Option<Job> {
+    fn scrub_until_job(&mut self, todo: &mut Receiver<Job>, scrub: &mut Scrub) -> Option<Job> {
         loop {
-            let job = match scrub.wait(Instant::now()) {
+            let job = match self.disposal.wait().or(scrub.wait(Instant::now())) {
                 Some(wait) => todo.recv_timeout(wait),
                 None => todo.recv().map_err(RecvTimeoutError::from),
             };
             match job {
                 Ok(job) => return Some(job),
+                Err(RecvTimeoutError::Timeout) if self.disposal.wait().is_some() => {
+                    self.disposal.step()
+                }
                 Err(RecvTimeoutError::Timeout) => {
                     let step = scrub.step(Instant::now());
                     self.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed);
@@ -117,13 +122,20 @@ impl Writing {
     }
 
     /// Removes the files that a newer snapshot has made obsolete.
-    fn remove_replaced(&self, by: EntryId) {
+    fn remove_replaced(&mut self, by: EntryId) {
         let by = Position {
             term: by.term.0,
             index: by.index.0,
         };
+        let mut disposal = Disposal::default();
+        let files = self.directory.list().unwrap_or_default();
+        files
+            .iter()
+            .filter(|it| it.0 < by.index)
+            .for_each(|it| disposal.add(&it.2));
         match self.directory.remove_replaced(by) {
             Ok(paths) => {
+                self.disposal = disposal;
                 for path in paths {
                     info!(path = %path.display(), "an old snapshot was removed");
                 }
@@ -133,7 +145,12 @@ impl Writing {
         self.outbox.measure(&self.directory);
     }
 
-    fn write_and_tell(&self, snapshot: Snapshot) {
+    fn write_and_tell(&mut self, snapshot: Snapshot) {
+        // The new file may need the space.
+        while self.disposal.wait().is_some() && !self.stop.is_raised() {
+            self.disposal.step();
+        }
+
         let started = Instant::now();
         let meta = snapshot.meta.clone();
         let last = meta.last;
