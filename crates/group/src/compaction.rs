@@ -8,9 +8,10 @@
 //! A few bytes of log can hold seconds of work. So a snapshot is also due when the writes since the
 //! last one have taken [`Config::snapshot_steps_min`], and longer than loading that snapshot would.
 //!
-//! Only one snapshot runs at a time. A failed one is retried after a delay.
+//! Only one snapshot runs at a time. A failed one is retried after a delay. A large one [waits for its turn](turns).
 
 mod log_places;
+mod turns;
 
 use buggify::Point;
 use raft::{EntryId, LogIndex, SnapshotMeta};
@@ -19,6 +20,7 @@ use wal::Record;
 use crate::config::{Config, Now};
 
 use self::log_places::LogPlaces;
+use self::turns::Turns;
 
 /// The first delay after a failed snapshot. It doubles up to [`RETRY_US_MAX`].
 const RETRY_US_MIN: u64 = 1_000_000;
@@ -65,6 +67,7 @@ pub struct Compaction {
     retry_at_us: u64,
     /// The current retry delay.
     retry_us: u64,
+    pub(crate) turns: Turns,
 }
 
 /// The newest snapshot that is durable on this node.
@@ -208,23 +211,31 @@ impl Compaction {
             return false;
         }
         let entries = self.applied_entries - self.last_cut().entries;
-        let is_due = self.has_long_replay(config)
+        let is_due = self.has_long_replay(config, 0)
             || (entries >= ENTRIES_UNASKED && buggify::point(Point::SnapshotUnasked));
         self.is_wanted || (is_due && now.mono_us >= self.retry_at_us)
     }
 
-    /// Returns true if the log since the last snapshot exceeds its limit, in bytes or in work.
-    fn has_long_replay(&self, config: &Config) -> bool {
+    /// Returns true if a snapshot that is due waits for other voters. It does so only until the log has grown by
+    /// another quarter, and not if it was requested.
+    pub(crate) fn awaits_turn(&mut self, config: &Config, now: Now) -> bool {
+        !self.is_wanted && !self.has_long_replay(config, 1) && !self.turns.has_come(now.mono_us)
+    }
+
+    /// Returns true if the log since the last snapshot exceeds its limit by these quarters, in bytes or in work.
+    fn has_long_replay(&self, config: &Config, quarters: u64) -> bool {
+        let exceeds = |count: u64, limit: u64| count.saturating_sub(limit) > limit / 4 * quarters;
         let load_steps = self
             .last
             .map_or(0, |last| last.bytes / LOADED_BYTES_PER_STEP);
         let steps = self.steps.saturating_sub(self.last_cut().steps);
-        self.log_bytes() > self.log_bytes_max(config)
-            || steps > config.snapshot_steps_min.max(load_steps)
+        exceeds(self.log_bytes(), self.log_bytes_max(config))
+            || exceeds(steps, config.snapshot_steps_min.max(load_steps))
     }
 
     /// Records the start of a snapshot, which satisfies any pending request.
     pub(crate) fn begin(&mut self, last: EntryId, now: Now) {
+        self.turns.end_wait();
         if !std::mem::take(&mut self.is_wanted) {
             self.begun += 1;
         }

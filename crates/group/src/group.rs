@@ -280,6 +280,7 @@ impl Group {
         self.tick_distances();
         self.tick_placement();
         self.tick_regions();
+        self.tick_snapshot_turns();
         self.advance_intents();
         self.write_lease_length();
         self.raise_level(feature_level_max);
@@ -462,6 +463,7 @@ impl Group {
                 self.on_placement(from, placement, unreached)
             }
             Notice::Lineage(lineage) => self.on_lineage(from, lineage),
+            Notice::Snapshotting => self.compaction.turns.note_other(self.now.mono_us),
             Notice::Demand(demand) => self.on_demand(from, demand),
             Notice::MemorySize(bytes) => self.on_memory_size(from, bytes),
             Notice::AwaitedKeys(keys) => {

@@ -20,6 +20,7 @@ const SIGNAL: u8 = 1;
 const PLACEMENT: u8 = 2;
 const AWAITED_KEYS: u8 = 3;
 const LINEAGE: u8 = 4;
+const SNAPSHOTTING: u8 = 5;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -71,6 +72,9 @@ pub enum Notice {
     /// In a cluster with regions, each node repeats this to its peers. The bytes are Borsh.
     #[doc(hidden)]
     Lineage(Lineage),
+    /// A voter repeats this while it writes a snapshot.
+    #[doc(hidden)]
+    Snapshotting,
 }
 
 /// A node's region, and the branch of the log that it knows of.
@@ -156,6 +160,7 @@ impl Notice {
                 Placement::new(str::from_utf8(zone).ok()?, u32::from_le_bytes(*priority))
                     .map(|it| Notice::Placement(it, ids.collect()))
             }
+            [TAG, SNAPSHOTTING] => Some(Notice::Snapshotting),
             [TAG, LINEAGE, rest @ ..] => {
                 let lineage: Lineage = borsh::from_slice(rest).ok()?;
                 Placement::new(&lineage.region, 0).map(|_| Notice::Lineage(lineage))
@@ -216,6 +221,7 @@ impl From<Notice> for PeerMessage {
                     .serialize(&mut out)
                     .expect("a vector takes all bytes");
             }
+            Notice::Snapshotting => out.extend([TAG, SNAPSHOTTING]),
             Notice::Demand(demand) => {
                 let rest = (demand.growth_bytes + Demand::GROWTH_BYTES_MAX).cast_unsigned();
                 return match demand.holds_producers {

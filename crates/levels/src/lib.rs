@@ -264,3 +264,7 @@ pub const DATABASE_RULES: u32 = 8;
 /// A certificate proves a login, and a node replaces a password that its file has replaced.
 #[doc(hidden)]
 pub const LOGINS: u32 = 8;
+
+/// Voters tell each other that they write a snapshot, and take turns.
+#[doc(hidden)]
+pub const SNAPSHOT_TURNS: u32 = 8;

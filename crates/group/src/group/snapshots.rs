@@ -1,7 +1,7 @@
 //! Takes and installs snapshots of the state machine, and compacts the log.
 //!
 //! The state is frozen between two entries, without copying keys. A thread of the shell writes it while
-//! the group continues. Nodes do not coordinate their snapshots.
+//! the group continues. Each node decides by itself when it needs a snapshot.
 //!
 //! Safety depends on this order: the file becomes durable under its final name, then the log's base, and
 //! then segments are removed. A follower that installs a snapshot acknowledges it only when the log's base
@@ -10,6 +10,7 @@
 use bytes::Bytes;
 use raft::{EntryId, LogIndex, NodeId, SnapshotMeta};
 
+use crate::notice::Notice;
 use crate::state::snapshot::{LoadedSnapshot, Retired, Snapshot};
 
 use super::Group;
@@ -110,7 +111,10 @@ impl Group {
         if self.has_unwritten_mark() && self.fatal.is_none() {
             return self.advance_mark();
         }
-        if self.fatal.is_some() || !self.compaction.is_due(&self.config, now) {
+        if self.fatal.is_some()
+            || !self.compaction.is_due(&self.config, now)
+            || self.compaction.awaits_turn(&self.config, now)
+        {
             return None;
         }
         let applied = self.consensus.applied;
@@ -128,6 +132,30 @@ impl Group {
         };
         self.compaction.begin(snapshot.meta.last, now);
         Some(snapshot)
+    }
+
+    /// Finds this node's turn for snapshots, and tells the other voters while it writes one.
+    pub(super) fn tick_snapshot_turns(&mut self) {
+        let (own, voters, store) = (
+            self.config.node,
+            &self.raft.conf().voters,
+            &self.machine.store,
+        );
+        // A small snapshot is written sooner than the others hear of it.
+        let takes_turns = store.data_bytes() >= self.config.snapshot_log_bytes_min / 4
+            && store.feature_level() >= levels::SNAPSHOT_TURNS;
+        self.compaction.turns.rank = voters
+            .iter()
+            .position(|it| takes_turns && *it == own)
+            .map(|it| it as u64);
+        if self.compaction.is_running() && self.compaction.turns.should_announce(self.now.mono_us) {
+            let others = self
+                .members
+                .iter()
+                .filter(|(id, it)| **id != own && it.votes && it.connected);
+            self.messages
+                .extend(others.map(|(id, _)| (*id, Notice::Snapshotting.into())));
+        }
     }
 
     /// Returns the applied state, or `None` before the bootstrap record.
