@@ -58,7 +58,7 @@
 //! command, transaction or script that made it. Unlike recorded changes, feeds are state.
 //!
 //! # Scope
-//! Crate `replica` declares and executes the commands about connections, nodes and the cluster. It
+//! Crate `gateway` declares and executes the commands about connections, nodes and the cluster. It
 //! adds their rows with [`CommandTable::extended`]. This crate does no I/O.
 
 #[cfg(not(panic = "unwind"))]

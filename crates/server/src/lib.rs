@@ -24,7 +24,9 @@
 //!
 //! # Threads
 //! - The **reactor** (`reactor`) owns the replica and all client and peer sockets, so commands
-//!   execute without locks.
+//!   execute without locks. With `io-threads`, **I/O threads** own the clients' sockets.
+//! - The **search threads** (`reactor::searches`) build indexes and answer queries.
+//! - The **spill threads** (`spill`) write and read spilled data, and the **audit thread** (`audit`) writes that log.
 //! - The **disk thread** (`disk`) owns the log and batches the writes that arrive during a sync.
 //! - The **snapshot threads** (`snapshots`) write, send and receive snapshots.
 //! - A **copy thread** (`reactor::copies`) writes an RDB file for each client that has sent SYNC.
