@@ -60,12 +60,15 @@ pub fn judge_claim(
             false => Ok(Standing::Contested),
         };
     }
-    // This node cannot dial a node that it has forgotten, so it must believe that greeting.
-    let is_dialled = members.members.contains(&hello.node) && hello.node != ours.node;
+    // This node cannot dial a node that it has forgotten, so it must believe that greeting. It has not forgotten a
+    // removed node, and cannot tell before it has read its log.
+    let is_forgotten = hello.node == ours.node
+        || (!members.members.contains(&hello.node)
+            && (1..=hello.node.0).contains(&members.ids_used_below));
     match judge_hello(ours, members, known, live, hello) {
         Ok(None) => Ok(Standing::Member),
         Ok(Some(_)) => Ok(Standing::Claimant),
-        Err(Denial::Stop(_)) if is_dialled && known != Some(hello.run()) => {
+        Err(Denial::Stop(_)) if !is_forgotten && known != Some(hello.run()) => {
             let (us, they) = (ours.node.0, hello.node.0);
             Err(Denial::Refuse(Refused {
                 reason: RefusalReason::OtherHistory,

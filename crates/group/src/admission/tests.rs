@@ -433,6 +433,13 @@ fn a_claimant_stops_only_a_node_that_cannot_dial_it() {
         remembered,
         ..node(7, 1)
     };
-    let judged = judge_claim(&node(1, 7), &member_list(), None, None, None, &forgotten);
-    assert!(matches!(judged, Err(Denial::Stop(_))));
+    // The log is unread, lacks node 7, or has removed it.
+    for (ids_used_below, stops) in [(0, false), (7, true), (8, false)] {
+        let members = MemberList {
+            ids_used_below,
+            ..member_list()
+        };
+        let judged = judge_claim(&node(1, 7), &members, None, None, None, &forgotten);
+        assert_eq!(matches!(judged, Err(Denial::Stop(_))), stops, "{judged:?}");
+    }
 }
