@@ -177,6 +177,11 @@ impl Transport {
         }
     }
 
+    /// Returns true if a port that requires TLS has not answered the first message yet.
+    pub(crate) fn awaits_client_hello(&self) -> bool {
+        matches!(self, Transport::Tls(it) if it.wire == Wire::Tls && it.session.protocol_version().is_none())
+    }
+
     pub(crate) fn is_handshaking(&self) -> bool {
         matches!(self, Transport::Tls(stream) if stream.wire != Wire::Plain && stream.session.is_handshaking())
     }

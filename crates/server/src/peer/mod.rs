@@ -54,6 +54,7 @@ use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
 
 use crate::config::PeerCompression;
+use crate::net::handshakes::Handshakes;
 use crate::net::resolver::Alarm;
 use crate::net::tls_failures::{self, TlsFailures};
 use crate::net::tokens::Source;
@@ -265,6 +266,8 @@ pub(crate) struct Peers {
     /// Outbound connections with unsent messages of this turn.
     unflushed: Vec<usize>,
     tls_failures: TlsFailures,
+    /// The inbound connections that wait for a step of their TLS handshakes.
+    handshakes: Handshakes,
 }
 
 impl Peers {
@@ -308,6 +311,7 @@ impl Peers {
             events: Vec::new(),
             unflushed: Vec::new(),
             tls_failures: TlsFailures::default(),
+            handshakes: Handshakes::default(),
         }
     }
 
@@ -441,15 +445,26 @@ impl Peers {
         }
         // Read admitted peers first. A restarted peer's old connection is then seen as closed
         // before its new one is judged.
-        let greeted = |inbound: &Inbound| inbound.node().is_some();
+        let is_due = |inbound: &Option<Inbound>, is_greeted: bool| {
+            inbound.as_ref().is_some_and(|it| {
+                (it.has_input() || it.has_output()) && it.node().is_some() == is_greeted
+            })
+        };
+        let has_backlog = !self.handshakes.is_empty();
         for is_greeted in [true, false] {
             for index in 0..self.inbound.len() {
-                let turn = self.inbound[index].as_ref();
-                if turn.is_some_and(|inbound| {
-                    (inbound.has_input() || inbound.has_output()) && greeted(inbound) == is_greeted
-                }) {
-                    self.drive_inbound(index, now_us, scratch);
+                match is_due(&self.inbound[index], is_greeted) {
+                    true if is_greeted || self.context.tls.is_none() => {
+                        self.drive_inbound(index, now_us, scratch)
+                    }
+                    true if !has_backlog => self.handshakes.push(index),
+                    _ => {}
                 }
+            }
+        }
+        while let Some(index) = self.handshakes.next_due() {
+            if self.inbound.get(index).is_some_and(|it| is_due(it, false)) {
+                self.drive_inbound(index, now_us, scratch);
             }
         }
         self.greet_waiting(now_us);
@@ -530,6 +545,7 @@ impl Peers {
     pub(crate) fn has_work(&self) -> bool {
         !self.events.is_empty()
             || self.links.has_work()
+            || !self.handshakes.is_empty()
             || self.peers.iter().any(|peer| peer.outbound.has_input())
             || self.inbound.iter().flatten().any(Inbound::has_input)
     }

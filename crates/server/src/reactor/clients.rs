@@ -9,7 +9,6 @@
 
 mod connection;
 mod exchange;
-mod handshakes;
 mod io_thread;
 mod mailbox;
 mod socket;
@@ -27,13 +26,13 @@ use replica::{ClientId, ClientInfo, ClientPort, Now, Replica};
 use tracing::debug;
 
 use self::connection::{Connection, Fate, Owner};
-use self::handshakes::Handshakes;
 use self::io_thread::Report;
 use self::mailbox::Batch;
 use self::socket::{Change, Input, Opening, ReadFailure, Socket};
 pub(crate) use self::threads::IoThreads;
 use crate::config::UserField;
 use crate::data_dir::receipt::Receipts;
+use crate::net::handshakes::Handshakes;
 use crate::net::tls_failures::{self, TlsFailures};
 use crate::net::tokens::Source;
 use crate::net::transport::{ServerTls, Transport};

@@ -13,9 +13,9 @@ use mio::event::Event;
 use mio::{Events, Poll};
 use replica::ClientId;
 
-use super::handshakes::Handshakes;
 use super::mailbox::{Batch, Bell, Mailbox};
 use super::socket::{Change, Input, Opening, ReadFailure, Socket};
+use crate::net::handshakes::Handshakes;
 use crate::net::tokens::Source;
 use crate::reactor::{EVENTS_MAX, SCRATCH_BYTES};
 

@@ -113,6 +113,10 @@ impl Socket {
     #[inline]
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> Input {
         self.is_readable = false;
+        // A client that has given up cannot finish its handshake, so it gets no signature.
+        if self.is_read_closed && self.transport.awaits_client_hello() {
+            return Input::End;
+        }
         match self.transport.read(buffer) {
             Ok(0) => {
                 self.is_read_closed = true;

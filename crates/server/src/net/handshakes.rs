@@ -12,7 +12,7 @@ const OTHER_WORK_PARTS: u32 = 4;
 
 /// The slots of the sockets whose handshakes have input.
 #[derive(Debug, Default)]
-pub(super) struct Handshakes {
+pub(crate) struct Handshakes {
     slots: VecDeque<usize>,
     /// The end of this turn's share, once it has begun.
     until: Option<Instant>,
@@ -21,13 +21,13 @@ pub(super) struct Handshakes {
 }
 
 impl Handshakes {
-    pub(super) fn push(&mut self, slot: usize) {
+    pub(crate) fn push(&mut self, slot: usize) {
         self.slots.push_back(slot);
     }
 
     /// Returns the next slot to read. Each turn calls this until it gets `None`.
     #[inline]
-    pub(super) fn next_due(&mut self) -> Option<usize> {
+    pub(crate) fn next_due(&mut self) -> Option<usize> {
         if self.slots.is_empty() {
             self.until = None;
             return None;
@@ -36,7 +36,7 @@ impl Handshakes {
     }
 
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
