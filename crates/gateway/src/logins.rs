@@ -70,6 +70,7 @@ impl Node<'_> {
             return false;
         };
         self.log_in(client, &user, proof);
+        self.gateway.access.has_certificate_logins = true;
         self.gateway.audit_login(client, "certificate");
         true
     }
@@ -179,6 +180,14 @@ impl Node<'_> {
     pub(crate) fn ignores_requirepass(&self) -> bool {
         let (default, own) = (self.default_user(), self.gateway.requirepass());
         own.is_some() && self.is_ready() && (default.takes_any_password() || !default.accepts(own))
+    }
+
+    /// Returns true if certificates name users, and one whose user is deleted would get all rights.
+    pub(crate) fn has_open_fallback(&self) -> bool {
+        let default = self.default_user();
+        self.gateway.access.has_certificate_logins
+            && default.accepts(None)
+            && default.is_unrestricted()
     }
 
     /// Returns true if this node has an `acl-file`, and the log that it has applied has never had one.

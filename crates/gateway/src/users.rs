@@ -24,6 +24,8 @@ pub(crate) struct Access {
     pub(crate) clear_password: Option<Bytes>,
     /// The passwords that `requirepass-file` has replaced, until the default user has followed.
     pub(crate) replaced_passwords: Vec<kv::users::Sha256>,
+    /// True once a certificate has named a user.
+    pub(crate) has_certificate_logins: bool,
     /// The users have changed since the last tick.
     pub(crate) has_changed: bool,
 }

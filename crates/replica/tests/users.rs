@@ -471,6 +471,33 @@ fn a_certificate_logs_in_by_the_current_users_at_a_node_that_lags() {
 }
 
 #[test]
+fn a_certificate_gets_its_user_once_its_node_has_caught_up() {
+    let mut world = World::ready(3);
+    let (leader, id) = (world.leader(), world.follower());
+    world.isolate(id);
+    let admin = visit(&mut world, leader, &[("ACL SETUSER ann on +@all", "OK")]);
+    world.run_ms(3_000);
+    let client = certified(&mut world, id, &["ann"]);
+    expect(&mut world, client, &[("PING", "PONG")]);
+    world.heal();
+    world.run_ms(3_000);
+    assert!(world.show(client, &["ACL", "WHOAMI"]).contains("ann"));
+    let warns = |world: &mut World| {
+        world
+            .replica(id)
+            .status_report()
+            .contains("certificate_fallback_open")
+    };
+    assert!(warns(&mut world));
+    expect(
+        &mut world,
+        admin,
+        &[("CONFIG SET requirepass secret", "OK")],
+    );
+    world.run_until("the end of the warning", |it| !warns(it));
+}
+
+#[test]
 fn a_password_file_can_change_twice_within_a_moment() {
     let mut world = World::ready_with(1, |config| config.requirepass = Some("first".into()));
     visit(

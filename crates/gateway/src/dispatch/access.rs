@@ -149,6 +149,11 @@ impl Node<'_> {
         if !has_password {
             self.await_users(client, run, spec, args)?;
             if !self.log_in_by_certificate(client) {
+                let delay = self.session(client).login.delay;
+                // Without a quorum, the user may only be unknown here. The next request looks again.
+                if !delay.is_some_and(|it| self.gateway.access.rounds.is_confirmed(it.round)) {
+                    return Continue(());
+                }
                 commands::log_certificate(self.gateway, client);
             }
         }

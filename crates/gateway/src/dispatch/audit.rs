@@ -176,6 +176,13 @@ fn kind_of(spec: &CommandSpec, args: &[&[u8]]) -> Option<AuditKind> {
     };
     Some(match (spec.container, spec.name) {
         ("", "flushall" | "flushdb" | "swapdb") | ("function", "flush") => AuditKind::Flush,
+        ("function", "restore")
+            if args
+                .get(3)
+                .is_some_and(|it| it.eq_ignore_ascii_case(b"flush")) =>
+        {
+            AuditKind::Flush
+        }
         ("acl", "setuser" | "deluser" | "load") => AuditKind::Users,
         ("config", "set") if sets_password() => AuditKind::Users,
         ("acl", "log") if has_form("reset") => AuditKind::Settings,
@@ -229,6 +236,7 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
             .map(|it| parameter_name(it).unwrap_or(REDACTED).into())
             .collect(),
         "migrate" if secret_arguments(args).contains(&1) => Vec::new(),
+        "restore" => Vec::new(),
         "feed" => first(ARGUMENTS_MAX + 1),
         _ => first(2),
     };

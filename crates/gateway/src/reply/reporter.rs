@@ -121,6 +121,10 @@ impl<'a> Reporter<'a> {
             let shown = Some(client).filter(|_| !has_missed && command.id != SHARD_LOAN.id);
             (gateway.watchers).after_command(sessions, now, shown, &command.args, store);
         }
+        if gateway.audit.is_on && gateway.audit.is_own_batch && !has_missed {
+            // These remain if the lane's session has ended meanwhile.
+            gateway.audit.lost_count += store.take_script_denials().len() as u64;
+        }
         if is_of_script {
             replies.out[replies.command_start] = relay::SCRIPT_ERROR;
         }
@@ -314,7 +318,10 @@ impl Sink for Reporter<'_> {
             .iter()
             .for_each(|it| replies.fail_command(it.as_bytes()));
         self.after_command(store, command);
-        if !store.script_flushes().1.is_empty() && client.is_some() && error.is_none() {
+        if !store.script_flushes().1.is_empty()
+            && self.gateway.audit.is_own_batch
+            && error.is_none()
+        {
             self.gateway.audit_script(client, command.id, store);
         }
         if let Some(error) = error.filter(|_| self.replies.transaction.is_some()) {

@@ -60,6 +60,11 @@ impl Sources {
         self.answered = self.answered.max(request);
     }
 
+    /// Returns true while the file waits for a higher feature level.
+    pub(crate) fn awaits_level(&self) -> bool {
+        self.is_file_early && !self.is_file_settled
+    }
+
     pub(crate) fn note_reset(&mut self, token: &[u8], password: &[u8]) {
         self.reset = Some((Sha256::of(token), Sha256::of(password)));
     }

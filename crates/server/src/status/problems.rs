@@ -82,6 +82,8 @@ impl Status {
             problems.extend(failed_reloads(node));
             problems.extend(ignored_password(node));
             problems.extend(failed_audit_log(node));
+            problems.extend(open_fallback(node));
+            problems.extend(early_users(node));
             problems.extend(optional_tls(node));
             problems.extend(self.certificate(node));
             problems.extend(clock(node));
@@ -350,6 +352,30 @@ fn ignored_password(node: &NodeInfo) -> Option<Problem> {
         ),
         "Correct or remove that setting. To make it the only password instead",
         "quorate cli config set requirepass PASSWORD",
+    ))
+}
+
+fn open_fallback(node: &NodeInfo) -> Option<Problem> {
+    node.status.has_open_fallback?;
+    Some(Severity::Warning.problem(
+        format!(
+            "at node {}, a certificate without a user gets all rights",
+            node.id
+        ),
+        "Give the default user a password",
+        "quorate cli config set requirepass PASSWORD",
+    ))
+}
+
+fn early_users(node: &NodeInfo) -> Option<Problem> {
+    node.status.has_early_users?;
+    Some(Severity::Warning.problem(
+        format!(
+            "the acl-file of node {} is not in force, because a rule needs a higher feature level",
+            node.id
+        ),
+        "Remove the rule that its log names, or end the upgrade",
+        "quorate finish-upgrade",
     ))
 }
 

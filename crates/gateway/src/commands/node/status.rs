@@ -154,6 +154,11 @@ record! {
     /// True if the default user does not ask for this node's configured password.
     #[doc(hidden)]
     "requirepass_ignored" pub ignores_requirepass: Option<bool> = node.ignores_requirepass().then_some(true);
+    /// True if a certificate without a user gets all rights.
+    #[doc(hidden)]
+    "certificate_fallback_open" pub has_open_fallback: Option<bool> = node.has_open_fallback().then_some(true);
+    #[doc(hidden)]
+    "acl_file_awaits_level" pub has_early_users: Option<bool> = node.gateway.access.sources.awaits_level().then_some(true);
     /// `None` without regions.
     #[doc(hidden)]
     "region" pub region: Option<RegionReport> =
