@@ -24,6 +24,8 @@ pub struct Branches {
     asked: BTreeSet<(NodeId, u32)>,
     /// The nodes that have durably recorded that they are superseded, with their last kept entries.
     superseded: BTreeMap<NodeId, LogIndex>,
+    /// The term of each node's last entry of the first era.
+    last_terms: BTreeMap<NodeId, Term>,
     /// The entry of each session's reply.
     positions: BTreeMap<(NodeId, ClientId), LogIndex>,
     acknowledged: Vec<Acknowledged>,
@@ -37,6 +39,8 @@ struct Acknowledged {
     /// The length of the list after it.
     length: usize,
     index: LogIndex,
+    /// The term of that entry, if it is of the first era and its gateway still has it.
+    term: Option<Term>,
     /// The era of its gateway's committed log.
     era: u32,
 }
@@ -56,6 +60,9 @@ impl Branches {
         };
         let (raft, group) = (replica.raft(), replica.group());
         let era = raft.term().era();
+        if raft.last().term.era() == 0 {
+            self.last_terms.insert(node, raft.last().term);
+        }
         self.committed_era = self.committed_era.max(raft.committed().term.era());
         if era > self.committed_era && !self.asked.contains(&(node, era)) {
             return broken(
@@ -127,15 +134,27 @@ impl Branches {
 
     /// Notes the reply to a write.
     pub fn note_write(&mut self, gateway: &Replica, session: ClientId, number: u64, length: usize) {
+        let (raft, index) = (
+            gateway.raft(),
+            self.positions[&(gateway.config().node, session)],
+        );
+        let last_term = self
+            .last_terms
+            .get(&gateway.config().node)
+            .map_or(0, |it| it.0);
         self.acknowledged.push(Acknowledged {
             number,
             length,
-            index: self.positions[&(gateway.config().node, session)],
-            era: gateway.raft().committed().term.era(),
+            index,
+            term: (1..=last_term)
+                .find(|it| raft.contains(EntryId::new(*it, index.0)))
+                .map(Term),
+            era: raft.committed().term.era(),
         });
     }
 
     /// Checks the final list. A write may be lost only from the first era, and every superseded node must list it.
+    /// Only a node that has missed its whole term need not: it may hold a stale entry there, which the fork has kept.
     ///
     /// # Errors
     /// If a property is broken.
@@ -151,7 +170,11 @@ impl Branches {
             .iter()
             .filter(|it| list.get(it.length - 1) != Some(&it.number));
         for Acknowledged {
-            number, index, era, ..
+            number,
+            index,
+            term,
+            era,
+            ..
         } in lost
         {
             if *era > 0 || self.superseded.is_empty() {
@@ -160,7 +183,13 @@ impl Branches {
                     format!("write {number} in entry {index} is lost, but its node has gone on"),
                 )?;
             }
-            if let Some((node, kept)) = self.superseded.iter().find(|(_, kept)| index <= *kept) {
+            let is_listed = self.superseded.values().any(|kept| index > kept);
+            let has_missed = |node| is_listed && self.last_terms.get(node) < term.as_ref();
+            if let Some((node, kept)) = self
+                .superseded
+                .iter()
+                .find(|(node, kept)| index <= *kept && !has_missed(*node))
+            {
                 broken(
                     "listed writes",
                     format!("entry {index} is lost, but {node} lists only those after {kept}"),
