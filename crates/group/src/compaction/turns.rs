@@ -1,7 +1,7 @@
-//! Lets the voters write their snapshots one after the other, so that a majority always has an idle disk.
+//! Lets the voters write their snapshots one after the other, so that a majority has idle disks.
 //!
 //! All replicas reach their limit at the same entry. Each then waits for a time that grows with its rank, and begins
-//! unless another has said that it writes. Lost messages only let two snapshots overlap.
+//! unless another has said that it writes. Snapshots still overlap if messages are lost, or if the log grows quickly.
 
 /// The wait for each rank. It exceeds a tick and the way of a message.
 const RANK_US: u64 = 100_000;
