@@ -10,7 +10,6 @@
 //! - A terminal gets colours, a prompt and quoting. A pipe gets plain bytes.
 
 mod admin;
-mod allocator;
 mod archive_tools;
 mod archived;
 mod backup;
@@ -161,7 +160,7 @@ fn main() -> ExitCode {
     let _lent = spill.lend();
     let outcome = match arguments.command {
         Command::Serve(arguments) => {
-            allocator::prepare_for_serving();
+            server::set_allocator(allocator::prepare_for_serving());
             serve::run(&arguments)
         }
         Command::Dev(arguments) => dev::run(&arguments),

@@ -1,4 +1,9 @@
 //! The allocator: mimalloc, with a count of its live bytes and the answers that compaction needs.
+//!
+//! A program that links this crate gets it as its global allocator. The crate offers no names.
+//!
+//! The release build must compile it at level 2 or above. At lower levels, rustc reuses generic
+//! functions from unoptimized libraries, so each allocation would call their atomic loads and stores.
 
 mod live;
 mod purge;
@@ -116,12 +121,13 @@ impl kv::Allocator for Allocator {
     }
 }
 
-/// Starts the return of free memory, and lends the allocator to the node. Call this before any other
-/// thread starts.
-pub(crate) fn prepare_for_serving() {
+/// Starts the return of free memory, and returns the allocator for the node. Call this before any
+/// other thread starts.
+#[doc(hidden)]
+pub fn prepare_for_serving() -> &'static dyn kv::Allocator {
     platform::share_libc_arena();
     purge::start();
-    server::set_allocator(&ALLOCATOR);
+    &ALLOCATOR
 }
 
 #[cfg(test)]
