@@ -2,10 +2,17 @@
 //!
 //! mimalloc answers that only for pages that a thread owns. A thread *abandons* a page when it fills it, and
 //! takes it back only by freeing a block there itself. So all data that was loaded from a snapshot lies in abandoned
-//! pages. For those we read the page's header, which is no public interface. A test checks its layout.
+//! pages. For those we read the page's header, which is no public interface. The build checks its layout.
+//!
+//! # A known race
+//! mimalloc expects that no other thread uses the page, but we also ask about pages that other threads own.
+//! Otherwise their data would never move. Those threads write the header without atomics, so our reads are
+//! formally a data race. They read only aligned fields of a live page, and follow no pointer of it.
+//! A stale value causes one needless move, or leaves a block for the next walk.
 
 use std::any::Any;
 use std::ffi::c_void;
+use std::mem::offset_of;
 use std::ptr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicUsize};
@@ -25,6 +32,14 @@ struct Page {
     capacity: AtomicU16,
     _rest: [AtomicU16; 2],
 }
+
+// `page_layout.c` demands the same values of mimalloc's header.
+const _: () = {
+    let word = size_of::<usize>();
+    assert!(offset_of!(Page, owner) == 0 && OWNER_MIN == 8);
+    assert!(offset_of!(Page, used) == 2 * word);
+    assert!(offset_of!(Page, capacity) == 2 * word + 2);
+};
 
 unsafe extern "C" {
     fn _mi_safe_ptr_page(address: *const c_void) -> *const Page;
@@ -49,7 +64,8 @@ pub(super) fn is_sparse(part: &dyn Any) -> bool {
         let (used, capacity) = (page.used.load(Relaxed), page.capacity.load(Relaxed));
         return usize::from(used) * 100 <= usize::from(capacity) * USED_PERCENT_MAX;
     }
-    // SAFETY: The page is alive, and the call only compares fields of its header.
+    // SAFETY: The page is alive, and the call only compares fields of its header, despite the race above.
+    // Its divisor, the capacity, is never 0 while a block lives.
     // It excludes the page that takes the next block, so moves come to an end.
     unsafe { mi_unsafe_heap_page_is_under_utilized(ptr::null_mut(), address, USED_PERCENT_MAX) }
 }
