@@ -163,6 +163,6 @@ def metrics(port: int) -> Iterator[tuple[str, str]]:
 
 def declared(source: Path) -> Names:
     """Returns the fields of all records, and those that INFO adds directly."""
-    code = "".join(product_code(source, crate) for crate in ("gateway", "replica", "server"))
+    code = "".join(product_code(source, crate) for crate in ("gateway", "management", "replica", "server"))
     found = re.findall(r'^    "(\w+)" (?:pub\S* |pub\(in \S+ )?\w+: .* =|fields\s*\.add\(\s*"(\w+)"', code, re.M)
     return {("declared for INFO", of_record or added) for of_record, added in found}

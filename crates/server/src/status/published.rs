@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use management::status::time_text;
 use replica::{HostStats, Traffic};
 use shards::Standing;
 
-use super::health::time_text;
 use super::{NodeInfo, Row, Status};
 use crate::peer::{LinkStatistics, PeerStatistics};
 use crate::snapshots::SnapshotStatistics;
@@ -169,15 +169,23 @@ fn without_keys(row: &Row) -> Row {
 #[cfg(test)]
 mod tests {
     use super::super::page;
-    use super::super::tests::node;
     use super::*;
 
     #[test]
     fn the_pages_name_no_key_of_a_failed_source() {
         let failure = "failed_source:[::1]:6379 is stopped: BF.ADD private:key: unknown command";
+        let info = format!(
+            "raft_node_id:1\nraft_role:leader\nraft_leader_id:1\nraft_term:2\nraft_voters:1\n\
+             node_state:ready\n{failure}\n"
+        );
+        let row = Row {
+            id: Some(1),
+            address: None,
+            node: Ok(NodeInfo::parse(&info).unwrap()),
+        };
         let published = Published::new("");
         published.publish(Snapshot {
-            rows: Vec::from_iter((1..=3).map(|id| node(id, failure))),
+            rows: vec![row],
             ..Snapshot::default()
         });
         let (status, own) = published.status();

@@ -20,40 +20,40 @@ pub(super) struct ArchiveSettings {
 
 record! {
     /// The archive as one node sees it. A follower repeats the leader's last report.
-    pub(crate) struct ArchiveInfo;
+    pub struct ArchiveInfo;
     pub(super) fn of(settings: &ArchiveSettings, status: &archive::Status);
     "archive_address" pub(super) address: String = settings.address.clone();
     /// One of starting, running, failing and no-uploader.
     "archive_state" pub(super) state: String = status.state.as_str().into();
     "archive_timeline" pub(super) timeline: Option<String> = status.timeline.map(|id| id.to_string());
     /// The ranges that can be restored, oldest first.
-    "archive_restorable_ms" pub(crate) ranges: Vec<TimeRange> =
+    "archive_restorable_ms" pub ranges: Vec<TimeRange> =
         status.spans.iter().map(|it| TimeRange { from_ms: it.from.time_ms, to_ms: it.to.time_ms }).collect();
     /// The newest range that cannot be restored.
-    "archive_gap_ms" pub(crate) gap: Option<TimeRange> =
+    "archive_gap_ms" pub gap: Option<TimeRange> =
         status.gap.as_ref().map(|it| TimeRange { from_ms: it.from_ms, to_ms: it.to_ms });
     "archive_last_error" error_text: Option<String> = status.error.as_ref().map(|it| one_line(&it.text));
     "archive_last_error_ms" error_ms: Option<u64> = status.error.as_ref().map(|it| it.time_ms);
-    "archive_uploader" pub(crate) uploader: Option<u64> = status.uploader.map(|node| node.0);
+    "archive_uploader" pub uploader: Option<u64> = status.uploader.map(|node| node.0);
     /// The age of the oldest applied entry that the archive lacks.
-    "archive_lag_ms" pub(crate) lag_ms: u64 = status.lag_ms;
+    "archive_lag_ms" pub lag_ms: u64 = status.lag_ms;
     /// The setting `archive-lag`.
-    "archive_lag_target_ms" pub(crate) lag_target_ms: u64 = settings.lag_target.as_millis() as u64;
+    "archive_lag_target_ms" pub lag_target_ms: u64 = settings.lag_target.as_millis() as u64;
     /// Bytes of log that the node holds back for the archive.
-    "archive_held_bytes" pub(crate) held_bytes: u64 = status.held_bytes;
+    "archive_held_bytes" pub held_bytes: u64 = status.held_bytes;
     /// The setting `archive-log-max`.
     "archive_held_bytes_max" pub(super) held_bytes_max: u64 = settings.log_bytes_max;
-    "archive_uploads" pub(crate) upload_count: u64 = status.counters.segments + status.counters.snapshots;
-    "archive_uploaded_bytes" pub(crate) uploaded_bytes: u64 = status.counters.bytes;
-    "archive_deleted_objects" pub(crate) deleted_count: u64 = status.counters.deleted;
-    "archive_failures" pub(crate) failure_count: u64 = status.counters.failures;
+    "archive_uploads" pub upload_count: u64 = status.counters.segments + status.counters.snapshots;
+    "archive_uploaded_bytes" pub uploaded_bytes: u64 = status.counters.bytes;
+    "archive_deleted_objects" pub deleted_count: u64 = status.counters.deleted;
+    "archive_failures" pub failure_count: u64 = status.counters.failures;
 }
 
 /// A range of the log's time, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct TimeRange {
-    pub(crate) from_ms: u64,
-    pub(crate) to_ms: u64,
+pub struct TimeRange {
+    pub from_ms: u64,
+    pub to_ms: u64,
 }
 
 impl ArchiveSettings {
@@ -74,7 +74,7 @@ impl ArchiveInfo {
     }
 
     /// Returns true while the last request of some kind has failed.
-    pub(crate) fn is_failing(&self) -> bool {
+    pub fn is_failing(&self) -> bool {
         self.state == archive::State::Failing.as_str()
     }
 }

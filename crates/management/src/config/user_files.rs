@@ -27,7 +27,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The thread that reads the files. It ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct UserFiles {
+pub struct UserFiles {
     requests: Sender<u64>,
     news: Receiver<UserNews>,
     last_request: u64,
@@ -37,7 +37,7 @@ pub(crate) struct UserFiles {
 
 impl UserFiles {
     /// Gives the replica its `acl-file` before any client connects, and starts the thread.
-    pub(crate) fn start(config: &Config, replica: &mut Replica) -> io::Result<UserFiles> {
+    pub fn start(config: &Config, replica: &mut Replica) -> io::Result<UserFiles> {
         let ((requests, requested), (sender, news)) = (channel(), channel());
         let mut watch = Watch {
             users: config.acl_file.clone().map(Watched::new),
@@ -63,7 +63,7 @@ impl UserFiles {
     }
 
     /// Passes requests of ACL LOAD to the thread, and its news to the replica.
-    pub(crate) fn tick(&mut self, replica: &mut Replica) {
+    pub fn tick(&mut self, replica: &mut Replica) {
         let request = replica.acl_file_request();
         if std::mem::replace(&mut self.last_request, request) != request {
             // The thread lives as long as `self`, so this cannot fail.
@@ -78,7 +78,7 @@ impl UserFiles {
     }
 
     /// Returns true while `acl-file` or `requirepass-file` cannot be used.
-    pub(crate) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.is_acl_file_bad || self.is_password_file_bad.load(Ordering::Relaxed)
     }
 }

@@ -23,27 +23,19 @@ use super::slowest::{CommandTime, SlowCommands};
 use super::splits::{TimeReport, Window};
 use super::text::clock_text;
 use super::writes::Refusals;
-use super::{Absence, NodeInfo, Row, Status};
+use super::{Absence, Network, NodeInfo, Readings, Row, Status};
 use crate::config::{Address, Config};
-use crate::data_dir::free_space::FreeSpace;
-use crate::disk::DiskMetrics;
-use crate::peer::Peers;
-use crate::ports::tls::CertificateMetrics;
-use crate::status::Snapshot;
 
 /// The interval of the counts that visit every client.
 const CLIENTS_INTERVAL_US: u64 = 1_000_000;
 
 /// Keeps this node's view of the cluster.
 #[derive(Debug)]
-pub(crate) struct Observer {
-    free_space: FreeSpace,
+pub struct Observer {
     admin_address: Option<Address>,
     has_admin_tls: bool,
     has_peer_tls: bool,
     allows_plain: bool,
-    certificates: CertificateMetrics,
-    disk: DiskMetrics,
     archive: Option<ArchiveSettings>,
     archive_reminder: Reminder,
     events: EventLog,
@@ -70,30 +62,30 @@ pub(crate) struct Observer {
 record! {
     /// The shell's part of the section `status` of INFO.
     #[derive(Default)]
-    pub(crate) struct ShellReport;
-    fn of(observer: &Observer, snapshot: &Snapshot, replica: &Replica);
+    pub struct ShellReport;
+    fn of(observer: &Observer, readings: &Readings<'_>, replica: &Replica);
     /// "ready", or the reason why not.
-    "node_state" pub(super) state: Option<String> = Some(state(snapshot, replica).into());
+    "node_state" pub(super) state: Option<String> = Some(state(readings, replica).into());
     "node_admin_address" pub(super) admin_address: Option<Address> = observer.admin_address.clone();
     "node_admin_tls" pub(super) has_admin_tls: Option<bool> = observer.has_admin_tls.then_some(true);
-    "node_disk_free_bytes" pub(crate) disk_free_bytes: Option<u64> = observer.free_space.bytes();
-    "node_disk_full" pub(super) is_disk_full: bool = snapshot.replica.disk_full;
-    "node_snapshot_failed" pub(super) has_snapshot_failed: bool = snapshot.replica.snapshot_failed;
-    "node_reload_failed_certificates" has_bad_certificates: bool = observer.certificates.has_renewal_failed();
-    "node_reload_failed_users" has_bad_users: bool = snapshot.has_bad_users;
-    "node_reload_failed_settings" has_bad_settings: bool = snapshot.has_bad_settings;
-    "node_audit_failed" pub(super) has_audit_failed: Option<bool> = snapshot.has_audit_failed.then_some(true);
-    "node_damage_found" pub(super) damage_count: u64 = snapshot.snapshots.damage_found + observer.disk.damage_found();
+    "node_disk_free_bytes" pub disk_free_bytes: Option<u64> = readings.disk_free_bytes;
+    "node_disk_full" pub(super) is_disk_full: bool = readings.replica.disk_full;
+    "node_snapshot_failed" pub(super) has_snapshot_failed: bool = readings.replica.snapshot_failed;
+    "node_reload_failed_certificates" has_bad_certificates: bool = readings.has_bad_certificates;
+    "node_reload_failed_users" has_bad_users: bool = readings.has_bad_users;
+    "node_reload_failed_settings" has_bad_settings: bool = readings.has_bad_settings;
+    "node_audit_failed" pub(super) has_audit_failed: Option<bool> = readings.has_audit_failed.then_some(true);
+    "node_damage_found" pub(super) damage_count: u64 = readings.damage_count;
     /// `None` until the running node finds damage in its log.
     "node_log_repaired" pub(super) is_log_repaired: Option<bool> =
         Some(replica.log_repair()).filter(|it| it.damage_count > 0).map(|it| it.cause.is_none());
-    "node_memory_bytes" pub(super) memory_bytes: Option<u64> = Some(snapshot.host.rss_bytes);
-    "node_memory_full" pub(super) is_memory_full: bool = snapshot.replica.memory_full;
-    "node_keys" pub(super) key_count: Option<u64> = Some(snapshot.replica.keys);
-    "node_clients" pub(super) client_count: Option<u64> = Some(snapshot.replica.clients);
+    "node_memory_bytes" pub(super) memory_bytes: Option<u64> = Some(readings.resident_bytes);
+    "node_memory_full" pub(super) is_memory_full: bool = readings.replica.memory_full;
+    "node_keys" pub(super) key_count: Option<u64> = Some(readings.replica.keys);
+    "node_clients" pub(super) client_count: Option<u64> = Some(readings.replica.clients);
     "node_client_counts" pub(super) clients: Option<ClientsReport> = observer.clients.map(|(_, counts)| counts);
-    "node_refusals" pub(super) refusals: Refusals = Refusals::of(&snapshot.traffic);
-    "node_feed_outbox_entries" pub(super) outbox_count: u64 = snapshot.replica.feed_outbox_entries;
+    "node_refusals" pub(super) refusals: Refusals = Refusals::of(readings.traffic);
+    "node_feed_outbox_entries" pub(super) outbox_count: u64 = readings.replica.feed_outbox_entries;
     /// The other members under CLIENT PAUSE, which may not answer INFO themselves.
     "peers_paused" pub(super) paused_peers: Option<Vec<u64>> = Some(observer.paused_peers.clone()).filter(|it| !it.is_empty());
     /// The members behind slow links, with the round trip in milliseconds, and those without a connection.
@@ -104,14 +96,14 @@ record! {
     "node_peer_tls" pub(super) has_peer_tls: Option<bool> = Some(observer.has_peer_tls);
     /// True if a port with a certificate also takes connections without TLS.
     "node_tls_optional" pub(super) allows_plain: Option<bool> = observer.allows_plain.then_some(true);
-    "node_data_bytes" pub(super) data_bytes: Option<u64> = Some(snapshot.replica.data_bytes);
-    "node_max_memory_bytes" max_memory_bytes: u64 = snapshot.replica.max_memory_bytes;
-    "node_keys_evicted" evicted_count: u64 = snapshot.replica.keys_evicted;
-    "node_can_evict" can_evict: Option<bool> = Some(snapshot.replica.can_evict);
+    "node_data_bytes" pub(super) data_bytes: Option<u64> = Some(readings.replica.data_bytes);
+    "node_max_memory_bytes" max_memory_bytes: u64 = readings.replica.max_memory_bytes;
+    "node_keys_evicted" evicted_count: u64 = readings.replica.keys_evicted;
+    "node_can_evict" can_evict: Option<bool> = Some(readings.replica.can_evict);
     /// The earliest expiry of its certificates, in seconds since 1970.
-    "node_certificate_expiry" pub(super) certificate_expiry_seconds: Option<u64> = observer.certificates.first_expiry();
+    "node_certificate_expiry" pub(super) certificate_expiry_seconds: Option<u64> = readings.certificate_expiry_seconds;
     /// The time when a client last fetched a whole backup from this process.
-    "node_last_backup" pub(crate) last_backup_seconds: Option<u64> = observer.last_backup_seconds;
+    "node_last_backup" pub last_backup_seconds: Option<u64> = observer.last_backup_seconds;
     /// The newest such time of any member. It outlives the restart of that member.
     "last_backup" pub(super) known_backup_seconds: Option<u64> = observer.known_backup_seconds;
     /// True if its executable was replaced after its start, as by a package upgrade. The kernel then
@@ -119,18 +111,18 @@ record! {
     "node_program_replaced" pub(super) is_program_replaced: Option<bool> =
         std::env::current_exe().ok().map(|path| path.to_string_lossy().ends_with(" (deleted)"));
     "" pub(super) load: Load = observer.sampler.load();
-    "" pub(crate) times: TimeReport = TimeReport::of(&observer.times, &snapshot.peers);
+    "" pub times: TimeReport = TimeReport::of(&observer.times, &readings.peers);
     /// Newest first.
     "event_" pub(super) events: BTreeMap<u64, Event> = numbered(observer.events.journal.events().cloned());
     "slow_" pub(super) slowest: BTreeMap<u64, CommandTime> = numbered(observer.slow_commands.slowest.clone());
     /// `None` without the setting `archive`.
-    "" pub(crate) archive: Option<ArchiveInfo> =
+    "" pub archive: Option<ArchiveInfo> =
         observer.archive.as_ref().and_then(|it| Some(ArchiveInfo::of(it, &replica.archive_status()?)));
     /// `None` in an unsharded cluster.
-    "" pub(crate) membership: Option<Membership> =
+    "" pub membership: Option<Membership> =
         replica.shards().is_sharded().then(|| Membership::of(replica.shards()));
     "" pub(super) loans: Option<LoanReport> =
-        replica.shards().is_sharded().then(|| LoanReport::of(&snapshot.replica, &observer.loans));
+        replica.shards().is_sharded().then(|| LoanReport::of(readings.replica, &observer.loans));
     /// The peer addresses of the new shards that wait to be added, with spaces between them.
     "shards_waiting" pub(super) waiting_shards: Option<String> =
         Some(Vec::from_iter(replica.shards_waiting()).join(" ")).filter(|it| !it.is_empty());
@@ -139,7 +131,7 @@ record! {
         Some(Vec::from_iter(replica.weak_shards().map(|(number, name)| format!("{number}/{name}"))).join(" "))
             .filter(|it| !it.is_empty());
     /// The node's view of all shards. Pings lack it, because it can be long and peers have their own.
-    "" pub(crate) shard_table: Option<ShardTable> = None;
+    "" pub shard_table: Option<ShardTable> = None;
     /// The ranges of the history, by the seconds of a sample. Pings lack them too.
     "history_" pub(super) history: BTreeMap<u64, Range> = BTreeMap::new();
 }
@@ -148,7 +140,7 @@ values!(Address);
 
 impl ShellReport {
     /// Returns each kind of file that the node reloads, with true while the new files cannot be used.
-    pub(crate) fn failed_reloads(&self) -> [(&'static str, bool); 3] {
+    pub fn failed_reloads(&self) -> [(&'static str, bool); 3] {
         [
             ("certificates", self.has_bad_certificates),
             ("users", self.has_bad_users),
@@ -168,12 +160,7 @@ impl ShellReport {
 }
 
 impl Observer {
-    pub(crate) fn new(
-        config: &Config,
-        admin: &[SocketAddr],
-        certificates: &CertificateMetrics,
-        disk: &DiskMetrics,
-    ) -> Observer {
+    pub fn new(config: &Config, admin: &[SocketAddr]) -> Observer {
         let mut events = EventLog::default();
         if let Some(wall_ms) = restored_ms(&config.data_dir) {
             events.journal.add(
@@ -182,15 +169,12 @@ impl Observer {
             );
         }
         Observer {
-            free_space: FreeSpace::watch(&config.data_dir),
             admin_address: admin.first().and_then(|bound| page_address(config, *bound)),
             has_admin_tls: config.admin_tls,
             has_peer_tls: config.has_peer_tls(),
             allows_plain: (config.has_client_tls() && !config.requires_client_tls())
                 || (config.has_peer_tls()
                     && config.peer_tls_mode != crate::config::PeerTlsMode::Require),
-            certificates: certificates.clone(),
-            disk: disk.clone(),
             archive: ArchiveSettings::of(config),
             archive_reminder: Reminder::default(),
             events,
@@ -212,17 +196,16 @@ impl Observer {
         }
     }
 
-    /// Refreshes this node's report for INFO and the peers, and adds the cluster's rows to `snapshot`.
-    pub(crate) fn observe(
+    /// Refreshes this node's report for INFO and the peers. Returns it with the rows of all members.
+    pub fn observe(
         &mut self,
         now: Now,
         replica: &mut Replica,
-        peers: &mut Peers,
-        snapshot: &mut Snapshot,
-    ) {
-        snapshot.traffic = replica.traffic();
-        let sample_count = self.sampler.observe(now.mono_us, &snapshot.traffic);
-        (self.loans).observe(now.mono_us, &snapshot.replica, sample_count > 0);
+        peers: &mut dyn Network,
+        readings: &Readings<'_>,
+    ) -> Option<(NodeInfo, Vec<Row>)> {
+        let sample_count = self.sampler.observe(now.mono_us, readings.traffic);
+        (self.loans).observe(now.mono_us, readings.replica, sample_count > 0);
         if sample_count > 0 {
             self.slow_commands.sample(replica.command_latencies());
         }
@@ -234,9 +217,9 @@ impl Observer {
         }
         self.health
             .observe_shards(now.mono_us, replica.shards(), peers);
-        self.health.observe_links(now.mono_us, &snapshot.peers);
-        snapshot.own = self.report(now, snapshot, replica, peers);
-        let Some(own) = &snapshot.own else { return };
+        self.health.observe_links(now.mono_us, &readings.peers);
+        let report = self.report(now, readings, replica, peers)?;
+        let own = &report;
         self.health.log(now.mono_us, own);
         if let Some(line) = self.archive_reminder.due(now.mono_us, own) {
             warn!("{line}");
@@ -264,16 +247,16 @@ impl Observer {
             let sample = status().totals().sample(self.history.newest());
             (0..sample_count).for_each(|_| self.history.add(sample));
         }
-        snapshot.rows = rows;
+        Some((report, rows))
     }
 
     /// Takes the times of requests, and the counters of the waits for the disk.
-    pub(crate) fn note_times(&mut self, now: Now, replica: &mut Replica, disk: (u64, u64)) {
+    pub fn note_times(&mut self, now: Now, replica: &mut Replica, disk: (u64, u64)) {
         self.times.add(now.mono_us, replica.timing().take(), disk);
     }
 
     /// Follows the answers to QUORATE BACKUP, to notice when a client has fetched a whole file.
-    pub(crate) fn note_backup(
+    pub fn note_backup(
         &mut self,
         now: Now,
         client: ClientId,
@@ -295,15 +278,15 @@ impl Observer {
     fn report(
         &mut self,
         now: Now,
-        snapshot: &Snapshot,
+        readings: &Readings<'_>,
         replica: &mut Replica,
-        peers: &mut Peers,
+        peers: &mut dyn Network,
     ) -> Option<NodeInfo> {
-        let mut shell = ShellReport::of(self, snapshot, replica);
+        let mut shell = ShellReport::of(self, readings, replica);
         replica.set_status_fields(written(&shell));
         let report = replica.status_report();
         let own = NodeInfo::parse(&report);
-        peers.set_report(report.into());
+        peers.set_report(report);
         shell.shard_table = self.shard_table(now, replica);
         shell.history = self.history.ranges();
         replica.set_status_fields(written(&shell));
@@ -331,7 +314,7 @@ impl Observer {
         &mut self,
         now: Now,
         own: &NodeInfo,
-        peers: &Peers,
+        peers: &dyn Network,
         id: u64,
     ) -> Result<NodeInfo, Absence> {
         let Some((report, heard_us)) = peers.report_of(id) else {
@@ -364,9 +347,9 @@ fn restored_ms(data_dir: &Path) -> Option<u64> {
     (charter.former_cluster != 0).then_some(wall_ms)
 }
 
-fn state(snapshot: &Snapshot, replica: &Replica) -> &'static str {
-    let metrics = &snapshot.replica;
-    if snapshot.is_stopping {
+fn state(readings: &Readings<'_>, replica: &Replica) -> &'static str {
+    let metrics = readings.replica;
+    if readings.is_stopping {
         "stopping"
     } else if replica.group().region_role().is_stopped() {
         replica.group().region_role().name()

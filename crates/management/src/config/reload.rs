@@ -18,14 +18,14 @@ pub type Loader = Box<dyn Fn() -> Result<Config, Vec<ConfigError>> + Send>;
 
 /// The reactor's end. The thread ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Reload {
+pub struct Reload {
     asks: Sender<()>,
     reloaded: Receiver<Config>,
     has_failed: Arc<AtomicBool>,
 }
 
 impl Reload {
-    pub(crate) fn start(mut config: Config, load: Loader) -> io::Result<Reload> {
+    pub fn start(mut config: Config, load: Loader) -> io::Result<Reload> {
         let (asks, asked) = channel();
         let (sender, reloaded) = channel();
         let has_failed = Arc::new(AtomicBool::new(false));
@@ -47,18 +47,18 @@ impl Reload {
     }
 
     /// Asks the thread to read the configuration now.
-    pub(crate) fn ask(&self) {
+    pub fn ask(&self) {
         // The thread lives as long as `self`.
         let _ = self.asks.send(());
     }
 
     /// Returns the next configuration that the reactor must apply.
-    pub(crate) fn take(&self) -> Option<Config> {
+    pub fn take(&self) -> Option<Config> {
         self.reloaded.try_recv().ok()
     }
 
     /// Returns true if the last reload found a mistake.
-    pub(crate) fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
     }
 }

@@ -9,10 +9,10 @@ use std::collections::VecDeque;
 use replica::{RequestTimes, record, values};
 use serde_json::{Value, json};
 
+use super::PeerLink;
 use super::lists::List;
 use super::text::{grouped, latency_text};
 use super::{NodeInfo, Row, Status};
-use crate::peer::PeerStatistics;
 
 const WINDOW_SECONDS: u64 = 10;
 
@@ -22,9 +22,9 @@ const ROWS_MAX: usize = 12;
 const PARTS: [&str; 4] = ["queue", "network", "sync", "execution"];
 const NETWORK: usize = 1;
 
-/// The number of some requests, and the sums of their [`PARTS`].
+/// The number of some requests, and the sums of their `PARTS`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Split {
+pub struct Split {
     count: u64,
     parts_us: [u64; 4],
 }
@@ -61,11 +61,11 @@ impl Split {
     }
 
     /// Returns the mean of each part.
-    pub(crate) fn means_us(self) -> [u64; 4] {
+    pub fn means_us(self) -> [u64; 4] {
         self.parts_us.map(|sum_us| sum_us / self.count.max(1))
     }
 
-    pub(crate) fn mean_us(self) -> u64 {
+    pub fn mean_us(self) -> u64 {
         self.means_us().into_iter().fold(0, u64::saturating_add)
     }
 
@@ -94,13 +94,13 @@ impl Split {
 record! {
     /// The recent requests of a node or a shard. A kind without requests is `None`.
     #[derive(Copy, Default)]
-    pub(crate) struct Splits;
+    pub struct Splits;
     fn of(kinds: [Option<Split>; 4]);
     "time_read" reads: Option<Split> = kinds[0];
     "time_write" writes: Option<Split> = kinds[1];
     "time_long" long: Option<Split> = kinds[2];
     /// Only the sum of its parts has a meaning.
-    "time_relayed" pub(crate) relayed: Option<Split> = kinds[3];
+    "time_relayed" pub relayed: Option<Split> = kinds[3];
 }
 
 impl Splits {
@@ -112,7 +112,7 @@ impl Splits {
     }
 
     /// Returns the requests that ran here, by kind.
-    pub(crate) fn served(self) -> [(&'static str, Option<Split>); 3] {
+    pub fn served(self) -> [(&'static str, Option<Split>); 3] {
         [
             ("read", self.reads),
             ("write", self.writes),
@@ -131,9 +131,9 @@ impl Splits {
 record! {
     /// A node's part of the answer to "why is it slow?".
     #[derive(Default)]
-    pub(crate) struct TimeReport;
-    pub(super) fn of(window: &Window, peers: &[PeerStatistics]);
-    "" pub(crate) splits: Splits = window.splits();
+    pub struct TimeReport;
+    pub(super) fn of(window: &Window, peers: &[PeerLink]);
+    "" pub splits: Splits = window.splits();
     /// The mean time until a write was durable here.
     "time_disk_us" disk_us: Option<u64> = window.disk_us();
     "time_round_trips_us" round_trips_us: Vec<(u64, u64)> =

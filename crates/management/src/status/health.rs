@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tracing::{info, warn};
 
 use super::problems::{Problem, Severity};
-use super::{NodeInfo, Status};
-use crate::peer::{PeerStatistics, Peers};
+use super::{Network, NodeInfo, PeerLink, Status};
 
 /// A link with this round trip is slow.
 const SLOW_ROUND_TRIP_US: u64 = 200_000;
@@ -49,7 +48,7 @@ const CHECK_LINK: (&str, &str) = (
 );
 
 impl HealthWatch {
-    pub(super) fn observe_links(&mut self, now_us: u64, peers: &[PeerStatistics]) {
+    pub(super) fn observe_links(&mut self, now_us: u64, peers: &[PeerLink]) {
         let before = std::mem::take(&mut self.since_us);
         self.slow_peers.clear();
         self.lost_peers.clear();
@@ -70,7 +69,12 @@ impl HealthWatch {
         }
     }
 
-    pub(super) fn observe_shards(&mut self, now_us: u64, state: &shards::State, peers: &Peers) {
+    pub(super) fn observe_shards(
+        &mut self,
+        now_us: u64,
+        state: &shards::State,
+        peers: &dyn Network,
+    ) {
         let lost = state.roster().shards().filter(|(_, shard)| {
             let members = &shard.contact.members;
             !members.is_empty()
@@ -159,7 +163,8 @@ impl Status {
 }
 
 impl NodeInfo {
-    pub(super) fn has_hung_disk(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_hung_disk(&self) -> bool {
         self.status.stalled.contains(&self.id)
     }
 }
@@ -236,7 +241,7 @@ fn late_members(leader: &NodeInfo) -> impl Iterator<Item = (u64, Trouble)> {
     })
 }
 
-pub(super) fn time_text(ms: u64) -> String {
+pub fn time_text(ms: u64) -> String {
     match ms {
         ..2_000 => format!("{ms} ms"),
         _ => super::text::duration_text(ms / 1_000),

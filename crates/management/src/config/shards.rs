@@ -9,7 +9,8 @@ use super::{Address, Config, ConfigError, Problem, TlsClientAuth};
 impl Config {
     /// Returns the direct address that clients are told, or an empty text if there is none. `bound`
     /// holds the addresses of `direct-bind`, whose port the system may have chosen.
-    pub(crate) fn direct_address(&self, bound: &[SocketAddr]) -> String {
+    #[doc(hidden)]
+    pub fn direct_address(&self, bound: &[SocketAddr]) -> String {
         let (Some(direct), Some(bound)) = (&self.direct_bind, bound.first()) else {
             return String::new();
         };
@@ -27,7 +28,8 @@ impl Config {
     }
 
     /// Returns the protection of the client ports.
-    pub(crate) fn protection(&self) -> Protection {
+    #[doc(hidden)]
+    pub fn protection(&self) -> Protection {
         match (self.requires_client_tls(), self.tls_client_auth) {
             (false, _) => Protection::None,
             (true, TlsClientAuth::Required) => Protection::Certificates,

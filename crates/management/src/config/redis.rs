@@ -16,7 +16,8 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    pub(crate) fn checked(&self) -> &[NodeParameter] {
+    #[doc(hidden)]
+    pub fn checked(&self) -> &[NodeParameter] {
         &self.checked
     }
 }
@@ -44,7 +45,8 @@ impl Value for Parameters {
 
 impl Config {
     /// Returns the parameters whose settings the replica does not otherwise see.
-    pub(crate) fn redis_parameters(&self) -> BTreeMap<&'static str, String> {
+    #[doc(hidden)]
+    pub fn redis_parameters(&self) -> BTreeMap<&'static str, String> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let level = match self.log_level {
             LogLevel::Error | LogLevel::Warn => "warning",

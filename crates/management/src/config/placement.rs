@@ -32,7 +32,8 @@ impl Config {
         self.region.as_ref().map_or("", |it| &it.0)
     }
 
-    pub(crate) fn placement(&self) -> Placement {
+    #[doc(hidden)]
+    pub fn placement(&self) -> Placement {
         let zone = self.zone.as_ref().or(self.availability_zone.as_ref());
         Placement::new(zone.map_or("", |it| &it.0), self.leader_priority).unwrap_or_default()
     }

@@ -17,13 +17,15 @@ const DEFAULT_IO_THREADS_MAX: usize = 8;
 
 impl Config {
     /// Returns `io-threads`, or its default for the cores that affinity and the cgroup allow.
-    pub(crate) fn io_thread_count(&self) -> u32 {
+    #[doc(hidden)]
+    pub fn io_thread_count(&self) -> u32 {
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         self.io_threads.unwrap_or_else(|| io_threads_for(cores()))
     }
 
     /// Divides `shutdown-timeout`. Closing gets half of the time after the notice, and the last requests get the rest.
-    pub(crate) fn drain_times(&self) -> DrainTimes {
+    #[doc(hidden)]
+    pub fn drain_times(&self) -> DrainTimes {
         let notice = self.drain_time.unwrap_or(self.shutdown_timeout / 2);
         let closing = notice.min(self.shutdown_timeout.saturating_sub(notice) / 2);
         DrainTimes {
@@ -44,7 +46,7 @@ pub(super) fn io_threads_for(cores: usize) -> u32 {
 
 /// Returns this machine's node id by its host name.
 pub(super) fn node_id_of_host() -> Result<u64, String> {
-    node_id_of(&crate::os::host::name())
+    node_id_of(&rustix::system::uname().nodename().to_string_lossy())
 }
 
 /// Returns the number that ends the first label, plus one: a StatefulSet counts from 0, and ids from 1.

@@ -702,7 +702,7 @@ fn a_node_on_all_addresses_tells_clients_the_host_that_its_peers_use() {
 
 #[test]
 fn the_page_of_settings_is_current() {
-    const MARK: &str = "<!-- generated: QUORATE_REWRITE=1 cargo test -p quorate-server --lib the_page_of_settings -->\n";
+    const MARK: &str = "<!-- generated: QUORATE_REWRITE=1 cargo test -p quorate-management --lib the_page_of_settings -->\n";
     let mut table = String::from("\n| setting | value | default | meaning |\n|---|---|---|---|\n");
     for setting in Config::settings().iter().filter(|it| !it.is_hidden) {
         let key = format!("`{}`", setting.key);

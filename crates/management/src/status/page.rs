@@ -1,7 +1,7 @@
 //! The status page. The server renders all of it; the script only fetches it again.
 //!
 //! The admin port has no login, so the page shows no names of keys or users, and no values. Every text that
-//! comes from a node passes through [`escape`].
+//! comes from a node passes through `escape`.
 
 use super::history::{RANGES, Series};
 use super::lists::List;
@@ -10,8 +10,8 @@ use super::text::{COLUMNS, clock_text, duration_text};
 use super::{Absence, Row, Status};
 use crate::config::Address;
 
-pub(crate) const STYLE: &str = include_str!("page.css");
-pub(crate) const SCRIPT: &str = include_str!("page.js");
+pub const STYLE: &str = include_str!("page.css");
+pub const SCRIPT: &str = include_str!("page.js");
 
 /// The columns of the terminal's table that the page shows, in the page's order.
 const SHOWN: [&str; 9] = [
@@ -34,7 +34,7 @@ const EVENTS_SHOWN: usize = 12;
 
 /// The reader's choices. They are in the page's address, so they need no script and outlast a refresh.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct View {
+pub struct View {
     /// An index of [`RANGES`].
     range: usize,
     shows_all_events: bool,
@@ -42,7 +42,7 @@ pub(crate) struct View {
 
 impl View {
     /// Reads the query of a request, and ignores unknown parts.
-    pub(crate) fn of(query: &str) -> View {
+    pub fn of(query: &str) -> View {
         let has = |part: &str| query.split('&').any(|it| it == part);
         let range = RANGES
             .iter()
@@ -68,7 +68,7 @@ impl View {
 }
 
 /// Renders the page of node `own`.
-pub(crate) fn render(status: &Status, own: Option<u64>, view: View) -> String {
+pub fn render(status: &Status, own: Option<u64>, view: View) -> String {
     let tone = match (status.is_writable(), status.problems().first()) {
         _ if !status.takes_writes() || !status.serves_all_slots() => "alarm",
         (false, Some(problem)) if problem.severity == Severity::Alarm => "alarm",

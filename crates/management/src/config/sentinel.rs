@@ -28,7 +28,8 @@ impl Value for MasterName {
 
 impl Config {
     /// Returns the replica's settings as a Sentinel. `bound` holds the addresses of `sentinel-bind`.
-    pub(crate) fn sentinel(&self, bound: &[SocketAddr]) -> SentinelConfig {
+    #[doc(hidden)]
+    pub fn sentinel(&self, bound: &[SocketAddr]) -> SentinelConfig {
         let password = self.sentinel_password.as_ref();
         SentinelConfig {
             master_name: self.sentinel_master_name.0.clone(),

@@ -12,24 +12,24 @@ use crate::status::totals::Vitals;
 record! {
     /// The place of a node's group in a sharded cluster.
     #[derive(Copy)]
-    pub(crate) struct Membership;
+    pub struct Membership;
     pub(in crate::status) fn of(state: &State);
-    "shard_standing" pub(crate) standing: Standing = state.standing();
+    "shard_standing" pub standing: Standing = state.standing();
     "shard_enrolled" pub(super) is_enrolled: bool = state.cluster() != 0;
     /// `None` for a new shard. A recovered or restored one remembers its number.
-    "shard_number" pub(crate) number: Option<ShardId> = state.number();
+    "shard_number" pub number: Option<ShardId> = state.number();
     /// The returned elements that a removed shard has not passed on yet.
-    "shard_late_notices" pub(crate) late_notice_count: u64 = state.late_notice_count() as u64;
+    "shard_late_notices" pub late_notice_count: u64 = state.late_notice_count() as u64;
 }
 
 record! {
     /// All shards, as one node knows them. Without a leader, it knows only the shards and their slots.
-    pub(crate) struct ShardTable;
+    pub struct ShardTable;
     pub(super) fn of(lines: Vec<ShardInfo>, overview: Option<&Overview>);
-    "shard_" pub(crate) shards: BTreeMap<u64, ShardInfo> =
+    "shard_" pub shards: BTreeMap<u64, ShardInfo> =
         lines.into_iter().map(|it| (it.number.0.into(), it)).collect();
     /// In the order of their sources.
-    "shard_move_" pub(crate) moves: BTreeMap<u64, Move> =
+    "shard_move_" pub moves: BTreeMap<u64, Move> =
         (0..).zip(overview.iter().flat_map(|it| it.moves.clone())).collect();
     "shards_resting" is_resting: Option<bool> = overview.map(|it| it.is_resting);
     "shards_lacking" lacking: Option<SlotSet> = overview.map(|it| it.lacking.clone());
@@ -45,11 +45,11 @@ record! {
 
 record! {
     /// One line of the [`ShardTable`].
-    pub(crate) struct ShardInfo;
+    pub struct ShardInfo;
     pub(super) fn of(id: ShardId, shard: &Shard, owned: SlotSet);
-    "#" pub(crate) number: ShardId [ShardId::FIRST] = id;
-    "status" pub(crate) status: Status [Status::Active] = shard.status;
-    "slots" pub(crate) slots: SlotSet = owned;
+    "#" pub number: ShardId [ShardId::FIRST] = id;
+    "status" pub status: Status [Status::Active] = shard.status;
+    "slots" pub slots: SlotSet = owned;
     "nodes" pub(super) node_count: u64 = shard.contact.members.len() as u64;
     /// The ids of the nodes that its leader does not reach.
     "down" pub(super) nodes_down: Vec<u64> =
@@ -58,13 +58,13 @@ record! {
     "leader" pub(super) leader: String =
         shard.contact.leader().map_or("", |it| &it.client_address).into();
     /// The ids of its nodes that lack a direct port. A node that was never heard has no address at all.
-    "without_direct" pub(crate) without_direct: Vec<u64> = shard.contact.members.iter()
+    "without_direct" pub without_direct: Vec<u64> = shard.contact.members.iter()
         .filter(|it| !it.client_address.is_empty() && it.direct_address.is_empty())
         .map(|it| it.id).collect();
     /// `None` while the node hears no leader.
     "silent_ms" pub(super) silent_ms: Option<u64> = None;
     /// `None` until the shard has reported to this shard's leader.
-    "" pub(crate) figures: Option<Figures> = None;
+    "" pub figures: Option<Figures> = None;
     /// `None` for the node's own shard, and without a recent bulletin.
     "" pub(in crate::status) vitals: Option<Vitals> = None;
 }
@@ -72,10 +72,10 @@ record! {
 record! {
     /// The measurements in a shard's last report.
     #[derive(Copy)]
-    pub(crate) struct Figures;
+    pub struct Figures;
     pub(super) fn of(view: &ShardView, is_behind: bool, off_ms: i64);
-    "keys" pub(crate) key_count: u64 = view.key_count;
-    "bytes" pub(crate) bytes: u64 = view.bytes;
+    "keys" pub key_count: u64 = view.key_count;
+    "bytes" pub bytes: u64 = view.bytes;
     "full" is_full: bool = !view.has_room;
     "level" pub(super) level: u64 = view.level.into();
     "old_users" has_old_users: bool = is_behind;
@@ -83,7 +83,7 @@ record! {
 }
 
 impl Membership {
-    pub(crate) fn is_open(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.standing == Standing::Open
     }
 
@@ -95,17 +95,17 @@ impl Membership {
 
 impl ShardTable {
     /// Returns false while the node hears no leader.
-    pub(crate) fn is_current(&self) -> bool {
+    pub fn is_current(&self) -> bool {
         self.is_resting.is_some()
     }
 
     /// Returns the slots whose data no shard has.
-    pub(crate) fn lacking(&self) -> SlotSet {
+    pub fn lacking(&self) -> SlotSet {
         self.lacking.clone().unwrap_or_default()
     }
 
     /// Returns true if the slots rest, and the shards have about the same size.
-    pub(crate) fn is_balanced(&self) -> bool {
+    pub fn is_balanced(&self) -> bool {
         self.is_resting() && self.uneven_pair().is_none()
     }
 
@@ -116,20 +116,20 @@ impl ShardTable {
     }
 
     /// Returns true if all shards are active and heard, and the balancer can do nothing more.
-    pub(crate) fn is_resting(&self) -> bool {
+    pub fn is_resting(&self) -> bool {
         // The leader's overview may be older than the roster.
         let is_settled = |it: &ShardInfo| it.status == Status::Active && it.heard().is_some();
         self.is_resting == Some(true) && self.shards.values().all(is_settled)
     }
 
     /// Counts the slots of the shards that are silent or wait for their grant.
-    pub(crate) fn slots_down(&self) -> u16 {
+    pub fn slots_down(&self) -> u16 {
         let down = self.shards.values().filter(|shard| shard.is_down());
         down.fold(0, |sum, shard| sum.saturating_add(shard.slots.count()))
     }
 
     /// Returns the shards whose logs' times are furthest behind and ahead, and their difference.
-    pub(crate) fn clock_spread(&self) -> Option<(ShardId, ShardId, u64)> {
+    pub fn clock_spread(&self) -> Option<(ShardId, ShardId, u64)> {
         let clocks = self.shards.values();
         let clocks = clocks.filter_map(|it| Some((it.heard()?.clock_off_ms, it.number)));
         let (behind, ahead) = (clocks.clone().min()?, clocks.max()?);
@@ -142,17 +142,17 @@ impl ShardInfo {
         self.silent_ms.unwrap_or(0) / 1_000
     }
 
-    pub(crate) fn is_silent(&self) -> bool {
+    pub fn is_silent(&self) -> bool {
         self.silent_ms > Some(ShardView::SILENT_MS_MAX)
     }
 
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.heard().is_some_and(|it| it.is_full)
     }
 
     /// Returns true if the shard lacks a change of the users, functions or settings. A silent
     /// shard counts too, because it may still serve its clients.
-    pub(crate) fn has_old_users(&self) -> bool {
+    pub fn has_old_users(&self) -> bool {
         self.figures.is_some_and(|it| it.has_old_users)
     }
 

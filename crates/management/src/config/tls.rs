@@ -34,8 +34,8 @@ words! {
 /// The versions of TLS that a node accepts. Invariant: there is one at least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TlsProtocols {
-    pub(crate) has_1_2: bool,
-    pub(crate) has_1_3: bool,
+    pub has_1_2: bool,
+    pub has_1_3: bool,
 }
 
 impl TlsProtocols {
@@ -73,7 +73,7 @@ pub struct AllowedNames(Vec<String>);
 
 impl AllowedNames {
     /// Returns true if a name is listed. A star stands for any text within one part of a host or path.
-    pub(crate) fn contains(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         // The path of a URI has case.
         let fold = |it: &str| {
             if it.contains('/') {

@@ -75,7 +75,8 @@ fn size_in_bytes(text: &str) -> Result<String, String> {
 
 impl Config {
     /// Returns the settings of the cluster that have a value here.
-    pub(crate) fn cluster_settings(&self) -> Vec<ClusterSetting> {
+    #[doc(hidden)]
+    pub fn cluster_settings(&self) -> Vec<ClusterSetting> {
         let settings = [
             self.maxmemory.as_ref().map(|it| &it.1),
             self.maxmemory_policy.as_ref().map(|it| &it.1),

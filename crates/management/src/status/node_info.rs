@@ -12,6 +12,7 @@ use crate::config::Address;
 
 /// A node's description of itself. Fields that an older release lacks are `None` or empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct NodeInfo {
     /// The node's id.
     pub id: u64,
@@ -34,10 +35,14 @@ pub struct NodeInfo {
     /// True if it speaks TLS to other nodes.
     pub has_peer_tls: Option<bool>,
     // The public fields above are drawn from these records.
-    pub(crate) server: ServerReport,
-    pub(crate) raft: RaftReport,
-    pub(crate) status: StatusReport,
-    pub(crate) shell: ShellReport,
+    #[doc(hidden)]
+    pub server: ServerReport,
+    #[doc(hidden)]
+    pub raft: RaftReport,
+    #[doc(hidden)]
+    pub status: StatusReport,
+    #[doc(hidden)]
+    pub shell: ShellReport,
 }
 
 /// A script or function that is running.
@@ -129,7 +134,8 @@ impl NodeInfo {
     }
 
     /// Returns "ready", or the reason why the node is not.
-    pub(super) fn state(&self) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn state(&self) -> Option<&str> {
         match self.shell.state.as_deref() {
             Some("ready" | "catching up") if self.script.is_some() => Some("running a script"),
             state => state,

@@ -1,0 +1,671 @@
+//! The settings of a node.
+//!
+//! Each setting is one row of the `settings!` table below. The row generates its [`Config`] field,
+//! TOML key (`election-timeout`), environment variable (`QUORATE_ELECTION_TIMEOUT`), flag, help
+//! text and default. A flag overrides the environment, which overrides the file.
+//!
+//! All sources provide text, so each type needs only one parser ([`value`]). An invalid value, an
+//! unknown name or a contradiction is a [`ConfigError`], which names the source and the remedy.
+//! Nothing is created before the whole configuration is valid.
+//!
+//! Settings that all nodes must agree on are stored in the log, where the leader writes its
+//! configured values. Unknown `QUORATE_…` variables are ignored, because Kubernetes defines some,
+//! such as `QUORATE_PORT`, for a service of that name.
+
+mod archive;
+mod certs_dir;
+mod check;
+mod cluster;
+mod derive;
+mod error;
+mod home;
+pub mod logging;
+mod placement;
+mod print;
+mod redis;
+pub mod reload;
+mod sentinel;
+mod shards;
+mod source;
+mod table;
+pub mod text_file;
+mod tls;
+pub mod user_files;
+pub mod value;
+mod warnings;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use replica::FeatureLevels;
+
+#[doc(hidden)]
+pub use self::cluster::Spilling;
+use self::table::settings;
+#[doc(hidden)]
+pub use self::tls::{AllowedNames, PeerTlsMode, TlsMode, TlsProtocols, UserField};
+pub use self::{
+    archive::Keep,
+    cluster::{
+        Confirmation, DecayTime, EventClasses, EvictionPolicy, IdmpDuration, IdmpSize, LogFactor,
+        MemoryLimit, PipelineOrder, ReadLease, RedisMode, Splitting,
+    },
+    error::{ConfigError, Problem},
+    home::expand_home,
+    placement::Zone,
+    redis::Parameters,
+    sentinel::MasterName,
+    source::Origin,
+    table::Setting,
+    value::{
+        Address, ByteSize, FileMode, LogFormat, LogLevel, Members, PeerCompression, Secret,
+        TestVfs, TlsClientAuth,
+    },
+};
+
+settings! {
+    /// Id of this node, 1 or more. It must appear in `cluster`, and is never reused. The value
+    /// `hostname` means the number at the end of the host name, plus one (quorate-0 is node 1).
+    "node-id" node_id: u64, "ID", "1";
+
+    /// Name of the cluster. The cluster's id is derived from it and the first members. Nodes refuse
+    /// peers and data with another id.
+    "cluster-name" cluster_name: String, "NAME", "quorate";
+
+    /// The first members with their peer addresses, the same on every node. Not set: a cluster of one.
+    "cluster" cluster: Members, "ID=HOST:PORT,...", "";
+
+    /// Addresses to serve clients on.
+    "bind" bind: Vec<Address>, "HOST:PORT,...", "127.0.0.1:6379";
+
+    /// Path of an additional unix socket for local clients. Not set: none.
+    "unixsocket" unixsocket: Option<PathBuf>, "PATH", "";
+
+    /// Permissions of `unixsocket` in octal, such as 770. Not set: the umask applies.
+    "unixsocketperm" unixsocketperm: Option<FileMode>, "MODE", "";
+
+    /// Address to serve other nodes on. Not set: this node's address in `cluster`. A cluster of one has
+    /// none, and needs one before other nodes can be added to it.
+    "peer-bind" peer_bind: Option<Address>, "HOST:PORT", "";
+
+    /// Address to serve the status page, /metrics, /healthz and /readyz on. Not set: none.
+    "admin-bind" admin_bind: Option<Address>, "HOST:PORT", "";
+
+    /// Address at which clients reach this node, as reported by CLUSTER and INFO. Not set: the
+    /// first of `bind`; for 0.0.0.0, the host of this node's peer address, or the address that the
+    /// client dialled.
+    "advertise-client" advertise_client: Option<Address>, "HOST:PORT", "";
+
+    /// Address at which other nodes reach this node, if it is not `peer-bind` (behind a proxy or NAT).
+    /// It must be this node's address in `cluster`.
+    "advertise-peer" advertise_peer: Option<Address>, "HOST:PORT", "";
+
+    /// Availability zone of this node, such as eu-west-1a. Clients and other shards prefer nodes in
+    /// their own zone. Not set: none.
+    "zone" zone: Option<Zone>, "NAME", "";
+
+    /// Valkey's name for `zone`.
+    "availability-zone" availability_zone: Option<Zone>, "NAME", "";
+
+    /// Region of this node, such as east. A node that joins from a region without voters is a standby.
+    /// Not set: none.
+    "region" region: Option<Zone>, "NAME", "";
+
+    /// The leader hands over to a healthy voter with a higher number.
+    "leader-priority" leader_priority: u32, "NUMBER", "0";
+
+    /// Directory of this node's data, created at the first start.
+    "data-dir" data_dir: PathBuf, "DIR", "quorate-data";
+
+    /// Password that clients must give (AUTH). A flag can be seen by others on the machine: prefer
+    /// the file or the environment.
+    "requirepass" requirepass: Option<Secret>, "PASSWORD", "";
+
+    /// File whose first line is the password that clients must give.
+    "requirepass-file" requirepass_file: Option<PathBuf>, "FILE", "";
+
+    /// File of users in Redis's format. Changes to it apply to the whole cluster.
+    "acl-file" acl_file: Option<PathBuf>, "FILE", "";
+
+    /// Refuse to listen on a network address without authentication. Clients need a password or a
+    /// certificate, and peers need a certificate.
+    "protected-mode" protected_mode: bool, "yes|no", "yes";
+
+    /// Directory with the files of `quorate cert`. Enables TLS for clients and peers, with ca.crt and node-ID.crt,
+    /// node.crt, the only node's certificate or Kubernetes's tls.crt there. `tls-cert` and `peer-tls-cert` override it.
+    "certs-dir" certs_dir: Option<PathBuf>, "DIR", "";
+
+    /// Certificate chain (PEM) presented to clients. Enables TLS on `bind`.
+    "tls-cert" tls_cert: Option<PathBuf>, "FILE", "";
+
+    /// Private key (PEM) of `tls-cert`.
+    "tls-key" tls_key: Option<PathBuf>, "FILE", "";
+
+    /// CA certificates (PEM) for verifying clients.
+    "tls-ca" tls_ca: Option<PathBuf>, "FILE", "";
+
+    /// Ask clients for a certificate, or require one.
+    "tls-client-auth" tls_client_auth: TlsClientAuth, "no|optional|required", "no";
+
+    /// Log a client in as the user that its certificate names, by the common name or by a URI.
+    "tls-auth-clients-user" tls_auth_clients_user: UserField, "off|CN|URI", "off";
+
+    /// With allow, the client ports also take connections without TLS, while clients move to it.
+    "tls-mode" tls_mode: TlsMode, "require|allow", "require";
+
+    /// Versions of TLS that all ports accept. Not set: TLSv1.2 and TLSv1.3.
+    "tls-protocols" tls_protocols: Option<TlsProtocols>, "VERSION,...", "";
+
+    /// Serve `admin-bind` by HTTPS, with `tls-cert`.
+    "admin-tls" admin_tls: bool, "yes|no", "no";
+
+    /// Certificate chain (PEM) presented to other nodes. Enables mutual TLS between nodes.
+    "peer-tls-cert" peer_tls_cert: Option<PathBuf>, "FILE", "";
+
+    /// Private key (PEM) of `peer-tls-cert`.
+    "peer-tls-key" peer_tls_key: Option<PathBuf>, "FILE", "";
+
+    /// CA certificates (PEM) for verifying other nodes.
+    "peer-tls-ca" peer_tls_ca: Option<PathBuf>, "FILE", "";
+
+    /// Names of which another node's certificate must have one: its common name, a host or a URI. A star
+    /// stands for one part, as in db-*.example.com. Not set: any certificate from `peer-tls-ca`.
+    "peer-tls-allowed-names" peer_tls_allowed_names: Option<AllowedNames>, "NAME,...", "";
+
+    /// Step of a running cluster's move to TLS. With allow and prefer, a node also takes connections
+    /// without TLS. With allow, it dials without.
+    "peer-tls-mode" peer_tls_mode: PeerTlsMode, "require|prefer|allow", "require";
+
+    /// Minimum time without a message from the leader before a node starts an election. The actual
+    /// time is random, up to twice this value.
+    "election-timeout" election_timeout: Duration, "DURATION", "500ms";
+
+    /// Time between the leader's heartbeats.
+    "heartbeat-interval" heartbeat_interval: Duration, "DURATION", "50ms";
+
+    /// Resolution of the election and heartbeat timers.
+    "tick" tick: Duration, "DURATION", "10ms";
+
+    /// Time after which a command that found no quorum is answered with NOQUORUM or UNCERTAIN.
+    "request-timeout" request_timeout: Duration, "DURATION", "5s";
+
+    /// Time limit for a stopping node to transfer leadership, drain and finish pending requests.
+    "shutdown-timeout" shutdown_timeout: Duration, "DURATION", "10s";
+
+    /// Time for which a node that stops or is removed serves its clients while they move; 0s for none.
+    /// It should exceed the time in which a balancer sees that the node is unready. The default, and
+    /// the most, is half of `shutdown-timeout`.
+    "drain-time" drain_time: Option<Duration>, "DURATION", "";
+
+    /// Exit code of a start that may succeed later, because an address or a certificate is not there
+    /// yet. With 75 a supervisor can tell it from a mistake, which has code 2.
+    "retry-exit-code" retry_exit_code: u32, "CODE", "2";
+
+    /// Maximum size of a log entry, and so of a write command, up to 512MiB. Use the same value on
+    /// all nodes. Above 32MiB the defaults of `election-timeout`, `request-timeout` and
+    /// `wal-segment-size` grow with it.
+    "max-entry-size" max_entry_size: ByteSize, "SIZE", "16MiB";
+
+    /// Size at which a batch of commands is closed.
+    "max-batch-size" max_batch_size: ByteSize, "SIZE", "1MiB";
+
+    /// Free memory that this node keeps. When it has less, the cluster refuses new data. The default
+    /// is a tenth of the memory, from 64MiB to 1GiB; 0 turns the check off.
+    "memory-reserve" memory_reserve: Option<ByteSize>, "SIZE", "";
+
+    /// Compresses long lists and streams, and moves them and rarely used values to disk when memory is
+    /// short (no unless set). It is a setting of the cluster.
+    "spill" spill: Option<Spilling>, "yes|no", "";
+
+    /// Directory for that data, best on a local SSD. It need not outlast the process. Not set: `spill`
+    /// in `data-dir`.
+    "spill-dir" spill_dir: Option<PathBuf>, "PATH", "";
+
+    /// Limit for the data of the cluster; 0 for none. Use about 60 % of a node's memory. Like all
+    /// settings of the cluster, it takes effect when it has changed and this node leads.
+    "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
+
+    /// Keys to evict above `maxmemory`: noeviction, allkeys-lru, allkeys-lfu, allkeys-lrm, allkeys-random,
+    /// volatile-lru, volatile-lfu, volatile-lrm, volatile-random or volatile-ttl.
+    "maxmemory-policy" maxmemory_policy: Option<EvictionPolicy>, "POLICY", "";
+
+    /// Slows the rise of the LFU counters, as in Redis (10 unless set).
+    "lfu-log-factor" lfu_log_factor: Option<LogFactor>, "FACTOR", "";
+
+    /// Minutes after which an LFU counter falls by one; 0 for never (1 unless set).
+    "lfu-decay-time" lfu_decay_time: Option<DecayTime>, "MINUTES", "";
+
+    /// Seconds for which a stream remembers an id of XADD IDMP (100 unless set).
+    "stream-idmp-duration" stream_idmp_duration: Option<IdmpDuration>, "SECONDS", "";
+
+    /// Ids of XADD IDMP that a stream remembers of each producer (100 unless set).
+    "stream-idmp-maxsize" stream_idmp_maxsize: Option<IdmpSize>, "COUNT", "";
+
+    /// Keyspace events that the cluster publishes, in Redis's letters, such as Ex.
+    "notify-keyspace-events" notify_keyspace_events: Option<EventClasses>, "CLASSES", "";
+
+    /// Kind of Redis server that a node presents (cluster unless set). With plain, each node is an
+    /// ordinary master, which suits all but cluster clients.
+    "redis-mode" redis_mode: Option<RedisMode>, "cluster|standalone|plain", "";
+
+    /// Keeps an element until its waiting client is known to be connected (yes unless set).
+    /// With no, a dead node's waiting clients lose jobs.
+    "confirm-blocking-pops" confirm_blocking_pops: Option<Confirmation>, "yes|no", "";
+
+    /// With shards, runs MSET, DEL, MGET and the like once for each slot (no unless set). They then scale,
+    /// but are not atomic.
+    "split-commands" split_commands: Option<Splitting>, "yes|no|outside-multi", "";
+
+    /// With shards, the commands of a pipeline whose effects keep their order (wakes unless set).
+    "pipeline-order" pipeline_order: Option<PipelineOrder>, "slots|wakes|full", "";
+
+    /// Lets every node answer reads without a round trip, for this time after it has asked the leader
+    /// (off unless set). 200ms suits most clusters. Writes then wait for all nodes that hold a lease.
+    "read-lease" read_lease: Option<ReadLease>, "DURATION|off", "";
+
+    /// Maximum number of client connections.
+    "max-clients" max_clients: u32, "COUNT", "10000";
+
+    /// Threads that read and write clients' sockets, up to 128. As in Redis, the main thread counts, so
+    /// 1 starts no other. Not set: 1 below four usable cores, or else three quarters of them, up to 8.
+    "io-threads" io_threads: Option<u32>, "COUNT", "";
+
+    /// A subscriber is disconnected when its unread messages reach this size. Any client's requests
+    /// pause when its unread replies reach eight times this size.
+    "client-output-limit" client_output_limit: ByteSize, "SIZE", "64MiB";
+
+    /// A client is disconnected if its unread output exceeds this size for
+    /// `client-output-soft-time` while it reads nothing. A subscriber is disconnected even if it
+    /// reads.
+    "client-output-soft-limit" client_output_soft_limit: ByteSize, "SIZE", "16MiB";
+
+    /// Time that a client may stay above `client-output-soft-limit`.
+    "client-output-soft-time" client_output_soft_time: Duration, "DURATION", "60s";
+
+    /// Parameters that CONFIG SET changes on one node, set at each start: `timeout`, `tcp-keepalive`, `slowlog-*`,
+    /// `commandlog-*`, `latency-monitor-threshold`, `busy-reply-threshold`, `acllog-max-len`,
+    /// `tracking-table-max-keys`, `maxmemory-clients` and `client-output-buffer-limit`.
+    "parameters" parameters: Parameters, "NAME=VALUE,...", "";
+
+    /// Name by which Sentinel clients ask for the cluster. Use the same on all nodes.
+    "sentinel-master-name" sentinel_master_name: MasterName, "NAME", "mymaster";
+
+    /// Address of a port on which the node is only a Sentinel, such as 0.0.0.0:26379. It uses the TLS
+    /// settings of `bind`. Not set: none. The client port answers as a Sentinel too.
+    "sentinel-bind" sentinel_bind: Option<Address>, "HOST:PORT", "";
+
+    /// Password of Sentinel clients. It gives no access to data. Not set: `sentinel-bind` asks for none.
+    "sentinel-password" sentinel_password: Option<Secret>, "PASSWORD", "";
+
+    /// Address to serve cluster clients on, such as 0.0.0.0:9379. Every node of a sharded cluster needs
+    /// one, and a peer port. It uses the TLS settings of `bind`. Not set: none.
+    "direct-bind" direct_bind: Option<Address>, "HOST:PORT", "";
+
+    /// Address at which clients reach `direct-bind`, as reported by CLUSTER and MOVED. Not set:
+    /// `direct-bind`; for 0.0.0.0, with the host of `advertise-client` or of its default.
+    "advertise-direct" advertise_direct: Option<Address>, "HOST:PORT", "";
+
+    /// Peer address of a node of the first shard. A new cluster with this setting serves no slot, and
+    /// waits for `quorate add-shard`. Not set: the cluster stands alone, or is the first shard.
+    "shard-of" shard_of: Option<Address>, "PEER-HOST:PORT", "";
+
+    /// Size of each log file.
+    "wal-segment-size" wal_segment_size: ByteSize, "SIZE", "64MiB";
+
+    /// Minimum growth of the log between two snapshots.
+    "snapshot-log-size-min" snapshot_log_size_min: ByteSize, "SIZE", "64MiB";
+
+    /// Growth of the log that always triggers a snapshot.
+    "snapshot-log-size-max" snapshot_log_size_max: ByteSize, "SIZE", "16GiB";
+
+    /// Growth of the log that triggers a snapshot, in percent of the data size, within the two
+    /// limits above. A higher value means fewer snapshots, more disk space and slower starts.
+    "snapshot-log-percent" snapshot_log_percent: u32, "PERCENT", "100";
+
+    /// Amount of older log kept after a snapshot, so that a briefly absent node can catch up from
+    /// the log.
+    "log-tail-size" log_tail_size: ByteSize, "SIZE", "32MiB";
+
+    /// Number of log entries between two comparisons of the nodes' data; 0 for none. A node that
+    /// differs from the majority stops.
+    "state-check-entries" state_check_entries: u32, "COUNT", "1024";
+
+    /// Highest feature level to which this node raises the cluster while it leads; 0: the highest
+    /// that all nodes know.
+    "feature-level-max" feature_level_max: u32, "LEVEL", "0";
+
+    /// Keep the feature level after an upgrade until `quorate finish-upgrade`, so that a rollback stays
+    /// possible. The package and the chart set it.
+    "feature-level-hold" feature_level_hold: bool, "yes|no", "no";
+
+    /// Rate limit for writing a snapshot. While the log is busy, a snapshot also uses at most a
+    /// tenth of the disk's time. Both limits are lifted when disk space is low, during a repair, or when the
+    /// snapshot's copies take much memory.
+    "snapshot-bytes-per-second" snapshot_bytes_per_second: ByteSize, "SIZE", "64MiB";
+
+    /// Rate limit for sending a snapshot to each node, and to the archive.
+    "snapshot-send-bytes-per-second" snapshot_send_bytes_per_second: ByteSize, "SIZE", "64MiB";
+
+    /// Compress snapshots, and so backups and transfers.
+    "snapshot-compression" snapshot_compression: bool, "yes|no", "yes";
+
+    /// Compress batches sent to other nodes. `auto`: only to a node on another machine whose shortest
+    /// round trip takes 0.5 ms or more.
+    "peer-compression" peer_compression: PeerCompression, "auto|yes|no", "auto";
+
+    /// Rate at which the log and the snapshot are each reread in the background, to find damage
+    /// while good copies exist. 0 turns this off.
+    "scrub-bytes-per-second" scrub_bytes_per_second: ByteSize, "SIZE", "1MiB";
+
+    /// Place where the cluster keeps snapshots and its log, for a restore to any time:
+    /// s3://BUCKET/PREFIX, or a directory that all nodes share. Use the same on all nodes. The AWS_*
+    /// variables give credentials, region and endpoint. Not set: no archive.
+    "archive" archive: Option<bucket::Address>, "ADDRESS", "";
+
+    /// Time for which past states stay restorable, such as 36h or 2w. The cluster deletes the objects
+    /// that only older states need.
+    "archive-keep" archive_keep: Keep, "DURATION|forever", "7d";
+
+    /// Time within which a write reaches the archive while the store works. A lower value means more
+    /// and smaller uploads.
+    "archive-lag" archive_lag: Duration, "DURATION", "5s";
+
+    /// Amount of log that a node holds back for the archive while the store is slow or absent. Beyond
+    /// it, the archive gets a gap and continues from a new snapshot.
+    "archive-log-max" archive_log_max: ByteSize, "SIZE", "1GiB";
+
+    /// Action of a node that would found an empty cluster, although the archive has data of a cluster
+    /// with its name and first members. `restore` brings back the latest state, in a cluster of one.
+    /// `allow` starts empty.
+    "archive-empty-start" archive_empty_start: value::EmptyStart, "stop|restore|allow", "stop";
+
+    /// Format of log messages on standard error.
+    "log-format" log_format: LogFormat, "text|json", "text";
+
+    /// Minimum severity of log messages.
+    "log-level" log_level: LogLevel, "error|warn|info|debug|trace", "info";
+
+    /// File that gets a line of JSON for each login, refusal, flush and copy of all data, and for each change
+    /// of users, settings or members; - for standard output. Not set: none.
+    "audit-log" audit_log: Option<PathBuf>, "FILE", "";
+
+    /// For tests only: `lossy` loses unsynced data when the node is killed, and `lossy-nosync` also
+    /// ignores syncs.
+    hidden "test-vfs" test_vfs: TestVfs, "std|lossy|lossy-nosync", "std";
+
+    /// For tests only: the highest feature level that this program reports. 0 means its real level.
+    hidden "test-feature-level" test_feature_level: u32, "LEVEL", "0";
+}
+
+/// The id of a cluster of this name and these first members: see [`Config::cluster_id`].
+pub fn cluster_id(
+    name: &str,
+    founders: impl IntoIterator<Item = (impl std::fmt::Display, impl std::fmt::Display)>,
+) -> u64 {
+    let mut token = name.to_owned();
+    for (id, address) in founders {
+        token.push_str(&format!("\n{id}={address}"));
+    }
+    token
+        .bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
+        })
+}
+
+impl Config {
+    /// Like [`Config::load_any`], but a list of first members must include this node.
+    ///
+    /// # Errors
+    /// As `load_any`, or if the list omits this node.
+    pub fn load(
+        file: Option<&Path>,
+        environment: impl Fn(&str) -> Option<String>,
+        flags: &[(&str, String)],
+    ) -> Result<Config, ConfigError> {
+        let config = Config::load_any(file, environment, flags)?;
+        check::check_founder(&config)?;
+        Ok(config)
+    }
+
+    /// Reads and validates the configuration. The list of first members may omit this node, which
+    /// then gets its id from its data directory or by joining.
+    ///
+    /// `file` comes from `--config` or `QUORATE_CONFIG`. `environment` looks up a variable. `flags`
+    /// holds setting names and their command-line values.
+    ///
+    /// # Errors
+    /// If a value is invalid or settings contradict each other.
+    pub fn load_any(
+        file: Option<&Path>,
+        environment: impl Fn(&str) -> Option<String>,
+        flags: &[(&str, String)],
+    ) -> Result<Config, ConfigError> {
+        let (config, errors) = Config::load_all(file, environment, flags);
+        errors.into_iter().next().map_or(Ok(config), Err)
+    }
+
+    /// Like [`Config::load_any`], but continues after a mistake. No node may run with the
+    /// configuration unless the list of mistakes is empty.
+    ///
+    /// The list has every value that is unreadable or out of range. If all can be read, it also has
+    /// the contradictions between them.
+    pub fn load_all(
+        file: Option<&Path>,
+        environment: impl Fn(&str) -> Option<String>,
+        flags: &[(&str, String)],
+    ) -> (Config, Vec<ConfigError>) {
+        let mut config = Config::default();
+        let mut errors = Vec::new();
+        let of_file = match file.map(source::read_file).transpose() {
+            Ok(values) => values.into_iter().flatten(),
+            Err(error) => return (config, vec![error]),
+        };
+        let overrides = source::read_overrides(environment, flags);
+        let mut earlier = Vec::new();
+        for given in of_file.chain(overrides.into_iter().map(Ok)) {
+            let set = given.and_then(|given| {
+                config.set(
+                    given.setting,
+                    &given.resolve(&earlier)?,
+                    given.origin.clone(),
+                )?;
+                earlier.push(given);
+                Ok(())
+            });
+            errors.extend(set.err());
+        }
+        errors.extend(config.read_password_file().err());
+        errors.extend(config.read_certs_dir().err());
+        if errors.is_empty() {
+            derive::fit_large_entries(&mut config);
+            errors = check::check(&config);
+        } else {
+            errors.extend(check::check_ranges(&config));
+        }
+        (config, errors)
+    }
+
+    /// Returns the names of the settings whose values differ from those of `other`.
+    #[doc(hidden)]
+    pub fn differences(&self, other: &Config) -> Vec<&'static str> {
+        let differs = |setting: &&Setting| match setting.key {
+            "requirepass" => {
+                self.requirepass_file.is_none() && self.requirepass != other.requirepass
+            }
+            "sentinel-password" => self.sentinel_password != other.sentinel_password,
+            _ => (setting.read)(self) != (setting.read)(other),
+        };
+        let settings = Config::settings().iter().filter(differs);
+        settings.map(|setting| setting.key).collect()
+    }
+
+    /// Prints the configuration as TOML, with the source of each value. Reading it back gives the
+    /// same configuration, except that a literal password is omitted.
+    pub fn to_toml(&self) -> String {
+        print::to_toml(self)
+    }
+
+    /// Returns the source of a setting's value.
+    pub fn origin(&self, key: &str) -> &Origin {
+        self.origins.get(key).unwrap_or(&Origin::Default)
+    }
+
+    /// The members of the cluster. A node without `cluster` is the only member of its own.
+    pub fn members(&self) -> BTreeMap<u64, Address> {
+        if self.cluster.is_empty() {
+            BTreeMap::from([(self.node_id, self.reached_at())])
+        } else {
+            self.cluster
+                .iter()
+                .map(|(id, address)| (*id, address.clone()))
+                .collect()
+        }
+    }
+
+    /// Returns true if the node has a peer port: it has other first members, or may grow later.
+    pub fn serves_peers(&self) -> bool {
+        self.cluster.len() > 1 || self.peer_bind.is_some()
+    }
+
+    /// The address at which other nodes reach this one.
+    pub fn reached_at(&self) -> Address {
+        let listed = self.cluster.get(self.node_id);
+        if let Some(address) = self.advertise_peer.as_ref().or(listed) {
+            return address.clone();
+        }
+        let bound = self.peer_address();
+        match bound.is_wildcard() {
+            true => Address::new(&self.client_address().host, bound.port),
+            false => bound,
+        }
+    }
+
+    /// Returns the cluster id, a hash of `cluster-name` and the list of first members. A cluster of
+    /// one has no list, so its node may move.
+    ///
+    /// The id is stored on disk, so this function must never change. FNV-1a suffices, because the
+    /// id guards against mistakes and not against attackers.
+    pub fn cluster_id(&self) -> u64 {
+        cluster_id(&self.cluster_name, self.cluster.iter())
+    }
+
+    /// The feature levels that this program knows.
+    pub fn feature_levels(&self) -> FeatureLevels {
+        let levels = FeatureLevels::OF_THIS_RELEASE;
+        match self.test_feature_level {
+            0 => levels,
+            newest => FeatureLevels { newest, ..levels },
+        }
+    }
+
+    /// The address to listen on for peers.
+    pub fn peer_address(&self) -> Address {
+        if let Some(address) = &self.peer_bind {
+            return address.clone();
+        }
+        if let Some(address) = self.cluster.get(self.node_id) {
+            return address.clone();
+        }
+        let client = &self.bind[0];
+        Address::new(
+            &client.host,
+            client
+                .port
+                .checked_add(1000)
+                .unwrap_or_else(|| client.port - 1000),
+        )
+    }
+
+    /// The address that clients are told, by CLUSTER SLOTS and INFO.
+    pub fn client_address(&self) -> Address {
+        if let Some(address) = &self.advertise_client {
+            return address.clone();
+        }
+        let first = &self.bind[0];
+        if !first.is_wildcard() {
+            return first.clone();
+        }
+        let peers = [
+            self.cluster.get(self.node_id),
+            self.advertise_peer.as_ref(),
+            self.peer_bind.as_ref(),
+        ];
+        let peer = peers.into_iter().flatten().find(|peer| !peer.is_wildcard());
+        Address::new(peer.map_or("127.0.0.1", |peer| &peer.host), first.port)
+    }
+
+    /// Returns true if other machines reach the client port, but no setting says by which address.
+    #[doc(hidden)]
+    pub fn lacks_client_host(&self) -> bool {
+        self.advertise_client.is_none()
+            && self.bind[0].is_wildcard()
+            && self.client_address().is_loopback()
+    }
+
+    pub fn has_client_tls(&self) -> bool {
+        self.tls_cert.is_some()
+    }
+
+    /// Returns true if the client ports take only TLS.
+    #[doc(hidden)]
+    pub fn requires_client_tls(&self) -> bool {
+        self.has_client_tls() && self.tls_mode == TlsMode::Require
+    }
+
+    pub fn has_peer_tls(&self) -> bool {
+        self.peer_tls_cert.is_some()
+    }
+
+    fn set(&mut self, setting: &Setting, text: &str, origin: Origin) -> Result<(), ConfigError> {
+        let written = match (setting.key, text.trim()) {
+            ("node-id", derive::FROM_HOST_NAME) => {
+                derive::node_id_of_host().map(|id| self.node_id = id)
+            }
+            _ => (setting.write)(self, text),
+        };
+        let is_secret =
+            setting.is_secret() || (setting.key == "archive" && archive::may_hold_secret(text));
+        written.map_err(|expected| Problem::BadValue {
+            key: setting.key,
+            value: if is_secret {
+                "(hidden)".into()
+            } else {
+                text.into()
+            },
+            origin: origin.clone(),
+            expected,
+        })?;
+        self.origins.insert(setting.key, origin);
+        Ok(())
+    }
+
+    /// Puts the first line of `requirepass-file` into `requirepass`.
+    fn read_password_file(&mut self) -> Result<(), ConfigError> {
+        let Some(path) = &self.requirepass_file else {
+            return Ok(());
+        };
+        let origin = self.origin("requirepass-file").clone();
+        if self.requirepass.is_some() {
+            let other = self.origin("requirepass").clone();
+            return Err(Problem::PasswordTwice {
+                file: origin,
+                direct: other,
+            }
+            .into());
+        }
+        let password = source::first_line(path).map_err(|reason| Problem::PasswordFile {
+            origin,
+            path: path.clone(),
+            reason,
+        })?;
+        self.requirepass = Some(Secret::new(&password));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

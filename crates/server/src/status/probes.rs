@@ -1,0 +1,98 @@
+//! Reads the disk, the certificates and the peers for this node's report.
+
+use std::net::SocketAddr;
+
+use management::status::{self as model, Network, PeerLink, Readings};
+use replica::{BackupAnswer, ClientId, Now, Replica};
+
+use super::Snapshot;
+use crate::config::Config;
+use crate::data_dir::free_space::FreeSpace;
+use crate::disk::DiskMetrics;
+use crate::peer::Peers;
+use crate::ports::tls::CertificateMetrics;
+
+/// The model's observer, with the sources of its [`Readings`].
+#[derive(Debug)]
+pub(crate) struct Observer {
+    model: model::Observer,
+    free_space: FreeSpace,
+    certificates: CertificateMetrics,
+    disk: DiskMetrics,
+}
+
+impl Observer {
+    pub(crate) fn new(
+        config: &Config,
+        admin: &[SocketAddr],
+        certificates: &CertificateMetrics,
+        disk: &DiskMetrics,
+    ) -> Observer {
+        Observer {
+            model: model::Observer::new(config, admin),
+            free_space: FreeSpace::watch(&config.data_dir),
+            certificates: certificates.clone(),
+            disk: disk.clone(),
+        }
+    }
+
+    /// Refreshes this node's report for INFO and the peers, and adds the cluster's rows to `snapshot`.
+    pub(crate) fn observe(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        peers: &mut Peers,
+        snapshot: &mut Snapshot,
+    ) {
+        snapshot.traffic = replica.traffic();
+        let links = snapshot.peers.iter().map(|peer| PeerLink {
+            node: peer.node,
+            is_connected: peer.is_connected,
+            round_trip_us: peer.round_trip_us,
+        });
+        let readings = Readings {
+            replica: &snapshot.replica,
+            traffic: &snapshot.traffic,
+            peers: links.collect(),
+            resident_bytes: snapshot.host.rss_bytes,
+            disk_free_bytes: self.free_space.bytes(),
+            damage_count: snapshot.snapshots.damage_found + self.disk.damage_found(),
+            certificate_expiry_seconds: self.certificates.first_expiry(),
+            is_stopping: snapshot.is_stopping,
+            has_bad_certificates: self.certificates.has_renewal_failed(),
+            has_bad_users: snapshot.has_bad_users,
+            has_bad_settings: snapshot.has_bad_settings,
+            has_audit_failed: snapshot.has_audit_failed,
+        };
+        if let Some((own, rows)) = self.model.observe(now, replica, peers, &readings) {
+            (snapshot.own, snapshot.rows) = (Some(own), rows);
+        }
+    }
+
+    pub(crate) fn note_times(&mut self, now: Now, replica: &mut Replica, disk: (u64, u64)) {
+        self.model.note_times(now, replica, disk);
+    }
+
+    pub(crate) fn note_backup(
+        &mut self,
+        now: Now,
+        client: ClientId,
+        answer: &Result<BackupAnswer, String>,
+    ) {
+        self.model.note_backup(now, client, answer);
+    }
+}
+
+impl Network for Peers {
+    fn set_report(&mut self, report: String) {
+        Peers::set_report(self, report.into());
+    }
+
+    fn report_of(&self, id: u64) -> Option<(&[u8], u64)> {
+        Peers::report_of(self, id)
+    }
+
+    fn is_link_down(&self, address: &str, now_us: u64) -> bool {
+        Peers::is_link_down(self, address, now_us)
+    }
+}
