@@ -3,6 +3,8 @@
 //! Other nodes redirect to it. A refused request had no effect and can be retried. An unanswered
 //! one may have taken effect, so the user is told.
 
+pub(crate) mod charter;
+
 use std::{
     thread,
     time::{Duration, Instant},

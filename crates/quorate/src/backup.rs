@@ -34,8 +34,7 @@ use self::{
     stored::{Found, Name},
 };
 use crate::{
-    client::{ClientError, Connection},
-    cluster::Cluster,
+    client::{ClientError, Cluster, Connection},
     failure::Failure,
     outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped, per_second},

@@ -43,7 +43,7 @@ use self::{
 };
 use crate::{
     archived::PointArguments,
-    cluster::Cluster,
+    client::Cluster,
     failure::Failure,
     progress::{Progress, grouped, per_second},
     saved::{Saved, is_backup},

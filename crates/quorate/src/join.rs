@@ -4,16 +4,14 @@
 //! the answer before it starts. Repeating an interrupted join therefore gives the same id.
 
 use clap::Args;
-use resp::Value;
 use server::config::{Address, Config, Origin};
 use wal::Charter;
 
 use crate::{
-    admin::Admin,
+    admin::{Admin, charter::answered},
     failure::Failure,
     login::{Login, LoginArguments},
     regions,
-    restore::at_start,
 };
 
 /// Arguments of `quorate serve` for a node without data.
@@ -52,6 +50,8 @@ pub(crate) struct JoinArguments {
 pub(crate) enum Prepared {
     /// Start the node.
     Serve,
+    /// Restore the data from the archive, and then start the node.
+    Restore,
     /// The node was told to stop while it waited for other nodes.
     Stop,
 }
@@ -65,10 +65,6 @@ impl JoinArguments {
     /// Decides whether a node without data founds a cluster, restores one, starts as a member or
     /// joins. Records the decision in the data directory.
     pub(crate) fn prepare(&self, config: &Config) -> Result<Prepared, Failure> {
-        if server::has_data(config).map_err(Failure::usage)? {
-            return Ok(Prepared::Serve);
-        }
-        at_start::remove_unfinished(&config.data_dir)?;
         let Some(address) = &self.join else {
             return self.ask_others(config).map(|(prepared, _)| prepared);
         };
@@ -95,7 +91,7 @@ impl JoinArguments {
         match server::prepare(config, options) {
             Ok(server::Start::Join) => Ok((Prepared::Serve, true)),
             Ok(server::Start::Stop) => Ok((Prepared::Stop, false)),
-            Ok(server::Start::Restore) => at_start::run(config).map(|()| (Prepared::Serve, false)),
+            Ok(server::Start::Restore) => Ok((Prepared::Restore, false)),
             Ok(_) => Ok((Prepared::Serve, false)),
             Err(error) => Err(Failure::of_node(&error, config)),
         }
@@ -162,51 +158,5 @@ impl JoinArguments {
             login.password = own.map(|password| password.expose().as_bytes().to_vec());
         }
         Ok(login)
-    }
-}
-
-/// Completes the charter from the cluster's reply: node id, cluster id, cluster name and members.
-pub(crate) fn answered(reply: &Value, charter: Charter, peer_addr: &str) -> Option<Charter> {
-    let [id, cluster, name, members] = reply.as_slice()? else {
-        return None;
-    };
-    let text = |value: &Value| Some(String::from_utf8_lossy(value.as_bytes()?).into_owned());
-    let node = u64::try_from(id.as_integer()?).ok()?;
-    let mut addresses = vec![(node, peer_addr.to_owned())];
-    for pair in members.as_slice()?.chunks_exact(2) {
-        let id = u64::try_from(pair[0].as_integer()?).ok()?;
-        addresses.push((id, text(&pair[1])?));
-    }
-    Some(Charter {
-        cluster: u64::from_str_radix(&text(cluster)?, 16).ok()?,
-        node,
-        cluster_name: text(name)?,
-        members: addresses,
-        ..charter
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_the_cluster_answers_becomes_the_charter() {
-        let word = |text: &str| Value::Bulk(text.into());
-        let reply = Value::Array(vec![
-            Value::Integer(4),
-            word("00000000000000ff"),
-            word("orders"),
-            Value::Array(vec![Value::Integer(1), word("h:8001")]),
-        ]);
-        let asked = Charter {
-            token: 9,
-            ..Charter::default()
-        };
-        let charter = answered(&reply, asked.clone(), "h:8004").expect("an answer");
-        assert_eq!((charter.node, charter.cluster, charter.token), (4, 255, 9));
-        let members = [(4, "h:8004".to_owned()), (1, "h:8001".to_owned())];
-        assert_eq!(charter.members, members);
-        assert_eq!(answered(&Value::Null, asked, "h:8004"), None);
     }
 }

@@ -16,7 +16,6 @@ mod backup;
 mod cert;
 mod cli;
 mod client;
-mod cluster;
 mod convert_config;
 mod dev;
 mod enrolment;
@@ -42,6 +41,7 @@ mod restore;
 mod saved;
 mod search;
 mod serve;
+mod serve_arguments;
 mod shard_check;
 mod sharding;
 mod status;
@@ -79,7 +79,7 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run one node.
-    Serve(Box<serve::ServeArguments>),
+    Serve(Box<serve_arguments::ServeArguments>),
     /// Run a whole cluster on this machine, to try things out.
     Dev(dev::DevArguments),
     /// Send commands to a cluster, from a prompt, a pipe or the arguments.

@@ -5,21 +5,19 @@ pub(crate) mod rejoin;
 pub(crate) mod switchover;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use replica::internal::{RegionReport, parse_report};
 use server::{config::Address, status::NodeInfo};
 
 use crate::{
-    admin::Admin, client::Connection, failure::Failure, login::Login, progress::Progress, status,
+    admin::Admin, client::Connection, failure::Failure, login::Login, progress::Waiting, status,
 };
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node that catches up takes its `request-timeout` to say so.
 const STEP_TIMEOUT: Duration = Duration::from_secs(6);
-
-const PAUSE: Duration = Duration::from_millis(50);
 
 /// The time in which a new leader records the regions of the members.
 const RECORDING_TIME: Duration = Duration::from_secs(3);
@@ -80,28 +78,4 @@ fn step(address: &Address, login: &Login, words: &str) -> Result<RegionReport, S
     let connection = Connection::open(address, login, NODE_TIMEOUT);
     let reply = connection.and_then(|mut it| it.call(&request, STEP_TIMEOUT));
     parse_report(&reply.map_err(|error| error.to_string())?)
-}
-
-/// The time that a tool may still wait.
-pub(crate) struct Waiting {
-    started: Instant,
-    patience: Duration,
-    progress: Progress,
-}
-
-impl Waiting {
-    fn new(patience: Duration) -> Waiting {
-        Waiting {
-            started: Instant::now(),
-            patience,
-            progress: Progress::new(),
-        }
-    }
-
-    /// Waits for a moment. Returns false if the time is up.
-    pub(crate) fn pause(&mut self, what: &str) -> bool {
-        self.progress.show(|| what.to_owned());
-        std::thread::sleep(PAUSE);
-        self.started.elapsed() < self.patience
-    }
 }

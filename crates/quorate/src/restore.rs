@@ -30,7 +30,7 @@ use crate::{
     failure::Failure,
     outcome::{Format, cluster_id},
     progress::grouped,
-    serve::ServeArguments,
+    serve_arguments::ServeArguments,
 };
 
 /// The snapshot directory within a data directory.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use proc_macro2::{Delimiter, Ident, TokenStream, TokenTree};
 
 /// The crates whose top-level modules must form no circle.
-const LAYERED_CRATES: &[&str] = &["gateway", "group", "kv", "relay", "server"];
+const LAYERED_CRATES: &[&str] = &["gateway", "group", "kv", "quorate", "relay", "server"];
 
 #[test]
 fn top_level_modules_form_no_circle() {
@@ -132,7 +132,8 @@ fn imports(source: &Path) -> Vec<Import> {
         owners: BTreeMap::new(),
         imports: Vec::new(),
     };
-    scanner.scan_file(&source.join("lib.rs"), &[]);
+    let roots = ["lib.rs", "main.rs"].map(|name| source.join(name));
+    scanner.scan_file(roots.iter().find(|it| it.exists()).unwrap(), &[]);
     let resolve = |import: Import| {
         let to = scanner.owners.get(&import.to)?.clone();
         (to != import.from).then_some(Import { to, ..import })

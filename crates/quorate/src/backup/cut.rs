@@ -7,8 +7,7 @@ use shards::{Contact, CutStep, Cutter, ShardId, Share, State};
 
 use super::{PATIENCE, accepted};
 use crate::{
-    client::{ClientError, Connection},
-    cluster::CONNECT_TIMEOUT,
+    client::{CONNECT_TIMEOUT, ClientError, Connection},
     failure::Failure,
     login::Login,
 };

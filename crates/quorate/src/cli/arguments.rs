@@ -16,7 +16,7 @@ use super::{
     password,
 };
 use crate::{
-    cluster::Cluster, failure::Failure, help::HOST, local, login::Login, target::ClusterArguments,
+    client::Cluster, failure::Failure, help::HOST, local, login::Login, target::ClusterArguments,
 };
 
 /// The arguments of `quorate cli`.

@@ -30,7 +30,10 @@ use super::{
     output::{Format, Style},
     text::Colours,
 };
-use crate::{client::ClientError, cluster::Cluster, failure::Failure};
+use crate::{
+    client::{ClientError, Cluster},
+    failure::Failure,
+};
 
 /// The maximum bytes to send before reading replies. More could deadlock both ends.
 pub(super) const PIPELINE_BYTES_MAX: usize = 64 << 10;

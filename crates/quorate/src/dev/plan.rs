@@ -17,7 +17,7 @@ use super::{
     DEV_DATA_DIRECTORY, DevArguments,
     ports::{HOST, Ports},
 };
-use crate::{failure::Failure, login::Login, serve::ServeArguments};
+use crate::{failure::Failure, login::Login, serve_arguments::ServeArguments};
 
 const DEFAULT_DIRECTORY: &str = "quorate-dev";
 /// Per-node settings, which the shared flags must not contain.

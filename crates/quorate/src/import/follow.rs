@@ -24,7 +24,7 @@ use super::{
     users_to_copy, valkey_bloom,
 };
 use crate::{
-    cluster::Cluster,
+    client::Cluster,
     failure::Failure,
     login::Login,
     progress::{bytes_text, grouped},

@@ -8,8 +8,7 @@ use shards::{SLOT_COUNT, ShardId, State};
 
 use crate::{
     backup::shard_state,
-    client::{ClientError, Connection},
-    cluster::{CONNECT_TIMEOUT, Cluster},
+    client::{CONNECT_TIMEOUT, ClientError, Cluster, Connection},
     login::Login,
 };
 

@@ -21,8 +21,7 @@ use super::{
     tally::{EXISTS, Tally},
 };
 use crate::{
-    client::{ClientError, Connection},
-    cluster::{CONNECT_TIMEOUT, Cluster},
+    client::{CONNECT_TIMEOUT, ClientError, Cluster, Connection},
     failure::Failure,
     progress::grouped,
 };

@@ -6,7 +6,11 @@ use resp::{Value, encode_request};
 use server::config::Address;
 
 use super::ranking::Key;
-use crate::{client::ClientError, cluster::Cluster, failure::Failure, login::Login};
+use crate::{
+    client::{ClientError, Cluster},
+    failure::Failure,
+    login::Login,
+};
 
 /// The keys of one batch. Other clients wait for at most one batch.
 const PAGE_KEYS: &[u8] = b"250";

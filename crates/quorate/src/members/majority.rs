@@ -15,8 +15,7 @@ use server::config::Address;
 use super::POLL_INTERVAL;
 use crate::{
     admin::Members,
-    client::{ClientError, Connection},
-    cluster::CONNECT_TIMEOUT,
+    client::{CONNECT_TIMEOUT, ClientError, Connection},
     failure::Failure,
     login::Login,
 };

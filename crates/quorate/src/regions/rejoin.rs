@@ -12,9 +12,8 @@ use wal::Charter;
 
 use super::{NODE_TIMEOUT, Waiting, leader_of, step};
 use crate::{
-    admin::Admin,
+    admin::{Admin, charter},
     failure::Failure,
-    join,
     login::{Login, read_password},
     outcome::Format,
     status,
@@ -140,7 +139,7 @@ fn rejoin(
         request += &format!(" REPLACE {}", node.id);
     }
     let reply = admin.ask(&Vec::from_iter(request.split(' ')), true)?;
-    let place = join::answered(&reply, Charter::default(), &peer_addr);
+    let place = charter::answered(&reply, Charter::default(), &peer_addr);
     let place = place.ok_or_else(|| Failure::running("the leader's reply is no id"))?;
     let others = place
         .members

@@ -9,7 +9,10 @@ use server::config::Address;
 
 use super::view::{FIRST, Shard, View};
 use crate::{
-    admin::Admin, client::Connection, cluster::CONNECT_TIMEOUT, failure::Failure, login::Login,
+    admin::Admin,
+    client::{CONNECT_TIMEOUT, Connection},
+    failure::Failure,
+    login::Login,
 };
 
 /// The time for which a shard may give no answer while a command watches it.

@@ -7,7 +7,7 @@ use server::config::Address;
 
 use super::view::{FIRST, View};
 use super::{Control, ask_view};
-use crate::{failure::Failure, login::Login, regions::Waiting};
+use crate::{failure::Failure, login::Login, progress::Waiting};
 
 /// The leader of a shard. It has applied the shard's failover, if there was one.
 pub(crate) struct Leader {

@@ -10,8 +10,7 @@ use server::{
 
 use crate::{
     admin::Members,
-    client::{ClientError, Connection},
-    cluster::addresses_of,
+    client::{ClientError, Connection, addresses_of},
     login::Login,
 };
 

@@ -10,8 +10,7 @@ use server::config::Address;
 use shards::SlotSet;
 
 use crate::{
-    client::{ClientError, Connection},
-    cluster::Cluster,
+    client::{ClientError, Cluster, Connection},
     failure::Failure,
     import::target::error_text,
     login::Login,
