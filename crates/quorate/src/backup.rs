@@ -34,7 +34,7 @@ use self::{
     stored::{Found, Name},
 };
 use crate::{
-    client::{ClientError, Cluster, Connection},
+    client::{ClientError, Cluster, Connection, has_code, text},
     failure::Failure,
     outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped, per_second},
@@ -463,16 +463,14 @@ fn obtain_from_any(cluster: &mut Cluster) -> Result<Obtained, Failure> {
 fn obtain(connection: &mut Connection) -> Result<Obtained, Failure> {
     // A read returns only after the node has applied all acknowledged writes.
     let read = connection.call(&["EXISTS", "x"], PATIENCE);
-    let is_foreign = |text: &[u8]| text.starts_with(b"MOVED ") || text.starts_with(b"CLUSTERDOWN ");
-    if matches!(&read, Ok(Value::Error(text)) if is_foreign(text))
+    if matches!(&read, Ok(it) if has_code(it, "MOVED ") || has_code(it, "CLUSTERDOWN "))
         && let Some(seen) = cut::describe(connection)?
     {
         return Ok(Obtained::Shard(seen));
     }
     accepted(connection, "EXISTS", read)?;
     let info = connection.call(&["INFO", "raft"], PATIENCE);
-    let info = accepted(connection, "INFO", info)?;
-    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
+    let info = text(&accepted(connection, "INFO", info)?);
     let applied = RaftReport::read("", &lines(&info))
         .map(|raft| raft.applied)
         .ok_or_else(|| {

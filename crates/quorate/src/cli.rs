@@ -29,10 +29,10 @@ pub(crate) use self::arguments::CliArguments;
 use self::{
     execute::{execute, repeat},
     line::Line,
-    scan::{Measure, Scan},
+    scan::Measure,
     session::{PIPELINE_BYTES_MAX, Session},
 };
-use crate::failure::Failure;
+use crate::{client::Scan, failure::Failure};
 
 /// The maximum number of piped commands to send before reading replies.
 const PIPELINE_COMMANDS_MAX: usize = 512;
@@ -58,7 +58,7 @@ pub(crate) fn run(arguments: &CliArguments) -> Result<ExitCode, Failure> {
         reply_timeout,
     );
     let command = arguments.command()?;
-    let keys = Scan::new(arguments.pattern()?, arguments.page_keys());
+    let keys = Scan::new(Some(arguments.pattern()?), arguments.page_keys().into());
     let interval = |seconds| arguments.interval.unwrap_or(Duration::from_secs(seconds));
     if !command.is_empty() {
         repeat(

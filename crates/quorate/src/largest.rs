@@ -12,6 +12,7 @@ use clap::{Args, value_parser};
 
 use self::{ranking::Ranking, report::Omitted, walk::Walk};
 use crate::{
+    client::Scan,
     failure::Failure,
     outcome::Format,
     progress::{Progress, bytes_text, grouped},
@@ -45,7 +46,8 @@ pub(crate) fn run(arguments: &LargestArguments) -> Result<ExitCode, Failure> {
             omitted.has_databases = true;
             break;
         }
-        while let Some(page) = walk.next_page(arguments.pattern.as_bytes())? {
+        let mut scan = Scan::new(Some(arguments.pattern.as_bytes().into()), walk::PAGE_KEYS);
+        while let Some(page) = walk.next_page(&mut scan)? {
             omitted.key_count += page.forbidden_count;
             page.keys.into_iter().for_each(|it| ranking.add(it));
             progress.show(|| {

@@ -7,17 +7,18 @@ use std::{
 
 use super::{
     line::{Line, prefix_pattern},
-    scan::{self, Scan},
+    scan,
     session::Session,
     subscription, text,
 };
 use crate::{
+    client::Scan,
     failure::Failure,
     progress::{CLEAR_SCREEN, terminal_width},
 };
 
 /// Keys in one page of `list`.
-const LIST_PAGE_KEYS: u32 = 1000;
+const LIST_PAGE_KEYS: u64 = 1000;
 
 pub(super) fn execute(session: &mut Session, line: Line) -> Result<(), Failure> {
     match line {
@@ -37,7 +38,7 @@ pub(super) fn execute(session: &mut Session, line: Line) -> Result<(), Failure> 
             Ok(output.flush()?)
         }
         Line::List(prefix) => {
-            let keys = Scan::new(prefix_pattern(&prefix), LIST_PAGE_KEYS);
+            let keys = Scan::new(Some(prefix_pattern(&prefix)), LIST_PAGE_KEYS);
             scan::list(session, keys, Duration::ZERO)
         }
         Line::Help(words) => {

@@ -1,14 +1,13 @@
 //! Figures of a node over time: `--stat`, `--latency` and `--latency-history`.
 
 use std::{
-    collections::BTreeMap,
     io::Write,
     thread,
     time::{Duration, Instant},
 };
 
 use super::{output::Format, session::Session};
-use crate::failure::Failure;
+use crate::{client::Info, failure::Failure};
 
 const STAT_HEADING: &str = "keys       mem      clients blocked requests            connections";
 const LINES_PER_HEADING: u64 = 20;
@@ -19,22 +18,10 @@ const SAMPLE_PAUSE: Duration = Duration::from_millis(10);
 pub(super) fn stat(session: &mut Session, interval: Duration) -> Result<(), Failure> {
     let mut requests_before = None;
     for line_count in 0..u64::MAX {
-        let info = session.ask(&[b"INFO"]).map_err(Failure::running)?;
-        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-        let fields: BTreeMap<&str, &str> = info
-            .lines()
-            .filter_map(|line| line.split_once(':'))
-            .collect();
-        let field = |name: &str| fields.get(name).copied().unwrap_or("-");
-        let key_counts = fields.values().filter_map(|database| {
-            database
-                .strip_prefix("keys=")?
-                .split(',')
-                .next()?
-                .parse()
-                .ok()
-        });
-        let keys = match fields.contains_key("keyspace_error") {
+        let info = Info::of(&session.ask(&[b"INFO"]).map_err(Failure::running)?);
+        let field = |name: &str| info.field(name).unwrap_or("-");
+        let key_counts = info.keyspace("keys").into_values();
+        let keys = match info.field("keyspace_error").is_some() {
             true => "-".to_owned(),
             false => key_counts.fold(0, u64::saturating_add).to_string(),
         };

@@ -9,7 +9,7 @@ use super::{
     output::{Format, quoted},
     session::Session,
 };
-use crate::failure::Failure;
+use crate::{client::Scan, failure::Failure};
 
 /// Pages between two pauses of `--bigkeys`, as in redis-cli.
 const PAGES_PER_PAUSE: u64 = 100;
@@ -29,53 +29,18 @@ const TYPES: [(&str, &str, &str); 8] = [
 /// As in redis-cli, the summary has a line for such a type only if a key has it.
 const MODULE_TYPES: [&str; 2] = ["ReJSON-RL", "MBbloom--"];
 
-/// A walk over the keys that match a pattern. A cursor is valid at every node, so the walk survives a failover.
-pub(super) struct Scan {
-    pattern: Vec<u8>,
-    page_keys: u32,
-    /// `None` behind the last page.
-    cursor: Option<Vec<u8>>,
-}
-
-impl Scan {
-    pub(super) fn new(pattern: Vec<u8>, page_keys: u32) -> Scan {
-        Scan {
-            pattern,
-            page_keys,
-            cursor: Some(b"0".into()),
-        }
-    }
-
-    fn next_page(&mut self, session: &mut Session) -> Result<Option<Vec<Vec<u8>>>, String> {
-        let Some(cursor) = self.cursor.take() else {
-            return Ok(None);
-        };
-        let count = self.page_keys.to_string();
-        let reply = session.ask(&[
-            b"SCAN",
-            &cursor,
-            b"MATCH",
-            &self.pattern,
-            b"COUNT",
-            count.as_bytes(),
-        ])?;
-        let Some([Value::Bulk(next), Value::Array(keys)]) = reply.as_slice() else {
-            return Err("SCAN returned an unexpected reply".into());
-        };
-        self.cursor = (next != b"0").then(|| next.clone());
-        Ok(Some(
-            keys.iter()
-                .filter_map(Value::as_bytes)
-                .map(Vec::from)
-                .collect(),
-        ))
-    }
+fn next_page(scan: &mut Scan, session: &mut Session) -> Result<Option<Vec<Vec<u8>>>, String> {
+    let Some(request) = scan.request() else {
+        return Ok(None);
+    };
+    let keys = scan.advance(session.ask(&request)?);
+    Ok(Some(keys.or(Err("SCAN returned an unexpected reply"))?))
 }
 
 /// Writes the keys, one a line.
 pub(super) fn list(session: &mut Session, mut scan: Scan, pause: Duration) -> Result<(), Failure> {
     let mut is_empty = true;
-    while let Some(page) = scan.next_page(session).transpose() {
+    while let Some(page) = next_page(&mut scan, session).transpose() {
         let keys = match page {
             Ok(keys) => keys,
             Err(reason) => return session.print_failure(&reason),
@@ -179,7 +144,7 @@ pub(super) fn biggest(
     let total = session.ask(&[b"DBSIZE"]).map_err(Failure::running)?;
     let mut tallies: [Tally; TYPES.len()] = Default::default();
     let (mut page_count, mut key_count) = (0, 0);
-    while let Some(keys) = scan.next_page(session).map_err(Failure::running)? {
+    while let Some(keys) = next_page(&mut scan, session).map_err(Failure::running)? {
         let percent = 100.0 * ratio(key_count, total.as_integer().unwrap_or(0));
         for Measured { key, kind, size } in
             measure.sizes(session, keys).map_err(Failure::running)?

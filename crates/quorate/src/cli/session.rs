@@ -31,7 +31,7 @@ use super::{
     text::Colours,
 };
 use crate::{
-    client::{ClientError, Cluster},
+    client::{ClientError, Cluster, moved_to},
     failure::Failure,
 };
 
@@ -615,16 +615,6 @@ fn refusal(answer: &Answer) -> Option<&'static str> {
         .find(|code| text.starts_with(code))?;
     // The code alone is not enough, because a script can return any code after it has written.
     text.contains(", nothing was ").then(|| code.trim_end())
-}
-
-/// Returns the address in a MOVED reply.
-fn moved_to(reply: &Value) -> Option<Address> {
-    let text = str::from_utf8(reply.as_error()?.strip_prefix(b"MOVED ")?).ok()?;
-    let (host, port) = text.split_once(' ')?.1.rsplit_once(':')?;
-    Some(Address::new(
-        host.trim_matches(['[', ']']),
-        port.parse().ok()?,
-    ))
 }
 
 /// Returns true if the command is safe to send twice.

@@ -13,7 +13,7 @@ use resp::Value;
 use server::{config::Address, status::NodeInfo};
 
 use crate::{
-    client::{ClientError, Connection},
+    client::{ClientError, Connection, text, topology},
     login::Login,
 };
 
@@ -266,14 +266,15 @@ fn ask_for_neighbours(
     let nodes = connection.call(&["CLUSTER", "NODES"], timeout)?;
     let is_plain =
         matches!(&nodes, Value::Error(text) if text.ends_with(b"cluster support disabled"));
-    let (own, has_others) = own_shard(&nodes);
-    let mut addresses = addresses_of(&own);
-    let is_direct = has_others && own_port(&own) == Some(connection.address().port);
+    let mut nodes = topology::parse(&text(&nodes));
+    let has_others = topology::keep_own_shard(&mut nodes);
+    let mut addresses = topology::addresses(&nodes);
+    let own = nodes.into_iter().find(|it| it.is_myself);
+    let own_port = own.and_then(|it| Some(it.address?.port));
+    let is_direct = has_others && own_port == Some(connection.address().port);
     if is_plain || (has_others && !is_direct && keeps_port) {
         let info = connection.call(&["INFO", "raft", "status"], timeout)?;
-        let info = NodeInfo::parse(&String::from_utf8_lossy(
-            info.as_bytes().unwrap_or_default(),
-        ));
+        let info = NodeInfo::parse(&text(&info));
         let members = info.into_iter().flat_map(|it| it.members.into_values());
         addresses = members.filter_map(|it| it.address).collect();
     }
@@ -281,83 +282,4 @@ fn ask_for_neighbours(
         addresses,
         is_direct,
     })
-}
-
-/// Returns the port under which a node lists itself in CLUSTER NODES.
-fn own_port(nodes: &Value) -> Option<u16> {
-    let text = String::from_utf8_lossy(nodes.as_bytes()?);
-    let line = text.lines().find(|line| line.contains("myself"))?;
-    Some(addresses_of(&Value::Bulk(line.into())).first()?.port)
-}
-
-/// Reduces a CLUSTER NODES reply to the shard of its node. The flag is true if that drops any node.
-fn own_shard(nodes: &Value) -> (Value, bool) {
-    /// Returns the id of a node's master, which may be its own.
-    fn master_of(line: &str) -> Option<&str> {
-        let named = line.split(' ').nth(3).filter(|master| *master != "-");
-        named.or(line.split(' ').next())
-    }
-    let text = String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default());
-    let own = text.lines().find(|line| line.contains("myself"));
-    let (kept, dropped): (Vec<&str>, Vec<&str>) = match own {
-        // Without a leader, the nodes of an unsharded cluster have no common master.
-        Some(own) if text.lines().filter(|line| line.contains("master")).count() > 1 => {
-            (text.lines()).partition(|line| master_of(line) == master_of(own))
-        }
-        _ => return (nodes.clone(), false),
-    };
-    (Value::Bulk(kept.join("\n").into()), !dropped.is_empty())
-}
-
-/// Parses the addresses in a CLUSTER NODES reply, skipping malformed lines. Unlike CLUSTER SLOTS,
-/// it includes nodes that are down.
-pub(crate) fn addresses_of(nodes: &Value) -> Vec<Address> {
-    let text = String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default());
-    let mut addresses = Vec::new();
-    for line in text.lines() {
-        let Some(field) = line.split(' ').nth(1) else {
-            continue;
-        };
-        let address = field
-            .split('@')
-            .next()
-            .and_then(|address| address.parse().ok());
-        if let Some(address) = address.filter(|address: &Address| address.port != 0)
-            && !addresses.contains(&address)
-        {
-            addresses.push(address);
-        }
-    }
-    addresses
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_nodes_of_the_own_shard_are_learned() {
-        let text = "a1 127.0.0.1:7001@8001 master - 0 0 1 connected 0-99\n\
-                    a2 127.0.0.1:7002@8002 myself,slave a1 0 0 1 connected\n\
-                    b1 127.0.0.1:7003@8003 master - 0 0 2 connected 100-16383\n\
-                    b2 127.0.0.1:7004@8004 slave b1 0 0 2 connected\n";
-        let (own, has_others) = own_shard(&Value::Bulk(text.into()));
-        let ports = Vec::from_iter(addresses_of(&own).into_iter().map(|it| it.port));
-        assert_eq!((ports, has_others), (vec![7001, 7002], true));
-        assert!(!own_shard(&own).1);
-    }
-
-    #[test]
-    fn addresses_are_taken_from_cluster_nodes_and_nothing_else() {
-        let text = "a1 127.0.0.1:7001@8001 myself,master - 0 0 1 connected 0-16383\n\
-                    a2 127.0.0.1:7002@8002,name slave,fail a1 0 0 1 disconnected\n\
-                    a3 :0@0 slave,noaddr a1 0 0 1 disconnected\n\
-                    a4 127.0.0.1:7001@8001 slave a1 0 0 1 connected\nnonsense\n";
-        let expected = [
-            Address::new("127.0.0.1", 7001),
-            Address::new("127.0.0.1", 7002),
-        ];
-        assert_eq!(addresses_of(&Value::Bulk(text.into())), expected);
-        assert!(addresses_of(&Value::Error(b"ERR no".to_vec())).is_empty());
-    }
 }

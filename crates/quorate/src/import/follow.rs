@@ -174,10 +174,10 @@ fn start(sides: &mut Sides, login: &Login, arguments: &ImportArguments) -> Resul
             )));
         }
         // A promoted replica continues the stream of its master.
-        let ids = ["master_replid", "master_replid2"].map(|name| info.get(name));
+        let ids = ["master_replid", "master_replid2"].map(|name| info.field(name));
         let is_its = |link: &links::Link| link.address == address || ids.contains(&Some(&link.id));
         follows_them &= links.iter().any(is_its);
-        let backlog = info.get("repl_backlog_size").and_then(|it| it.parse().ok());
+        let backlog = info.number("repl_backlog_size");
         if let Some(bytes) = backlog.filter(|bytes| *bytes < BACKLOG_BYTES_MIN) {
             eprintln!(
                 "note: repl-backlog-size of {address} is {}: a break of the link that misses more needs a new full copy",

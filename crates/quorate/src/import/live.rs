@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 use rdb::{Kind, newer, payload};
 use resp::{Value, encode_request};
 
+use self::census::Listing;
 pub(crate) use self::masters::Masters;
-use self::{census::Listing, server::Activity};
 use super::{
     origin::Origin,
     record::{self, Record},
@@ -30,12 +30,12 @@ use super::{
     target::{Target, error_text},
 };
 use crate::{
-    client::{ClientError, Connection},
+    client::{ClientError, Connection, Info, Scan, has_code},
     failure::Failure,
 };
 
 /// Keys that one step of SCAN looks at.
-const SCAN_COUNT: &str = "500";
+const SCAN_COUNT: u64 = 500;
 /// Bytes of values that are read at once, not counting the last one.
 const READ_BYTES_MAX: u64 = 1 << 20;
 /// A collection that takes more memory at the source is read in parts.
@@ -167,18 +167,17 @@ impl Source {
     pub(super) fn copy(
         &mut self,
         database: u32,
-        start: &Activity,
+        start: &Info,
         selection: &Selection,
         target: &mut Target,
         mut show: impl FnMut(&Target),
     ) -> Result<(), Failure> {
         self.select(database)?;
         let before = self.key_count(database)?;
-        let (mut listing, mut cursor) = (Listing::default(), b"0".to_vec());
-        loop {
-            let (next, mut keys) = self.insist(database, |source| source.scan(&cursor))?;
+        let (mut listing, mut scan) = (Listing::default(), Scan::new(None, SCAN_COUNT));
+        while let Some(mut keys) = self.insist(database, |source| source.scan(&mut scan))? {
             listing.add(&keys);
-            if next == b"0" {
+            if scan.request().is_none() {
                 self.check_count(database, (before, start), listing, &mut target.tally)?;
             }
             keys.retain(|key| selection.includes(database, key));
@@ -208,11 +207,8 @@ impl Source {
                 self.copy_large(database, found, target)?;
                 show(target);
             }
-            if next == b"0" {
-                return Ok(());
-            }
-            cursor = next;
         }
+        Ok(())
     }
 
     /// Returns the command that reads the expiry of a key.
@@ -252,7 +248,7 @@ impl Source {
     fn insist<T>(
         &mut self,
         database: u32,
-        attempt: impl Fn(&mut Self) -> Result<T, ReadError>,
+        mut attempt: impl FnMut(&mut Self) -> Result<T, ReadError>,
     ) -> Result<T, Failure> {
         let started = Instant::now();
         loop {
@@ -273,15 +269,16 @@ impl Source {
         }
     }
 
-    /// Returns the next cursor and the keys of one step of the scan.
-    fn scan(&mut self, cursor: &[u8]) -> Result<(Vec<u8>, Vec<Vec<u8>>), ReadError> {
-        let scan: [&[u8]; 4] = [b"SCAN", cursor, b"COUNT", SCAN_COUNT.as_bytes()];
-        let reply = self.connection.call(&scan, REPLY_TIMEOUT)?;
-        let reason = match reply.as_error() {
-            Some(_) => error_text(&reply),
-            None => "its reply is no page of keys".to_owned(),
+    /// Returns the keys of the next page, or `None` behind the last.
+    fn scan(&mut self, scan: &mut Scan) -> Result<Option<Vec<Vec<u8>>>, ReadError> {
+        let Some(request) = scan.request() else {
+            return Ok(None);
         };
-        scanned(reply).ok_or_else(|| self.refusal("SCAN", &reason))
+        match scan.advance(self.connection.call(&request, REPLY_TIMEOUT)?) {
+            Ok(keys) => Ok(Some(keys)),
+            Err(reply @ Value::Error(_)) => Err(self.refusal("SCAN", &error_text(&reply))),
+            Err(_) => Err(self.refusal("SCAN", "its reply is no page of keys")),
+        }
     }
 
     /// Fetches the types and sizes of keys. No value is read.
@@ -471,21 +468,6 @@ fn portions(found: Vec<Found>) -> impl Iterator<Item = Vec<Found>> {
     })
 }
 
-/// A reply of SCAN: the next cursor and the keys.
-fn scanned(reply: Value) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
-    let Value::Array(parts) = reply else {
-        return None;
-    };
-    let Ok([Value::Bulk(cursor), Value::Array(keys)]) = <[Value; 2]>::try_from(parts) else {
-        return None;
-    };
-    let keys = keys.into_iter().map(|key| match key {
-        Value::Bulk(key) => Some(key),
-        _ => None,
-    });
-    Some((cursor, keys.collect::<Option<_>>()?))
-}
-
 /// The type that TYPE names; `None` if it cannot be imported.
 fn kind_of(name: &[u8]) -> Option<Kind> {
     let kinds = [
@@ -546,12 +528,6 @@ fn is_forbidden(reply: &Value) -> bool {
     has_code(reply, "NOPERM")
 }
 
-fn has_code(reply: &Value, code: &str) -> bool {
-    reply
-        .as_error()
-        .is_some_and(|it| it.starts_with(code.as_bytes()))
-}
-
 fn unsigned(reply: &Value) -> Option<u64> {
     reply.as_integer()?.try_into().ok()
 }
@@ -573,15 +549,5 @@ mod tests {
             .collect();
         assert_eq!(keys, [vec![0, 1, 2], vec![3, 4], vec![5, 6]]);
         assert_eq!(portions(Vec::new()).count(), 0);
-    }
-
-    #[test]
-    fn a_reply_of_scan() {
-        let reply = Value::Array(vec![
-            Value::Bulk(b"17".to_vec()),
-            Value::Array(vec![Value::Bulk(b"a".to_vec())]),
-        ]);
-        assert_eq!(scanned(reply), Some((b"17".to_vec(), vec![b"a".to_vec()])));
-        assert_eq!(scanned(Value::Error(b"NOPERM".to_vec())), None);
     }
 }

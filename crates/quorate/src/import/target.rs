@@ -21,7 +21,7 @@ use super::{
     tally::{EXISTS, Tally},
 };
 use crate::{
-    client::{CONNECT_TIMEOUT, ClientError, Cluster, Connection},
+    client::{CONNECT_TIMEOUT, ClientError, Cluster, Connection, Info},
     failure::Failure,
     progress::grouped,
 };
@@ -201,12 +201,12 @@ impl Target {
             let connection = self.routes.connect(shard, self.patience);
             let info =
                 connection.and_then(|it| it.call(&["INFO", "server", "stats"], REPLY_TIMEOUT));
-            let info = info.unwrap_or_else(|_| {
+            let Ok(info) = info.as_ref().map(Info::of) else {
                 self.routes.abandon(shard);
-                Value::Null
-            });
-            let count = info_field(&info, "evicted_keys").and_then(|it| it.parse::<u64>().ok());
-            counts.extend(info_field(&info, "run_id").zip(count));
+                continue;
+            };
+            let run_id = info.field("run_id").map(String::from);
+            counts.extend(run_id.zip(info.number("evicted_keys")));
         }
         counts
     }
@@ -579,14 +579,7 @@ fn receive(connection: &mut Connection) -> Result<Value, ClientError> {
 /// Returns a server's `run_id`, which changes at every start.
 pub(crate) fn run_id(connection: &mut Connection) -> Result<Option<String>, ClientError> {
     let info = connection.call(&["INFO", "server"], REPLY_TIMEOUT)?;
-    Ok(info_field(&info, "run_id"))
-}
-
-fn info_field(info: &Value, name: &str) -> Option<String> {
-    let text = String::from_utf8_lossy(info.as_bytes()?);
-    let mut lines = text.lines();
-    let found = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    found.map(|value| value.trim_end().to_owned())
+    Ok(Info::of(&info).field("run_id").map(String::from))
 }
 
 /// A reply of TIME, in milliseconds since 1970.

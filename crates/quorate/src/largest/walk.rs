@@ -7,13 +7,13 @@ use server::config::Address;
 
 use super::ranking::Key;
 use crate::{
-    client::{ClientError, Cluster},
+    client::{ClientError, Cluster, Scan, has_code},
     failure::Failure,
     login::Login,
 };
 
 /// The keys of one batch. Other clients wait for at most one batch.
-const PAGE_KEYS: &[u8] = b"250";
+pub(super) const PAGE_KEYS: u64 = 250;
 
 /// The time for one reply. It exceeds a node's default `request-timeout`.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,8 +29,6 @@ const PASSING: [&str; 5] = ["NOQUORUM", "LOADING", "TRYAGAIN", "CLUSTERDOWN", "B
 pub(super) struct Walk {
     cluster: Cluster,
     database: u8,
-    /// `None` behind the last page.
-    cursor: Option<Vec<u8>>,
     has_checked_port: bool,
 }
 
@@ -49,7 +47,6 @@ impl Walk {
         Ok(Walk {
             cluster,
             database: 0,
-            cursor: None,
             has_checked_port: false,
         })
     }
@@ -58,34 +55,30 @@ impl Walk {
     pub(super) fn begin(&mut self, database: u8) -> Result<bool, Failure> {
         if database != self.database {
             match self.ask(&[b"SELECT", database.to_string().as_bytes()])? {
-                reply if is_error(&reply, "NOPERM") => return Ok(false),
+                reply if has_code(&reply, "NOPERM") => return Ok(false),
                 reply if reply.as_error().is_some() => return Err(self.unexpected(&[reply])),
                 _ => self.cluster.login_mut().database = database.into(),
             }
         }
-        (self.database, self.cursor) = (database, Some(b"0".into()));
+        self.database = database;
         Ok(true)
     }
 
-    pub(super) fn next_page(&mut self, pattern: &[u8]) -> Result<Option<Page>, Failure> {
-        let Some(cursor) = self.cursor.take() else {
+    pub(super) fn next_page(&mut self, scan: &mut Scan) -> Result<Option<Page>, Failure> {
+        let Some(request) = scan.request() else {
             return Ok(None);
         };
-        let reply = self.ask(&[b"SCAN", &cursor, b"MATCH", pattern, b"COUNT", PAGE_KEYS])?;
-        let Some([Value::Bulk(next), Value::Array(names)]) = reply.as_slice() else {
-            return Err(self.unexpected(&[reply]));
-        };
-        self.cursor = (next != b"0").then(|| next.clone());
-        let page = self.measure(&Vec::from_iter(names.iter().filter_map(Value::as_bytes)))?;
+        let names = scan.advance(self.ask(&request)?);
+        let page = self.measure(&names.map_err(|reply| self.unexpected(&[reply]))?)?;
         if let Some(key) = page.keys.first().filter(|_| !self.has_checked_port) {
             self.check_port(&key.name)?;
         }
         Ok(Some(page))
     }
 
-    fn measure(&mut self, names: &[&[u8]]) -> Result<Page, Failure> {
+    fn measure(&mut self, names: &[Vec<u8>]) -> Result<Page, Failure> {
         let (mut requests, mut page) = (Vec::new(), Page::default());
-        for &name in names {
+        for name in names {
             // Only TTL needs the right to read the key. The others also pass with the right to write it.
             encode_request(&mut requests, &[&b"TTL"[..], name]);
             encode_request(&mut requests, &[&b"TYPE"[..], name]);
@@ -96,7 +89,7 @@ impl Walk {
             .zip(self.ask_all(&requests, 3 * names.len())?.chunks(3))
         {
             match replies {
-                [ttl, ..] if is_error(ttl, "NOPERM No permissions to access a key") => {
+                [ttl, ..] if has_code(ttl, "NOPERM No permissions to access a key") => {
                     page.forbidden_count += 1
                 }
                 // The key has gone since SCAN.
@@ -125,7 +118,7 @@ impl Walk {
         self.has_checked_port = true;
         let stem = key.split(|it| *it == b'}').next().unwrap_or_default();
         let reply = self.ask(&[b"EXISTS", &[stem, b"0"].concat(), &[stem, b"1"].concat()])?;
-        match is_error(&reply, "CROSSSLOT") {
+        match has_code(&reply, "CROSSSLOT") {
             true => Err(self.direct_port()),
             false => Ok(()),
         }
@@ -139,7 +132,7 @@ impl Walk {
 
     /// Returns the replies to a batch. It repeats the batch at the next node after a passing failure.
     fn ask_all(&mut self, requests: &[u8], count: usize) -> Result<Vec<Value>, Failure> {
-        let is_passing = |reply: &Value| PASSING.iter().any(|it| is_error(reply, it));
+        let is_passing = |reply: &Value| PASSING.iter().any(|it| has_code(reply, it));
         let mut failed_at = None;
         loop {
             let failure = match self.exchange(requests, count) {
@@ -186,10 +179,4 @@ impl Walk {
             "cannot measure all keys at {address}: {reason}{advice}"
         ))
     }
-}
-
-fn is_error(reply: &Value, start: &str) -> bool {
-    reply
-        .as_error()
-        .is_some_and(|it| it.starts_with(start.as_bytes()))
 }

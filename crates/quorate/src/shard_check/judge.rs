@@ -13,6 +13,7 @@ use replica::COMMANDS;
 use super::example::{self, Excerpt};
 use super::report::{Case, Report, Sender};
 use super::verdict::{Crossing, Verdict};
+use crate::client::Info;
 
 /// The most connections that a judge remembers. MONITOR does not show when one ends.
 const CLIENTS_MAX: usize = 50_000;
@@ -413,11 +414,10 @@ fn keep_worse(worst: &mut Option<Case>, case: Case) {
 }
 
 /// Reports the Redis replicas in a node's `INFO replication`, because MONITOR does not show them.
-pub(super) fn take_replicas(info: &[u8], report: &mut Report) {
-    let info = String::from_utf8_lossy(info);
+pub(super) fn take_replicas(info: &Info, report: &mut Report) {
     // The lines of the cluster's own members lack this field.
-    let replicas = info.lines().filter(|line| line.contains(",pending="));
-    for (host, _) in replicas.filter_map(|line| line.split_once(":ip=")?.1.split_once(',')) {
+    let replicas = info.fields().filter(|(_, it)| it.contains(",pending="));
+    for (host, _) in replicas.filter_map(|(_, it)| it.strip_prefix("ip=")?.split_once(',')) {
         let sender = Sender {
             client: host.to_owned(),
             library: None,

@@ -16,7 +16,7 @@ use super::{
     report::Report,
 };
 use crate::{
-    client::{ClientError, Connection},
+    client::{ClientError, Connection, Info},
     failure::Failure,
     login::Login,
     progress::Progress,
@@ -42,7 +42,7 @@ struct Monitor {
     connection: Connection,
     judge: Judge,
     /// The node's `INFO replication` at the start.
-    replication: resp::Value,
+    replication: Info,
 }
 
 impl<'a> Nodes<'a> {
@@ -157,7 +157,7 @@ impl Monitor {
             clients.as_bytes().unwrap_or_default(),
             value.unwrap_or_default(),
         );
-        let replication = connection.call(&["INFO", "replication"], NODE_TIMEOUT)?;
+        let replication = Info::of(&connection.call(&["INFO", "replication"], NODE_TIMEOUT)?);
         connection.set_line_bytes_max(LINE_BYTES_MAX);
         match connection.call(&["MONITOR"], NODE_TIMEOUT)?.as_error() {
             None => Ok(Monitor {
@@ -175,8 +175,7 @@ impl Monitor {
 
     /// Returns the reason if the connection ends before `stop` is set.
     fn read(mut self, report: &Mutex<Report>, stop: &AtomicBool) -> Option<String> {
-        let replication = self.replication.as_bytes().unwrap_or_default();
-        take_replicas(replication, &mut lock(report));
+        take_replicas(&self.replication, &mut lock(report));
         let gap = self.read_lines(report, stop);
         self.judge.finish(&mut lock(report));
         gap

@@ -4,6 +4,7 @@ use server::config::Address;
 
 use crate::{
     admin::{Admin, text},
+    client::Info,
     failure::Failure,
     login::Login,
 };
@@ -19,12 +20,8 @@ pub(super) fn refuse_if_split(seeds: &[Address], login: &Login) -> Result<(), Fa
             ))
         })
     };
-    let info = ask(&["INFO", "all"])?;
-    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-    let level = info
-        .lines()
-        .find_map(|it| it.strip_prefix("feature_level:"));
-    let level = level.and_then(|it| it.parse().ok());
+    let info = Info::of(&ask(&["INFO", "all"])?);
+    let level = info.field("feature_level").and_then(|it| it.parse().ok());
     if level.is_none_or(|it| !(levels::SHARDS..levels::MERGED_FEEDS).contains(&it)) {
         return Ok(());
     }

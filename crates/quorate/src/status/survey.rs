@@ -10,7 +10,7 @@ use server::{
 
 use crate::{
     admin::Members,
-    client::{ClientError, Connection, addresses_of},
+    client::{ClientError, Connection, text, topology},
     login::Login,
 };
 
@@ -41,8 +41,7 @@ fn info_of(connection: &mut Connection, timeout: Duration) -> Result<NodeInfo, C
         }
         return Err(refused(String::from_utf8_lossy(error).into_owned()));
     }
-    let text = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
-    NodeInfo::parse(&text).ok_or_else(|| refused("not a Quorate node".into()))
+    NodeInfo::parse(&text(&info)).ok_or_else(|| refused("not a Quorate node".into()))
 }
 
 fn ask_with_neighbours(
@@ -75,7 +74,7 @@ fn ask_with_neighbours(
     let nodes = connection
         .call(&["CLUSTER", "NODES"], NODE_TIMEOUT)
         .unwrap_or(Value::Null);
-    Ok((node, addresses_of(&nodes)))
+    Ok((node, topology::addresses(&topology::parse(&text(&nodes)))))
 }
 
 /// Asks the nodes of these addresses, all at once, and then those that they name. If the addresses

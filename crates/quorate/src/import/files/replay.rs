@@ -29,6 +29,7 @@ use rdb::{
 use resp::{Encoder, Protocol, ReplyLimits, ReplyParser, Value};
 
 use crate::{
+    client::Scan,
     failure::Failure,
     import::{
         indexes,
@@ -315,22 +316,14 @@ impl Replay {
         mut visit: impl FnMut(&mut Self, u32, &[u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         for database in (0..DATABASE_COUNT).map(u32::from) {
-            let mut cursor = b"0".to_vec();
-            loop {
-                let page = self.call(database, &[b"SCAN", &cursor, b"COUNT", b"1000"]);
-                let page = page.map_err(unreadable)?;
-                let Some([Value::Bulk(next), Value::Array(keys)]) = page.as_slice() else {
-                    return Err(unreadable("SCAN has no page"));
-                };
-                for key in keys.iter().filter_map(Value::as_bytes) {
-                    if self.selection.includes(database, key) {
-                        visit(self, database, key)?;
+            let mut scan = Scan::new(None, 1_000);
+            while let Some(request) = scan.request() {
+                let keys = scan.advance(self.call(database, &request).map_err(unreadable)?);
+                for key in keys.map_err(|_| unreadable("SCAN has no page"))? {
+                    if self.selection.includes(database, &key) {
+                        visit(self, database, &key)?;
                     }
                 }
-                if next == b"0" {
-                    break;
-                }
-                cursor.clone_from(next);
             }
         }
         Ok(())

@@ -17,14 +17,17 @@ use resp::Value;
 use super::{
     digest::{digest, hash},
     links,
-    sides::{Request, Sides, text},
+    sides::{Request, Sides},
 };
 use crate::{
+    client::{Scan, text},
     failure::Failure,
     import::{definitions::libraries_in, live::UNMEASURED_BYTES, target::error_text},
     progress::{Progress, grouped},
 };
 
+/// Keys that one step of SCAN looks at.
+const SCAN_COUNT: u64 = 500;
 /// The bytes of values that are read at once. This also bounds the work during a cutover.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
@@ -94,11 +97,10 @@ impl Comparison {
         let all = grouped(places.iter().map(|(_, count)| count).sum());
         let mut progress = Progress::new();
         for (place, _) in places {
-            let mut cursor = Some(b"0".to_vec());
-            while let Some(at) = cursor {
-                let page = sides.masters[place.master].ask(place.database, &[scan(&at)])?;
-                let names;
-                (cursor, names) = scanned(&page[0])?;
+            let mut scan = Scan::new(None, SCAN_COUNT);
+            while let Some(request) = scan.request() {
+                let mut page = sides.masters[place.master].ask(place.database, &[request])?;
+                let names = scan.advance(page.remove(0)).map_err(scan_failed)?;
                 comparison.add(sides, place, names)?;
                 sides.keep_alive()?;
                 let done =
@@ -107,10 +109,10 @@ impl Comparison {
             }
         }
         for database in sides.quorate.key_counts()?.into_keys() {
-            let (mut cursor, mut done) = (Some(b"0".to_vec()), 0);
-            while let Some(at) = cursor {
-                let names;
-                (cursor, names) = scanned(&sides.quorate.ask(database, &[scan(&at)])?[0])?;
+            let (mut scan, mut done) = (Scan::new(None, SCAN_COUNT), 0);
+            while let Some(request) = scan.request() {
+                let mut page = sides.quorate.ask(database, &[request])?;
+                let names = scan.advance(page.remove(0)).map_err(scan_failed)?;
                 done += names.len() as u64;
                 comparison.add_extra(sides, database, names)?;
                 progress.show(|| {
@@ -410,25 +412,9 @@ fn await_writes(sides: &mut Sides, master: usize) -> Result<(), Failure> {
     }
 }
 
-fn scan(cursor: &[u8]) -> Request<'_> {
-    vec![b"SCAN", cursor, b"COUNT", b"500"]
-}
-
-/// The next cursor, unless the scan has ended, and the keys of a page.
-type Page = (Option<Vec<u8>>, Vec<Vec<u8>>);
-
-fn scanned(reply: &Value) -> Result<Page, Failure> {
-    let Some([Value::Bulk(cursor), Value::Array(names)]) = reply.as_slice() else {
-        return Err(Failure::running(format!(
-            "cannot compare, SCAN failed: {}",
-            error_text(reply)
-        )));
-    };
-    let names = names.iter().filter_map(Value::as_bytes).map(Vec::from);
-    Ok((
-        Some(cursor.clone()).filter(|it| it != b"0"),
-        names.collect(),
-    ))
+fn scan_failed(reply: Value) -> Failure {
+    let reason = error_text(&reply);
+    Failure::running(format!("cannot compare, SCAN failed: {reason}"))
 }
 
 fn horizon_ms() -> u64 {

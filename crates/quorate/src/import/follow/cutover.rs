@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use super::{
     compare::Comparison,
     links,
-    sides::{Master, Sides, text},
+    sides::{Master, Sides},
 };
-use crate::{failure::Failure, import::live::Masters, login::Login};
+use crate::{client::text, failure::Failure, import::live::Masters, login::Login};
 
 const REPLICAS: &str = "min-replicas-to-write";
 /// Redis ignores [`REPLICAS`] while this setting is 0.
@@ -25,10 +25,7 @@ const LAST_WRITES_TIME: Duration = Duration::from_secs(10);
 /// Fails if a cutover could not work, before the long copy begins.
 pub(super) fn check(sides: &mut Sides) -> Result<(), Failure> {
     for master in &mut sides.masters {
-        let is_master = master
-            .info("replication")?
-            .get("role")
-            .is_some_and(|it| it == "master");
+        let is_master = master.info("replication")?.field("role") == Some("master");
         let reason = match (setting(master, REPLICAS)?, setting(master, LAG)?.as_deref()) {
             _ if !is_master => "it is a replica; name its master with --from",
             (_, Some("0")) => "its min-replicas-max-lag is 0; set that to 10",
@@ -104,11 +101,7 @@ fn drain(
     masters.check_followed()?;
     // After a failover, another server would take the writes.
     for master in &mut sides.masters {
-        if master
-            .info("replication")?
-            .get("role")
-            .is_none_or(|it| it != "master")
-        {
+        if master.info("replication")?.field("role") != Some("master") {
             let address = master.address();
             return Err(Failure::running(format!(
                 "{address} is no longer a master, so there was no cutover; repeat the import from its master"

@@ -7,8 +7,9 @@ use std::{
 
 use resp::Value;
 
-use super::sides::{Master, Quorate, Sides, text};
+use super::sides::{Master, Quorate, Sides};
 use crate::{
+    client::text,
     failure::Failure,
     progress::{Progress, bytes_text, grouped},
 };
@@ -142,11 +143,9 @@ impl Breaks {
 
 pub(super) fn positions(masters: &mut [Master]) -> Result<Vec<Position>, Failure> {
     let position = |master: &mut Master| {
-        let (mut info, address) = (master.info("replication")?, master.address().to_string());
-        let offset = info
-            .get("master_repl_offset")
-            .and_then(|it| it.parse().ok());
-        match info.remove("master_replid").zip(offset) {
+        let (info, address) = (master.info("replication")?, master.address().to_string());
+        let offset = info.number("master_repl_offset");
+        match info.field("master_replid").map(String::from).zip(offset) {
             Some((id, offset)) => Ok(Position {
                 address,
                 id,

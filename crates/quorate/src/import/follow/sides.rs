@@ -10,7 +10,7 @@ use server::config::Address;
 use shards::SlotSet;
 
 use crate::{
-    client::{ClientError, Cluster, Connection},
+    client::{ClientError, Cluster, Connection, Info, text},
     failure::Failure,
     import::target::error_text,
     login::Login,
@@ -90,29 +90,22 @@ impl Master {
     }
 
     /// Returns the fields of a section of INFO.
-    pub(super) fn info(&mut self, section: &str) -> Result<BTreeMap<String, String>, Failure> {
-        let text = text(&self.call(&["INFO", section])?);
-        let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Ok(fields
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect())
+    pub(super) fn info(&mut self, section: &str) -> Result<Info, Failure> {
+        Ok(Info::of(&self.call(&["INFO", section])?))
     }
 
     /// Returns the number of keys in each database that has any.
     pub(super) fn key_counts(&mut self) -> Result<BTreeMap<u8, u64>, Failure> {
-        let count = |line: &str| {
-            let (name, value) = line.split_once(':')?;
-            let keys = value.strip_prefix("keys=")?.split(',').next()?;
-            Some((name.strip_prefix("db")?.parse().ok()?, keys.parse().ok()?))
-        };
-        let info = text(&self.ask(0, &[vec![b"INFO", b"keyspace"]])?[0]);
-        let mut counts = BTreeMap::from_iter(info.lines().filter_map(count));
+        let info = self.ask(0, &[vec![b"INFO", b"keyspace"]])?.remove(0);
+        let listed = Info::of(&info).keyspace("keys").into_iter();
+        let listed = listed.filter_map(|(number, count)| Some((number.try_into().ok()?, count)));
+        let mut counts = BTreeMap::from_iter(listed);
         // A hosted service may omit databases from INFO, or refuse that section.
         for database in 0..kv::DATABASE_COUNT {
             match self.ask(database, &[vec![b"DBSIZE"]])?.remove(0) {
                 Value::Integer(..=0) => {}
                 Value::Integer(count) => _ = counts.insert(database, count.unsigned_abs()),
-                _ if database > 0 || info.contains("# Keyspace") => break,
+                _ if database > 0 || text(&info).contains("# Keyspace") => break,
                 reply => _ = accepted(reply, self.address(), "DBSIZE")?,
             }
         }
@@ -241,8 +234,4 @@ fn accepted(reply: Value, address: &Address, command: &str) -> Result<Value, Fai
         ))),
         None => Ok(reply),
     }
-}
-
-pub(super) fn text(value: &Value) -> String {
-    String::from_utf8_lossy(value.as_bytes().unwrap_or_default()).into_owned()
 }

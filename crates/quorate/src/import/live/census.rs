@@ -14,9 +14,9 @@ use std::{
 
 use kv::DATABASE_COUNT;
 
-use super::{PROBE_COUNT, Source, is_forbidden, probes, server::Activity};
+use super::{PROBE_COUNT, SCAN_COUNT, Source, is_forbidden, probes};
 use crate::{
-    client::ClientError,
+    client::{ClientError, Info, Scan},
     failure::Failure,
     import::{tally::Tally, target::error_text},
     progress::grouped,
@@ -109,7 +109,7 @@ impl Source {
     pub(super) fn check_count(
         &mut self,
         database: u32,
-        (before, start): (Option<u64>, &Activity),
+        (before, start): (Option<u64>, &Info),
         listing: Listing,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
@@ -205,14 +205,13 @@ impl Source {
 
     /// Scans the names in the selected database, until it has `enough` of them.
     fn list(&mut self, database: u32, enough: u64) -> Result<Listing, Failure> {
-        let (mut listing, mut cursor) = (Listing::default(), b"0".to_vec());
-        loop {
-            let (next, keys) = self.insist(database, |source| source.scan(&cursor))?;
+        let (mut listing, mut scan) = (Listing::default(), Scan::new(None, SCAN_COUNT));
+        while let Some(keys) = self.insist(database, |source| source.scan(&mut scan))? {
             listing.add(&keys);
-            if next == b"0" || listing.count >= enough {
-                return Ok(listing);
+            if listing.count >= enough {
+                break;
             }
-            cursor = next;
         }
+        Ok(listing)
     }
 }

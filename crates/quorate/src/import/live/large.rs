@@ -5,6 +5,7 @@ use resp::Value;
 
 use super::{CHANGED_TYPE, Found, GONE, NO_KEY, Source, length_command, reason_to_skip, unsigned};
 use crate::{
+    client::Scan,
     failure::Failure,
     import::{target::Target, upload::Upload},
 };
@@ -101,24 +102,15 @@ impl Source {
             Kind::SortedSet => "ZSCAN",
             _ => "HSCAN",
         };
-        let count = count.to_string();
-        let mut cursor = b"0".to_vec();
-        loop {
-            let reply = self.ask(
-                database,
-                &[page.as_bytes(), key, &cursor, b"COUNT", count.as_bytes()],
-            )?;
-            if reply.as_error().is_some() {
-                return Err(Stopped::Refused(page, reply));
-            }
-            let malformed = Stopped::Changed("the source gives no page of its elements");
-            let (next, elements) = super::scanned(reply).ok_or(malformed)?;
-            self.hand_on(database, key, kind, &elements, upload)?;
-            cursor = next;
-            if cursor == b"0" {
-                return Ok(());
+        let mut scan = Scan::new(None, count);
+        while let Some(request) = scan.request_with(&[page.as_bytes(), key]) {
+            match scan.advance(self.ask(database, &request)?) {
+                Ok(elements) => self.hand_on(database, key, kind, &elements, upload)?,
+                Err(reply @ Value::Error(_)) => return Err(Stopped::Refused(page, reply)),
+                Err(_) => return Err(Stopped::Changed("the source gives no page of its elements")),
             }
         }
+        Ok(())
     }
 
     fn read_list(

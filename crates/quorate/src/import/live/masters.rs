@@ -2,12 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use replica::report::Value as _;
 use server::config::Address;
 use shards::{SLOT_COUNT, SlotRange, SlotSet};
 
-use super::{PROBE_COUNT, Source, has_code, probes};
-use crate::{client::Connection, failure::Failure, import::origin::Origin};
+use super::{PROBE_COUNT, Source, probes};
+use crate::{
+    client::{Connection, has_code, topology},
+    failure::Failure,
+    import::origin::Origin,
+};
 
 /// A master, as CLUSTER NODES shows it.
 #[derive(Debug, PartialEq, Eq)]
@@ -166,37 +169,24 @@ impl Source {
     /// Returns true if slots are on their way to or from this master: only it tells.
     fn moves_slots(&mut self) -> Result<bool, Failure> {
         let nodes = self.text(&["CLUSTER", "NODES"])?;
-        let mut words = nodes.split_whitespace();
-        Ok(words.any(|word| word.starts_with('[') && word.contains('-')))
+        Ok(topology::parse(&nodes).iter().any(|it| it.moves_slots))
     }
 }
 
-/// The masters with slots in a reply of CLUSTER NODES, whose lines are `id host:port@peer-port[,name] flags master
-/// ping-sent pong-received epoch link slots...`. With `prefers_names`, a name replaces the host.
+/// The masters with slots in a reply of CLUSTER NODES. With `prefers_names`, a name replaces the host.
 fn masters(nodes: &str, prefers_names: bool) -> Map {
-    let lines = nodes.lines().filter_map(|line| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let (id, address, flags) = (words.first()?, words.get(1)?, words.get(2)?);
-        let ranges = words.get(8..)?.iter().copied();
-        let slots = SlotSet::from_iter(ranges.filter_map(SlotRange::parse));
-        let has = |flag| flags.split(',').any(|it| it == flag);
-        if !has("master") || slots.is_empty() {
-            return None;
-        }
-        let name = address
-            .split(',')
-            .nth(1)
-            .filter(|it| prefers_names && !it.is_empty());
-        let address = address.split(['@', ',']).next()?.parse::<Address>().ok();
-        let address = address.map(|it| Address::new(name.unwrap_or(&it.host), it.port));
+    let mut nodes = topology::parse(nodes);
+    nodes.retain(|it| it.is_master && !it.slots.is_empty());
+    Map::from_iter(nodes.into_iter().map(|node| {
+        let name = node.host_name.as_ref().filter(|_| prefers_names);
+        let named = |it: Address| Address::new(name.unwrap_or(&it.host), it.port);
         let master = Master {
-            is_gone: !has("myself") && (has("fail") || address.is_none()),
-            address: address.filter(|_| !has("myself")),
-            slots,
+            is_gone: !node.is_myself && (node.has_failed || node.address.is_none()),
+            address: node.address.filter(|_| !node.is_myself).map(named),
+            slots: node.slots,
         };
-        Some((id.to_string(), master))
-    });
-    lines.collect()
+        (node.id, master)
+    }))
 }
 
 fn first_missing_slot(map: &Map) -> Option<u16> {

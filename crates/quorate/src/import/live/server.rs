@@ -8,16 +8,13 @@ use resp::Value;
 
 use super::{Source, is_forbidden};
 use crate::{
+    client::{Info, text},
     failure::Failure,
     import::{
         definitions::libraries_in, indexes, tally::Tally, target::error_text, valkey_bloom::Filters,
     },
     progress::grouped,
 };
-
-/// The fields of a source's INFO at one moment.
-#[derive(Debug, Default)]
-pub(crate) struct Activity(BTreeMap<String, String>);
 
 impl Source {
     /// Returns the sources of the function libraries. Libraries that cannot be read are counted.
@@ -164,7 +161,7 @@ impl Source {
     }
 
     /// Reads the counters of the whole server. `database` is the selected one, and stays so.
-    pub(crate) fn activity(&mut self, database: u32) -> Result<Activity, Failure> {
+    pub(crate) fn activity(&mut self, database: u32) -> Result<Info, Failure> {
         self.info_in(
             database,
             &["server", "persistence", "stats", "commandstats"],
@@ -174,12 +171,12 @@ impl Source {
     /// Tells the tally if the source has changed since `before`.
     pub(crate) fn report_writes(
         &mut self,
-        before: &Activity,
+        before: &Info,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
         let now = self.activity(0)?;
         let address = &self.origin.address;
-        if now.0.get("run_id") != before.0.get("run_id") {
+        if now.field("run_id") != before.field("run_id") {
             tally.note_writes(format!("{address} restarted during the import"));
             return Ok(());
         }
@@ -204,23 +201,17 @@ impl Source {
     }
 
     /// Returns the fields of these sections. A refused section has none.
-    pub(super) fn info(&mut self, sections: &[&str]) -> Result<Activity, Failure> {
+    pub(super) fn info(&mut self, sections: &[&str]) -> Result<Info, Failure> {
         self.info_in(0, sections)
     }
 
     /// Like [`Source::info`], but selects `database` again if the connection breaks.
-    pub(super) fn info_in(
-        &mut self,
-        database: u32,
-        sections: &[&str],
-    ) -> Result<Activity, Failure> {
-        let mut activity = Activity::default();
+    pub(super) fn info_in(&mut self, database: u32, sections: &[&str]) -> Result<Info, Failure> {
+        let mut activity = Info::default();
         // Redis before 7.0 takes only one section at a time.
         for section in sections {
             let reply = self.ask(database, &[b"INFO", section.as_bytes()])?;
-            activity.add(&String::from_utf8_lossy(
-                reply.as_bytes().unwrap_or_default(),
-            ));
+            activity.add(&text(&reply));
         }
         Ok(activity)
     }
@@ -232,19 +223,13 @@ impl Source {
     }
 }
 
-impl Activity {
-    fn add(&mut self, info: &str) {
-        let fields = info.lines().filter_map(|line| line.split_once(':'));
-        let fields = fields.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        self.0.extend(fields);
-    }
-
+impl Info {
     /// Counts the changes. A save resets Redis's own count, and then the calls of write commands
     /// stand in for it. These include calls that changed nothing. Neither counts expired keys.
-    pub(super) fn writes_since(&self, before: &Activity) -> Option<u64> {
+    pub(super) fn writes_since(&self, before: &Info) -> Option<u64> {
         let saves = ["rdb_saves", "rdb_last_save_time", "rdb_bgsave_in_progress"];
-        let has_saved = saves.iter().any(|it| self.0.get(*it) != before.0.get(*it));
-        let changes = |activity: &Activity| activity.number("rdb_changes_since_last_save");
+        let has_saved = saves.iter().any(|it| self.field(it) != before.field(it));
+        let changes = |activity: &Info| activity.number("rdb_changes_since_last_save");
         let counted = changes(self).zip(changes(before)).filter(|_| !has_saved);
         counted
             .and_then(|(now, before)| now.checked_sub(before))
@@ -253,7 +238,7 @@ impl Activity {
 
     /// Sums lines such as `cmdstat_set:calls=12,usec=40`. Commands of modules count as writes.
     fn write_calls(&self) -> Option<u64> {
-        let lines = self.0.iter().filter_map(|(name, fields)| {
+        let lines = self.fields().filter_map(|(name, fields)| {
             let name = name.strip_prefix("cmdstat_")?;
             let calls = fields.strip_prefix("calls=")?.split(',').next()?;
             let is_write = match replica::COMMANDS.lookup_full_name(name.as_bytes()) {
@@ -267,42 +252,14 @@ impl Activity {
         });
         lines.reduce(u64::saturating_add)
     }
-
-    /// Returns one figure of each database, from lines such as `db0:keys=12,expires=0`.
-    pub(super) fn keyspace(&self, figure: &str) -> BTreeMap<u32, u64> {
-        let lines = self.0.iter().filter_map(|(name, figures)| {
-            let mut figures = figures.split(',').filter_map(|it| it.split_once('='));
-            let (_, count) = figures.find(|it| it.0 == figure)?;
-            Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
-        });
-        lines.collect()
-    }
-
-    /// Returns the first two numbers of a version.
-    pub(super) fn release(&self, name: &str) -> Option<(u32, u32)> {
-        let mut numbers = self.field(name)?.split('.').map(|it| it.parse().ok());
-        numbers.next()?.zip(numbers.next()?)
-    }
-
-    pub(super) fn is_of_quorate(&self) -> bool {
-        self.0.contains_key("quorate_version")
-    }
-
-    pub(super) fn field(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
-    }
-
-    fn number(&self, name: &str) -> Option<u64> {
-        self.0.get(name)?.parse().ok()
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn activity(changes: u64, saves: u64, sets: u64, gets: u64) -> Activity {
-        let mut activity = Activity::default();
+    fn activity(changes: u64, saves: u64, sets: u64, gets: u64) -> Info {
+        let mut activity = Info::default();
         activity.add(&format!(
             "rdb_changes_since_last_save:{changes}\r\nrdb_saves:{saves}\r\n\
              cmdstat_set:calls={sets},usec=1\r\ncmdstat_get:calls={gets},usec=1\r\n"
@@ -312,7 +269,7 @@ mod tests {
 
     #[test]
     fn the_keyspace_names_the_databases() {
-        let mut info = Activity::default();
+        let mut info = Info::default();
         info.add("# Keyspace\r\ndb0:keys=12,expires=0\r\ndb9:keys=2,expires=1,subexpiry=0\r\n");
         assert_eq!(info.keyspace("keys"), BTreeMap::from([(0, 12), (9, 2)]));
         assert_eq!(info.keyspace("expires"), BTreeMap::from([(0, 0), (9, 1)]));
@@ -325,6 +282,6 @@ mod tests {
         assert_eq!(activity(8, 1, 12, 9).writes_since(&before), Some(3));
         assert_eq!(activity(5, 2, 17, 9).writes_since(&before), Some(7));
         assert_eq!(activity(0, 2, 10, 9).writes_since(&before), Some(0));
-        assert_eq!(Activity::default().writes_since(&before), None);
+        assert_eq!(Info::default().writes_since(&before), None);
     }
 }
