@@ -1,4 +1,4 @@
-//! Passes a *notice* to the owner of its slot, exactly once.
+//! Passes a *notice* to the owner of its slot, exactly once. It is unrelated to `group::Notice`, a message between nodes.
 //!
 //! A popped element can return after its slot has departed. The shard keeps it, and posts it to the owner
 //! under a number. The receiver's log takes it or refuses it for good. After a refusal, the sender
