@@ -32,6 +32,10 @@ const FILE_BYTES: usize = 36;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
+/// After this many samples without an entry, the sampler slows down, unless a suspect entry lies ahead.
+const IDLE_SAMPLES: u64 = 100;
+const IDLE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The number of deaths in one entry from which the node reports it. One may be a coincidence.
 const DEATHS_REPORTED: u64 = 2;
 
@@ -164,6 +168,7 @@ impl Shared {
 
     fn sample_until_dropped(&self) {
         let (mut seen, mut written) = (None, self.at_start);
+        let (mut applied, mut idle_count) = (self.position.applied(), 0);
         while !self.is_aborting.load(Ordering::SeqCst) {
             let is_last = self.is_dropped.load(Ordering::SeqCst);
             let now = self.position.applying();
@@ -176,7 +181,13 @@ impl Shared {
             if is_last {
                 return;
             }
-            thread::park_timeout(SAMPLE_INTERVAL);
+            let before = std::mem::replace(&mut applied, self.position.applied());
+            let is_idle = now.is_none() && applied == before && applied.0 >= self.at_start.suspect;
+            idle_count = if is_idle { idle_count + 1 } else { 0 };
+            thread::park_timeout(match idle_count < IDLE_SAMPLES {
+                true => SAMPLE_INTERVAL,
+                false => IDLE_INTERVAL,
+            });
         }
     }
 

@@ -62,6 +62,7 @@ use tracing::{error, info, warn};
 use wal::{Wal, WalError};
 
 pub(crate) use self::metrics::DiskMetrics;
+pub(crate) use self::spare::scrub_period;
 pub(crate) use crate::disk::guarded::GuardedVfs;
 use crate::disk::writer::Writer;
 

@@ -14,9 +14,11 @@ use super::DiskMetrics;
 /// Bytes per scrub step, which take the disk well under a millisecond.
 const SCRUB_PIECE_BYTES: u64 = 128 << 10;
 
-/// The shortest interval between the starts of two scrub passes, so that a small log is not read
-/// constantly.
-const SCRUB_PASS_PERIOD: Duration = Duration::from_secs(1);
+/// Returns the least time between the starts of two scrub passes over files that have not changed for `age`.
+/// So a small file is not read constantly, and an idle node comes to rest.
+pub(crate) fn scrub_period(age: Duration) -> Duration {
+    (age / 8).clamp(Duration::from_secs(1), Duration::from_secs(3_600))
+}
 
 /// Bytes that a busy thread frees per byte written. Deletion must outpace writing.
 const FREED_PER_WRITTEN: i64 = 2;
@@ -47,8 +49,13 @@ pub(super) struct SpareTime {
 #[derive(Debug)]
 struct Scrub {
     bytes_per_second: u64,
-    due: Instant,
+    /// The time from which the rate allows the next step.
+    paced: Instant,
+    /// The start of the current pass, or of the last one between two passes.
     pass_began: Instant,
+    is_between_passes: bool,
+    /// The time of the first step after the last write.
+    unchanged_since: Option<Instant>,
 }
 
 /// The result of a step.
@@ -64,8 +71,10 @@ impl SpareTime {
     pub(super) fn new(scrub_bytes_per_second: u64, now: Instant) -> SpareTime {
         let scrub = (scrub_bytes_per_second > 0).then_some(Scrub {
             bytes_per_second: scrub_bytes_per_second,
-            due: now,
+            paced: now,
             pass_began: now,
+            is_between_passes: false,
+            unchanged_since: None,
         });
         SpareTime {
             should_prepare: true,
@@ -83,6 +92,9 @@ impl SpareTime {
     /// Accounts for written bytes.
     pub(super) fn written(&mut self, bytes: u64) {
         (self.should_prepare, self.written_bytes) = (true, bytes);
+        if let Some(scrub) = &mut self.scrub {
+            scrub.unchanged_since = None;
+        }
         if self.should_remove {
             self.owed_bytes += FREED_PER_WRITTEN * bytes.cast_signed();
         }
@@ -105,7 +117,7 @@ impl SpareTime {
             return Some(Duration::ZERO);
         }
         let scrub = self.scrub.as_ref()?;
-        Some(scrub.due.saturating_duration_since(now))
+        Some(scrub.due().saturating_duration_since(now))
     }
 
     /// Returns true if deletion or scrubbing is overdue.
@@ -124,7 +136,7 @@ impl SpareTime {
 
     fn is_scrub_late(&self, now: Instant) -> bool {
         let scrub = self.scrub.as_ref();
-        scrub.is_some_and(|scrub| now >= scrub.due + SCRUB_LATE)
+        scrub.is_some_and(|scrub| now >= scrub.due() + SCRUB_LATE)
     }
 
     /// Does one step while the thread is idle.
@@ -171,7 +183,7 @@ impl SpareTime {
         metrics: &DiskMetrics,
         now: Instant,
     ) -> Result<(), WalError> {
-        match self.scrub.as_mut().filter(|scrub| now >= scrub.due) {
+        match self.scrub.as_mut().filter(|scrub| now >= scrub.due()) {
             Some(scrub) => scrub.step(wal, metrics, now),
             None => Ok(()),
         }
@@ -209,22 +221,35 @@ impl SpareTime {
 }
 
 impl Scrub {
+    fn due(&self) -> Instant {
+        let age = self
+            .pass_began
+            .saturating_duration_since(self.unchanged_since.unwrap_or(self.pass_began));
+        match self.is_between_passes {
+            true => self.paced.max(self.pass_began + scrub_period(age)),
+            false => self.paced,
+        }
+    }
+
     fn step(&mut self, wal: &mut Wal, metrics: &DiskMetrics, now: Instant) -> Result<(), WalError> {
+        self.unchanged_since.get_or_insert(now);
+        if std::mem::take(&mut self.is_between_passes) {
+            self.pass_began = now;
+        }
         let step = match wal.scrub_next(SCRUB_PIECE_BYTES) {
             Ok(step) => step,
             Err(error) => return wal.begin_repair(error),
         };
         metrics.count_scrubbed(step.bytes);
         let nanos = u128::from(step.bytes) * 1_000_000_000 / u128::from(self.bytes_per_second);
-        self.due = now + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
+        self.paced = now + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
         if step.is_pass_complete {
             let took = now.saturating_duration_since(self.pass_began);
             debug!(
                 took_ms = took.as_millis() as u64,
                 "the log was read again: it is intact"
             );
-            self.due = self.due.max(self.pass_began + SCRUB_PASS_PERIOD);
-            self.pass_began = self.due;
+            self.is_between_passes = true;
         }
         Ok(())
     }
@@ -303,11 +328,27 @@ mod tests {
         let mut now = begun;
         let mut passes = 0;
         while now < begun + MINUTE {
+            spare.written(1);
             idle(&mut spare, &mut wal, &metrics, now);
             now += spare.wait(now).expect("it goes on");
             passes += 1;
         }
         assert!((59..=61).contains(&passes), "{passes} passes in a minute");
+    }
+
+    #[test]
+    fn an_idle_log_is_read_hourly_until_the_next_write() {
+        let (_disk, mut wal) = log(1);
+        let (metrics, mut now) = (DiskMetrics::new(), Instant::now());
+        let mut spare = SpareTime::new(1 << 30, now);
+        for _ in 0..100 {
+            now += spare.wait(now).expect("it goes on");
+            idle(&mut spare, &mut wal, &metrics, now);
+        }
+        assert_eq!(spare.wait(now), Some(60 * MINUTE));
+        spare.written(1);
+        idle(&mut spare, &mut wal, &metrics, now);
+        assert_eq!(spare.wait(now), Some(Duration::from_secs(1)));
     }
 
     #[test]

@@ -12,10 +12,7 @@ use snapshot::{Directory, Reader, SnapshotError};
 use tracing::{error, warn};
 
 use super::pace::Pace;
-
-/// The shortest interval between the starts of two passes, so that a small file is not read
-/// constantly.
-const PASS_PERIOD: Duration = Duration::from_secs(1);
+use crate::disk::scrub_period;
 
 /// The interval at which a node that has lost its snapshot requests a new one.
 const LOST_PERIOD: Duration = Duration::from_secs(60);
@@ -32,6 +29,8 @@ pub(super) struct Scrub {
     /// The time of the next step.
     due: Instant,
     pass_began: Instant,
+    /// The time since which the files have been the same, and intact.
+    unchanged_since: Option<Instant>,
     /// The file that the previous pass could not read.
     unread: Option<PathBuf>,
     /// The time of the last report that the snapshot is lost, until there is a new one.
@@ -60,6 +59,7 @@ impl Scrub {
             left: Vec::new(),
             due: now,
             pass_began: now,
+            unchanged_since: None,
             unread: None,
             lost: None,
         }
@@ -82,6 +82,8 @@ impl Scrub {
     pub(super) fn forget(&mut self) {
         self.reader = None;
         self.left.clear();
+        self.unchanged_since = None;
+        self.due = self.due.min(self.pass_began + scrub_period(Duration::ZERO));
     }
 
     /// Verifies the next block, and logs any problem.
@@ -132,7 +134,8 @@ impl Scrub {
     }
 
     fn begin_pass(&mut self, now: Instant) -> Result<Scrubbed, FileFailure> {
-        self.due = self.pass_began + PASS_PERIOD;
+        let since = *self.unchanged_since.get_or_insert(now);
+        self.due = self.pass_began + scrub_period(self.pass_began.saturating_duration_since(since));
         if self.due > now {
             return Ok(Scrubbed::default());
         }
@@ -145,7 +148,7 @@ impl Scrub {
             self.lost = None;
             return Ok(Scrubbed::default());
         }
-        self.due = now + PASS_PERIOD;
+        (self.due, self.unchanged_since) = (now + scrub_period(Duration::ZERO), None);
         // The last attempt to write one may have failed, for example on a full disk.
         let is_lost = self.lost.is_some_and(|lost| now >= lost + LOST_PERIOD);
         if is_lost {
@@ -158,6 +161,7 @@ impl Scrub {
     }
 
     fn judge(&mut self, path: PathBuf, error: &SnapshotError) -> Scrubbed {
+        self.unchanged_since = None;
         if error.is_damage() {
             return self.set_aside(path, error);
         }

@@ -507,7 +507,7 @@ fn a_start_does_not_pass_over_a_snapshot_that_cannot_be_read_now() {
 /// Runs up to `count` scrub steps, and returns the first that finds a problem.
 fn found_within(scrub: &mut Scrub, now: &mut Instant, count: usize) -> Option<Scrubbed> {
     (0..count).find_map(|_| {
-        *now += Duration::from_secs(2);
+        *now += scrub.wait(*now)?.max(Duration::from_secs(2));
         let step = scrub.step(*now);
         (step.is_damage || step.is_lost).then_some(step)
     })
@@ -542,6 +542,21 @@ fn a_snapshot_that_rots_while_the_node_runs_is_set_aside_and_one_that_cannot_be_
     assert!(again.is_lost && !again.is_damage);
     write_file(&directory);
     assert_eq!(found_within(&mut scrub, &mut now, 100), None, "it is back");
+}
+
+#[test]
+fn an_old_snapshot_is_read_hourly_and_a_new_one_at_once() {
+    let directory = directory();
+    write_file(&directory);
+    let mut now = Instant::now();
+    let mut scrub = Scrub::new(directory, 1 << 20, now);
+    let rests = (0..10_000).any(|_| {
+        assert_eq!(found_within(&mut scrub, &mut now, 1), None);
+        scrub.wait(now) > Some(Duration::from_secs(3_400))
+    });
+    assert!(rests && scrub.wait(now) <= Some(Duration::from_secs(3_600)));
+    scrub.forget();
+    assert_eq!(scrub.wait(now), Some(Duration::ZERO));
 }
 
 #[test]
