@@ -641,3 +641,23 @@ fn what_changes_no_key_is_no_change_since_the_last_snapshot() {
         assert_eq!(counted, changes, "after {request:?}");
     }
 }
+
+#[test]
+fn voters_write_their_snapshots_one_after_the_other() {
+    let mut world = World::ready_with(3, |config| {
+        config.snapshot_log_bytes_min = 100_000;
+        config.snapshot_log_bytes_max = 100_000;
+    });
+    world.run_ms(1_000);
+    (world.nodes.iter_mut()).for_each(|node| node.snapshots_stalled = true);
+    let client = world.client(1);
+    world.call(client, &["SET", "key", &"x".repeat(110_000)]);
+    for _ in 0..3 {
+        world.run_ms(2_000);
+        let mut writers = world.nodes.iter_mut().filter(|it| it.writing.is_some());
+        writers.next().expect("one writes").snapshots_stalled = false;
+        assert!(writers.next().is_none(), "two write at once");
+    }
+    world.settle();
+    assert!(world.nodes.iter().all(|node| node.snapshots_taken == 1));
+}
