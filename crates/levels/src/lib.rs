@@ -268,3 +268,7 @@ pub const LOGINS: u32 = 8;
 /// Voters tell each other that they write a snapshot, and take turns.
 #[doc(hidden)]
 pub const SNAPSHOT_TURNS: u32 = 8;
+
+/// A small PFADD runs without a budget, and so without a copy of its HyperLogLog.
+#[doc(hidden)]
+pub const SKETCH_BOUND: u32 = 8;

@@ -262,3 +262,38 @@ fn each_run_of_a_script_sees_a_later_time() {
     replica.store.set_feature_level(4);
     assert_eq!(eval(&mut replica, source), ":1000001000|");
 }
+
+#[test]
+fn a_small_pfadd_does_not_copy_its_hyperloglog() {
+    let mut replica = replica("command-steps-max 100000");
+    for line in ["PFADD h a", "PFDEBUG TODENSE h", "PFADD h b"] {
+        replica.run(line);
+    }
+    let meter = Meter::start();
+    assert_eq!(replica.run("PFADD h c"), ":1|");
+    assert!(meter.peak_bytes() < 12_000, "{}", meter.peak_bytes());
+}
+
+#[test]
+fn a_pfadd_stays_within_its_steps_on_the_longest_sparse_hyperloglogs() {
+    // Each byte is a run of one empty register, and the last two bytes cover the rest.
+    for run_count in [2_900_u16, 16_000] {
+        let rest = (0x4000 + 16_383 - run_count).to_be_bytes();
+        let sketch = [
+            b"HYLL\x01",
+            &vec![0; 11 + usize::from(run_count)][..],
+            &rest,
+        ]
+        .concat();
+        let mut replica = replica("command-steps-max 50000");
+        let is_stopped = [1, 6, 1_000].map(|count| {
+            replica.run_args(&[b"SET", b"h", &sketch]);
+            let before = replica.store.applied_steps();
+            let reply = replica.run(&format!("PFADD h{}", " a".repeat(count)));
+            let is_within = reply == ":1|" && replica.store.applied_steps() - before <= 50_000;
+            assert!(is_within || reply.ends_with(NO_EFFECT), "{reply}");
+            !is_within
+        });
+        assert_eq!(is_stopped, [false, false, true]);
+    }
+}

@@ -21,6 +21,9 @@ const ARGUMENT_BYTES: u64 = 128;
 /// A command stores at most this multiple of a value that it reads. Pending entries need the most.
 const VALUE_BYTES_FACTOR: u64 = 8;
 
+/// More than a dense HyperLogLog has, and more steps than its making takes.
+const SKETCH_BYTES: u64 = 16 << 10;
+
 /// An upper bound on the work of a command or transaction.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Estimate {
@@ -47,6 +50,7 @@ impl Estimate {
     pub(crate) fn of(state: &State, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
         match spec.bound {
             Bound::Arguments if !compares_digest(spec, args) => Estimate::of_arguments(args),
+            Bound::Unknown if spec.name == "pfadd" => Estimate::of_sketch(state, database, args),
             _ => Estimate::by_bound(spec, args, || {
                 Estimate::of_values(state, spec, database, args)
             }),
@@ -126,6 +130,23 @@ impl Estimate {
             has_write: true,
             argument_count: count,
         }
+    }
+
+    /// Estimates a PFADD. Its row cannot declare the bound, because older levels replay without one.
+    #[inline(never)]
+    fn of_sketch(state: &State, database: u8, args: &[&[u8]]) -> Estimate {
+        let entry = args
+            .get(1)
+            .and_then(|key| state.database(database).raw(key));
+        let is_long = entry.is_some_and(|it| it.value.data_bytes() as u64 > SKETCH_BYTES);
+        if is_long || state.feature_level() < levels::SKETCH_BOUND {
+            return Estimate::UNKNOWN;
+        }
+        let mut estimate = Estimate::of_arguments(args);
+        // Each element may search a sparse sketch twice, at 16 bytes a step.
+        estimate.steps += SKETCH_BYTES + estimate.argument_count * SKETCH_BYTES / 4;
+        estimate.bytes += 2 * SKETCH_BYTES;
+        estimate
     }
 
     fn of_values(state: &State, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
