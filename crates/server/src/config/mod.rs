@@ -16,6 +16,3 @@ pub use management::config::{
     AllowedNames, PeerTlsMode, Spilling, TlsMode, TlsProtocols, UserField,
 };
 pub(crate) use management::config::{cluster_id, reload, user_files};
-
-// The settings now read the host name themselves. Remove this line together with that function.
-const _: fn() -> String = crate::os::host::name;

@@ -31,9 +31,3 @@ pub(crate) fn os_name() -> String {
     let [name, release] = [system.sysname(), system.release()].map(|it| it.to_string_lossy());
     format!("{name} {release} {}", std::env::consts::ARCH)
 }
-
-/// Returns the host name of this machine.
-pub(crate) fn name() -> String {
-    let system = rustix::system::uname();
-    system.nodename().to_string_lossy().into_owned()
-}
