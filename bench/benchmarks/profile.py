@@ -114,7 +114,8 @@ def main():
     machine.install(["perf"])
     if shutil.which("inferno-flamegraph") is None:
         raise Trouble("inferno-flamegraph not found: cargo install inferno")
-    Quorate.program, generator = machine.build(with_etcd=False)
+    # Only this build has line tables.
+    Quorate.program, generator = machine.build(with_etcd=False, profile="dist")
     with tempfile.TemporaryDirectory(prefix="quorate-profile-") as folder:
         folder = pathlib.Path(folder)
         described = machine.describe(folder, ["quorate"], Quorate.program)

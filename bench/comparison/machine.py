@@ -103,23 +103,24 @@ def reference(name: str) -> pathlib.Path:
     return program
 
 
-def build(with_etcd):
-    """The release programs, built unless QUORATE and QUORATE_LOAD name them."""
-    # One after the other, so that neither is built with features that only the other asks for.
-    return build_quorate(), build_program("QUORATE_LOAD", "load", "quorate-load", *(["--features", "etcd"] if with_etcd else []))
+def build(with_etcd, profile="release"):
+    """Returns Quorate and the load generator, built unless QUORATE and QUORATE_LOAD name them."""
+    # One after the other, so that neither is built with features that only the other asks for. The generator has the profile `dist`,
+    # because `release` leaves its gRPC client unoptimized, which would count against etcd.
+    return build_quorate(profile), build_program("QUORATE_LOAD", "load", "quorate-load", *(["--features", "etcd"] if with_etcd else []))
 
 
-def build_quorate():
-    return build_program("QUORATE", "quorate", "quorate")
+def build_quorate(profile="release"):
+    return build_program("QUORATE", "quorate", "quorate", profile=profile)
 
 
-def build_program(variable, package, name, *flags):
+def build_program(variable, package, name, *flags, profile="dist"):
     if variable in os.environ:
         program = pathlib.Path(os.environ[variable]).resolve()
         if not os.access(program, os.X_OK):
             raise Trouble(f"{variable} is {program}, which is no program")
         return program
-    command = ["cargo", "build", "--profile", "dist", "--locked", "--quiet", "-p", package, *flags]
+    command = ["cargo", "build", "--profile", profile, "--locked", "--quiet", "-p", package, *flags]
     say("building: " + " ".join(command))
     try:
         code = subprocess.run(command, cwd=ROOT).returncode
@@ -127,7 +128,7 @@ def build_program(variable, package, name, *flags):
         raise Trouble(f"cargo not found: install Rust, or name the program by {variable}") from None
     if code != 0:
         raise Trouble(f"cargo could not build {package}, see above")
-    return TARGET / "dist" / name
+    return TARGET / profile / name
 
 
 def file_system(path):
