@@ -8,7 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from comparison import churn, clusters, memory, neighbours, pages, passages, ratios, reader, searches, tails, threads
+from comparison import churn, clusters, memory, pages, passages, ratios, reader, searches, tails, threads
 from comparison.machine import ROOT
 
 PAGES = pages.PAGES
@@ -80,12 +80,6 @@ def invented_search(source, part, system):
 class Pages(unittest.TestCase):
     def test_the_pages_are_those_of_the_stored_results(self):
         self.assertEqual(rendered(stored()), [(ROOT / page).read_text() for page in PAGES], "bench/run --render writes them")
-
-    def test_the_page_of_vectors_is_that_of_its_stored_results(self):
-        results, page = json.loads((ROOT / neighbours.RESULTS).read_text()), (ROOT / neighbours.PAGE).read_text()
-        for name, lines in neighbours.parts(results).items():
-            self.assertIn(f"{name} -->\n" + "\n".join(lines) + "\n<!--", page, "bench/run vectors --render writes it")
-        self.assertEqual(neighbours.plot(results), (ROOT / neighbours.PLOT).read_text())
 
     def test_the_page_of_search_is_that_of_its_stored_results(self):
         page = (ROOT / searches.PAGE).read_text()

@@ -2,8 +2,11 @@
 
   bench/run vectors                   200,000 and 1,000,000 vectors; over an hour, and 16 GiB of memory
   bench/run vectors --counts 50000    other sizes
-  bench/run vectors --smoke           a minute, once the tools are installed; prints, and changes no page
-  bench/run vectors --render          only writes the page and its plot from the stored results
+  bench/run vectors --smoke           a minute, once the tools are installed
+
+It compares the indexes without a server, and only prints; `bench/run search` publishes what a client gets. Times are those of one thread.
+The brackets hold Quorate's figure divided by the other's. The vectors are embeddings of short texts from Princeton University's WordNet.
+Redis's times include its protocol, and it keeps no originals. hnswlib calls its filter through Python, which lowers its rate.
 
 It installs the peers from PyPI, and downloads a model from Hugging Face and Debian's wordnet-base. These and the embeddings stay in
 target/vectors. QUORATE_VECTORS names the example `vectors` of the crate `search`, if it is built already.
@@ -11,7 +14,6 @@ target/vectors. QUORATE_VECTORS names the example `vectors` of the crate `search
 
 import argparse
 import contextlib
-import json
 import os
 import statistics
 import sys
@@ -19,7 +21,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from comparison import machine, neighbours, pages, workers
+from comparison import machine, neighbours, workers
 from comparison.machine import ROOT, TARGET, say
 from comparison.neighbours import DIMENSION, Figures, Point, Results
 from comparison.ratios import rotated
@@ -132,29 +134,14 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5, help="the turns of each system at each effort (default: 5)")
     parser.add_argument("--builds", type=int, default=1, help="the indexes that are built at the same time (default: 1)")
     parser.add_argument("--smoke", action="store_true")
-    parser.add_argument("--render", action="store_true")
     if parser.parse_args().smoke:
         parser.set_defaults(counts=[10_000], rounds=1)
     options = parser.parse_args()
     if min(options.rounds, options.builds) < 1 or min(options.counts) < 1_000:
         parser.error("--rounds and --builds must be at least 1, and each of --counts at least 1000")
-    stored = ROOT / neighbours.RESULTS
-    if not options.render:
-        os.environ |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
-        program = prepare(max(options.counts))
-        results: Results = {
-            "machine": describe(options.systems),
-            "command": " ".join(["bench/run vectors", *sys.argv[1:]]),
-            "sizes": {},
-        }
-        for count in options.counts:
-            results["sizes"][str(count)] = measure(count, program, options)
-            # An interrupted run keeps its finished sizes for --render.
-            if not options.smoke:
-                stored.write_text(json.dumps(results, separators=(",", ":")) + "\n")
-        if options.smoke:
-            print(*(line for part in neighbours.parts(results).values() for line in [*part, ""]), sep="\n")
-            return
-    results = json.loads(stored.read_text())
-    pages.replace_parts(ROOT / neighbours.PAGE, neighbours.parts(results))
-    (ROOT / neighbours.PLOT).write_text(neighbours.plot(results))
+    os.environ |= {"OMP_NUM_THREADS": "1", "OPENBLAS_NUM_THREADS": "1"}
+    program = prepare(max(options.counts))
+    described, command = describe(options.systems), " ".join(["bench/run vectors", *sys.argv[1:]])
+    for count in options.counts:
+        results = Results(machine=described, command=command, sizes={str(count): measure(count, program, options)})
+        print(*(line for part in neighbours.parts(results).values() for line in [*part, ""]), sep="\n", flush=True)
