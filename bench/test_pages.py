@@ -7,12 +7,14 @@ import shutil
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
-from comparison import churn, clusters, memory, pages, passages, ratios, reader, searches, tails, threads
+from comparison import churn, clusters, memory, pages, passages, ratios, reader, searches, steal, tails, threads
 from comparison.machine import ROOT
 
 PAGES = pages.PAGES
 SYSTEMS = ("quorate", "redis", "valkey")
+MACHINE = pages.stored()["clusters"]["machine"]
 
 
 def stored():
@@ -44,20 +46,24 @@ def invented(seed):
 
     def setup(system, count):
         turns = {name: {command: rounds() for command in threads.COMMANDS} for name in ("main_us", "process_us", "io_us")}
-        return {"system": system, "io_threads": count, "idle_ms": value(), **turns}
+        return {"system": system, "io_threads": count, "idle_ms": rounds()[:3], **turns}
 
-    def outcome():
-        sizes = {name: 2**20 * value() for name in ("data_bytes", "empty_bytes", "end_bytes")}
-        return {"seconds": value(), "usual_ms": rounds()[:3], "meanwhile_ms": rounds()[:3], **sizes}
+    def outcomes():
+        return [{name: 2**20 * value() for name in ("data_bytes", "end_bytes")} for _ in range(3)]
 
-    return stored() | {
-        "churn": {event: {system: outcome() for system in SYSTEMS[:2]} for event in churn.EVENTS},
+    def tail():
+        return [{"p99_ms": {"GET": value(), "SET": value()}, "longest_ms": rounds(), "stolen_percent": it} for it in (0, 0, 4)]
+
+    figures = {
+        "tail": {"stolen_percent_max": 3, "rows": {row: {it: tail() for it in tails.STORES if it != "against"} for row in tails.ROWS}},
+        "churn": {event: {system: outcomes() for system in SYSTEMS[:2]} for event in churn.EVENTS},
         "clusters": {work: {name: [turn() for _ in range(9)] for name in SYSTEMS + clusters.SLOW_STARTERS} for work in ("set-1", "get-50")},
         "cpu": {name: {system: rounds() for system in SYSTEMS} for name in ("set", "get", "incr")} | {"json-get": {"quorate": rounds()}},
-        "memory": {name: {system: value() for system in SYSTEMS} for name in memory.ROWS},
-        "peaks": {event: [2**20 * value() for _ in range(3)] for event in memory.EVENTS},
+        "memory": {name: {"count": 1000, "bytes": {system: rounds()[:3] for system in SYSTEMS}} for name in memory.ROWS},
+        "peaks": {event: [[2**20 * value() for _ in range(3)] for _ in range(3)] for event in memory.EVENTS},
         "threads": {transport: [setup(system, count) for system in SYSTEMS for count in (1, 2)] for transport in threads.TRANSPORTS},
     }
+    return stored() | {name: {"machine": MACHINE, "method": "", "figures": own} for name, own in figures.items()}
 
 
 def invented_search(source, part, system):
@@ -66,15 +72,16 @@ def invented_search(source, part, system):
     def value():
         return 10 ** source.uniform(0, 3)
 
-    own = {"run": {"command": "bench/run search", "machine": stored()["machine"]}, "build_seconds": value(), "bytes": 1e8 * value()}
+    builds = [{"seconds": value()} | dict.fromkeys(("bytes", "resident_bytes", "counted_bytes"), 1e8 * value()) for _ in range(3)]
+    own = {"machine": MACHINE, "builds": builds}
     if part == "text":
         rows = [*passages.ROWS, "absent"]
         own |= {name: {row: [value()] for row in rows} for name in ("ms", "writing_ms")} | {"matches": dict.fromkeys(rows, 5)}
-        node = {"rates": [[value()], [value()]], "load": {"wait_ms": value(), "rate": value(), "refused": 0}}
+        node = {"rates": [[value()], [value()]], "loads": [{"wait_ms": value(), "rate": value(), "refused": 0}]}
     else:
         own |= {among: [{"effort": it, "recall": 0.89 + it / 200, "rates": [value()]} for it in (10, 20)] for among in ("all", "half")}
-        node = {"writing_ms": [value()], "counted_bytes": 1e8 * value()}
-    return own | (node | {"resident_bytes": 1e8 * value()} if system == "quorate" else {})
+        node = {"writing_ms": [value()]}
+    return own | (node if system == "quorate" else {})
 
 
 class Pages(unittest.TestCase):
@@ -87,12 +94,6 @@ class Pages(unittest.TestCase):
             self.assertIn(f"{name} -->\n" + "\n".join(lines) + "\n<!--", page, "bench/run search --render writes it")
         self.assertEqual(reader.mistakes(page), [])
 
-    @unittest.skipUnless((ROOT / tails.RESULTS).exists(), "bench/run tail has stored no results")
-    def test_the_page_of_tails_is_that_of_its_stored_results(self) -> None:
-        results = json.loads((ROOT / tails.RESULTS).read_text())
-        self.assertEqual(tails.page(results), (ROOT / tails.PAGE).read_text(), "bench/run tail --render writes it")
-        self.assertEqual(tails.plot(results), (ROOT / tails.PLOT).read_text())
-
     def test_a_tail_is_the_median_p99_with_its_range_and_a_mark_for_stolen_time(self) -> None:
         def turn(factor: int, stolen_percent: float) -> tails.Turn:
             samples = [(1000 * it, factor * it * (10 if is_read else 20), is_read) for it in range(1, 101) for is_read in (True, False)]
@@ -101,7 +102,7 @@ class Pages(unittest.TestCase):
         self.assertEqual(turn(1, 0)["longest_ms"], [1, 2])
         rows = {"steady": {"quorate": [turn(5, 0), turn(1, 3), turn(2, 0)], "redis": [turn(4, 3.1)]}}
         self.assertEqual(tails.table({"rows": rows, "stolen_percent_max": 3}, " / ")[2:], [
-            "| steady | 1.98 [0.99–4.95] / 3.96 [1.98–9.90] | 3.96 [3.96–3.96]† / 7.92 [7.92–7.92]† | 0.50 / 0.50 |",
+            "| steady | 1.98 [0.99–4.95] / 3.96 [1.98–9.90] | 3.96† / 7.92† | 0.50 / 0.50 |",
         ])
 
     def test_search_renders_any_subset_of_its_results_with_right_ratios(self):
@@ -128,9 +129,9 @@ class Pages(unittest.TestCase):
         for seed in range(20):
             page, node_page, readme = rendered(invented(seed))
             self.assertEqual(reader.mistakes(page + node_page + readme), [], f"seed {seed}")
-            # Three nodes and memory. Then processor time, the peaks, compaction and expiry, and threads.
-            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 16 + 11)
-            self.assertEqual(len(list(reader.claims(node_page))), 8 + 4 + 6 + 24)
+            # The tail, three nodes and memory. Then processor time, the peaks and threads.
+            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 12 + 16 + 11)
+            self.assertEqual(len(list(reader.claims(node_page))), 8 + 4 + 24)
             rates = re.findall(r"^\|[^|]*\| (?!Quorate)[^|]*\| [^|]*±[^|]*\| (\S+) \|", page.partition("## Shards")[0], re.MULTILINE)
             self.assertEqual((len(rates), sorted(re.findall(r"\d \((\S+)\) \|", readme))), (8, sorted(rates)))
 
@@ -157,7 +158,7 @@ class Pages(unittest.TestCase):
 
     def test_the_stored_gains_of_shards_are_those_of_the_page(self):
         part = (ROOT / pages.PAGE).read_text().partition("part: capacity")[2].partition("<!--")[0]
-        tables = stored()["others"]["capacity"]["figures"].values()
+        tables = stored()["capacity"]["figures"].values()
         self.assertEqual([gain for rows in tables for row in rows.values() for gain in row], [text for text, _ in reader.claims(part)])
 
     def test_the_reader_finds_a_wrong_ratio_in_each_kind_of_table(self):
@@ -173,16 +174,40 @@ class Pages(unittest.TestCase):
             self.assertEqual(reader.mistakes(f"{head}\n|---|\n{rows.format('1.39')}\n"), [], head)
             self.assertEqual(reader.mistakes(f"{head}\n|---|\n{rows.format('1.40')}\n"), ["1.40 is 1.3922"], head)
 
-    def test_the_page_names_each_later_run_of_memory_once(self):
-        first, second = (stored()["machine"] | {"date": date} for date in ("2030-01-01", "2030-01-02"))
-        _, page, _ = rendered(invented(0) | {"memory_machines": {"deleted": first, "grown": second, "expiry": first}})
-        runs = re.findall(r"`bench/run memory ([a-z ]+)` measured .*? on (2030-01-0.)", page.replace("\n", " "))
-        self.assertEqual(runs, [("deleted expiry", "2030-01-01"), ("grown", "2030-01-02")])
+    def test_a_few_trials_show_their_whole_range(self) -> None:
+        self.assertEqual(ratios.with_spread([100, 900, 110]), "110 [100–900]")
+        self.assertEqual([ratios.compared("110 [100–900]", it) for it in ("1,000 ±10%", "1,000 ±5%")], ["equal", "0.11"])
 
-    def test_a_run_whose_parts_failed_still_has_its_pages(self):
-        parts = ("clusters", "cpu", "memory", "peaks", "churn", "threads", "failover")
-        page, node_page, _ = rendered(stored() | {part: {} for part in parts})
-        self.assertEqual((page + node_page).count("The run has no figures for this part."), 7)
+    def test_the_page_names_the_commit_and_the_stolen_time_of_each_part(self) -> None:
+        results = {name: part | {"machine": MACHINE} for name, part in invented(0).items()}
+        self.assertIn("**All parts:**", rendered(results)[0])
+        results["tail"]["machine"] = MACHINE | {"versions": {"Quorate": "9.0.0 (commit abc)"}, "turns": {"counted": 90, "disturbed": 2}}
+        page, _, readme = rendered(results)
+        self.assertIn("- **tail:** Quorate 9.0.0 (commit abc) on", page)
+        self.assertIn("tail -->\nStolen time remains in 2 of 90 turns.", page)
+        self.assertIn(" and 9.0.0 ", readme)
+        self.assertIn("**Tail.**", readme)
+
+    def test_each_part_renders_alone(self) -> None:
+        for name in pages.TABLES:
+            page, node_page, _ = rendered({name: invented(0)[name]})
+            self.assertEqual((page + node_page).count("No run has measured this yet."), len(pages.TABLES) - 1)
+
+
+@mock.patch("sys.stderr", mock.Mock())
+class StolenTime(unittest.TestCase):
+    def test_the_cleanest_of_at_most_three_attempts_counts(self) -> None:
+        tally = steal.begin_part()
+        for percents, expected in ([3, 0], [3]), ([9, 1, 0], [1, 9]), ([9, 5, 7, 0], [5, 7, 9]):
+            self.assertEqual(steal.attempts(iter(percents).__next__, float), expected)
+        self.assertEqual(tally, {"counted": 3, "rejected": 3, "disturbed": 1})
+
+    def test_no_turn_is_repeated_without_time_for_it(self) -> None:
+        self.assertEqual(steal.attempts(lambda: 9, float, steal.Limits(repeat_seconds=0)), [9])
+
+    def test_a_repeat_has_another_seed_and_one_tick_is_no_theft(self) -> None:
+        with mock.patch.object(steal, "stolen_ticks", side_effect=[0, 500, 500, 501]):
+            self.assertEqual(steal.seeded_turn(lambda seed: seed, 7), 7 + steal.SEED_STEP)
 
 
 if __name__ == "__main__":

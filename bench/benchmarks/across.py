@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from comparison import machine, pages, report, works
-from comparison.ratios import paired
+from comparison.ratios import TRIALS, paired
 from comparison.sharded import Cluster, started
 from comparison.systems import NODES, Quorate
 from nodes import Failure, request, wait_until
@@ -167,12 +167,10 @@ def main() -> None:
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     method = (
-        f"Each shard and the unsharded cluster had {NODES} nodes, all on that machine. Clients used the ordinary ports of the leaders, and "
+        f"Each shard and the unsharded cluster had {NODES} nodes. Clients used the ordinary ports of the leaders, and "
         f"database 0. A queue had {SHARDS} producers and {SHARDS} workers, and its jobs did nothing. {CONNECTIONS} connections without "
-        f"pipelines sent the other commands, on {keys:,} keys; a transfer was a script. A figure is the median of {rounds} rounds."
+        f"pipelines sent the other commands, on {keys:,} keys; a transfer was a script. There were {rounds} rounds."
     )
     head = ["operations a second", "three shards", "unsharded", "three ÷ unsharded"]
-    part = [*report.paragraph(pages.origin(described, "bench/run across") + " " + method), *report.table(head, rows)]
-    print(*part, sep="\n")
-    if not options.smoke and not options.rows:
-        pages.publish_part("across", part, described, [row[-1] for row in rows])
+    part = pages.Part(machine=described, method=method, figures=[row[-1] for row in rows])
+    pages.finish("across", part, report.table(head, rows), rounds >= TRIALS and not options.rows)

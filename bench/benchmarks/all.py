@@ -1,6 +1,10 @@
 """Measures every figure of docs/reference/benchmarks.md and the README with one build, and rewrites both.
 
-  bench/run all    about 40 minutes once all is built; needs 12 GiB of memory, 20 GiB of disk, nutcracker and ruby-sidekiq
+  bench/run all    about 90 minutes once all is built; needs 12 GiB of memory, 20 GiB of disk, nutcracker and ruby-sidekiq
+
+It runs these subcommands. Each also runs alone, and then replaces only its own figures:
+
+  {parts}
 
 QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
 """
@@ -12,12 +16,12 @@ import sys
 from comparison.machine import ROOT
 from nodes import Failure
 
-# The first part describes the run, and the others refer to that description.
-PARTS = ["compare", "zones --publish", "across", "capacity --publish", "shards"]
+PARTS = ["tail", "compare", "zones --publish", "across", "capacity --publish", "shards", "memory --publish"]
 
 
 def main() -> None:
-    argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
+    description = __doc__.format(parts="\n  ".join(PARTS))
+    argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
     failed = [part for part in PARTS if subprocess.run([sys.executable, ROOT / "bench/run", *part.split()], check=False).returncode != 0]
     if failed:
         raise Failure(f"these parts failed, see above; repeat each with bench/run: {', '.join(failed)}")

@@ -28,7 +28,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from comparison import machine, report, works
+from comparison import machine, report, steal, works
 from comparison.machine import say
 from comparison.systems import Quorate, info
 from nodes import Failure, Process, request, wait_until
@@ -158,7 +158,7 @@ def measure_set(folder: Path, store: Store, options: argparse.Namespace) -> Iter
         for pipeline in options.pipelines:
             pairs = []
             for number in range(options.rounds):
-                pairs.append(set_pair([plain, archiving] if number % 2 else [archiving, plain], options, pipeline, number))
+                pairs.append(steal.turn(set_pair, [plain, archiving] if number % 2 else [archiving, plain], options, pipeline, number))
                 say(f"pipeline {pipeline}, pair {number + 1}: {pairs[-1][plain][0]:,.0f} and {pairs[-1][archiving][0]:,.0f} SET/s")
             cells = [str(pipeline)]
             for column, form in enumerate([",.0f", ".1f"]):

@@ -1,6 +1,6 @@
 """Measures the capacity that shards add: one unsharded node's processor time, divided by that of the busiest shard.
 
-  bench/run capacity                  about nine minutes: at a fixed rate, and at full load
+  bench/run capacity                  about seven minutes: at a fixed rate, and at full load
   bench/run capacity --publish        also rewrites its figures in docs/reference/benchmarks.md
   bench/run capacity ordinary web     prints only these rows
   bench/run capacity --rate 0         measures only at full load
@@ -13,6 +13,7 @@ QUORATE and QUORATE_LOAD name programs that are built already.
 import argparse
 import contextlib
 import dataclasses
+import functools
 import json
 import shutil
 import subprocess
@@ -20,13 +21,13 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from comparison import machine, pages, report, works
-from comparison.ratios import ratio, rotated, with_spread
+from comparison import machine, pages, report, steal, works
+from comparison.ratios import TRIALS, ratio, rotated, with_spread
 from comparison.sharded import started
 from comparison.systems import Quorate, Redis, System, Valkey
 from nodes import Failure, fields, request, wait_until
 
-ROUNDS, TURN_SECONDS, SHARD_COUNTS = 9, 1.2, (2, 8)
+ROUNDS, TURN_SECONDS, SHARD_COUNTS = 5, 1.2, (2, 8)
 KEYS, CONNECTIONS, VALUE_BYTES = 100_000, 128, 128
 # A fixed rate gives all clusters the same requests. Two cores must sustain it for the web mix on eight shards.
 RATE = 10_000
@@ -179,11 +180,15 @@ def measure(row: Row, rate: int, clusters: list[Nodes], generator: Path, options
     for nodes in clusters if row.system == "quorate" else []:
         if (reply := request(nodes.ports[0], "CONFIG", "SET", "split-commands", row.split_commands, seconds=60)) != "+OK":
             raise Failure(f"split-commands was not set: {reply}")
+
+    def turn(nodes: Nodes, seed: int) -> list[float]:
+        before = nodes.cpu_seconds()
+        count = load(generator, nodes, row.is_direct, *row.flags, *flags, *pace, "--seed", seed)
+        return [(after - seconds) * 1e6 / count for after, seconds in zip(nodes.cpu_seconds(), before, strict=True)]
+
     for number in range(options.rounds):
         for nodes, own in rotated(list(zip(clusters, times, strict=True)), number):
-            before = nodes.cpu_seconds()
-            count = load(generator, nodes, row.is_direct, *row.flags, *flags, *pace, "--seed", number)
-            own.append([(after - seconds) * 1e6 / count for after, seconds in zip(nodes.cpu_seconds(), before, strict=True)])
+            own.append(steal.seeded_turn(functools.partial(turn, nodes), number))
     unsharded = with_spread([turn[0] for turn in times[0]])
     lines: list[list[str]] = []
     for nodes, own in zip(clusters[1:], times[1:], strict=True):
@@ -208,8 +213,8 @@ def arguments() -> argparse.Namespace:
         parser.error(f"unknown row: {', '.join(sorted(unknown))}")
     if min(options.rounds, options.pipeline) < 1 or options.rate < 0:
         parser.error("--rounds and --pipeline must be positive, and --rate must not be negative")
-    if options.publish and (options.rows or options.smoke or options.pipeline > 1 or options.rate != RATE):
-        parser.error("--publish needs all rows, and none of --smoke, --pipeline and --rate")
+    if options.publish and (options.rows or options.smoke or options.pipeline > 1 or options.rate != RATE or options.rounds < TRIALS):
+        parser.error(f"--publish needs all rows, at least {TRIALS} rounds, and none of --smoke, --pipeline and --rate")
     if options.smoke:
         options.rounds, options.seconds, options.keys, options.shard_counts = 1, 0.3, 2_000, SHARD_COUNTS[:1]
         options.rate = min(options.rate, 1_000)
@@ -226,7 +231,7 @@ def method(options: argparse.Namespace) -> str:
     proxies = " A node of Redis includes its own twemproxy, but the unsharded one has none."
     return (
         f"{CONNECTIONS} connections, spread over all nodes, sent operations {depth}. They drew from {options.keys:,} keys with values of "
-        f"{VALUE_BYTES} bytes. A figure is the median of {options.rounds} rounds."
+        f"{VALUE_BYTES} bytes. There were {options.rounds} rounds."
     ) + (proxies if any(ROWS[name].system == "redis" for name in options.rows) else "")
 
 
@@ -253,12 +258,10 @@ def main() -> None:
                         lines[pace][name] = measure(ROWS[name], rate, clusters, generator, options)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    part = report.paragraph(pages.origin(described, "bench/run capacity") + " " + method(options))[:-1]
+    tables: list[str] = []
     for pace, rate in rates.items():
         title = "processor µs for one operation, " + (f"at {rate:,} a second" if rate else "at full load")
         head = [title, "shards", "unsharded node", "all nodes", "busiest node", "unsharded ÷ busiest"]
-        part += ["", *report.table(head, [line for own in lines[pace].values() for line in own])]
-    print(*part, sep="\n")
-    if options.publish:
-        gains = {pace: {name: [line[-1] for line in own] for name, own in rows.items()} for pace, rows in lines.items()}
-        pages.publish_part("capacity", part, described, gains)
+        tables += ["", *report.table(head, [line for own in lines[pace].values() for line in own])]
+    gains = {pace: {name: [line[-1] for line in own] for name, own in rows.items()} for pace, rows in lines.items()}
+    pages.finish("capacity", pages.Part(machine=described, method=method(options), figures=gains), tables[1:], options.publish)

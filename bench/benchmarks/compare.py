@@ -1,9 +1,10 @@
 """Measures Quorate beside Redis, Valkey and etcd on this machine, in rounds.
 
-A complete run has the parts clusters, memory, peaks, churn, threads, cpu and failover. It writes docs/reference/benchmarks.md, its plots
-and the README's table, also if some rows have failed. A run of named workloads or systems only prints the comparison of three nodes.
+A complete run has the parts clusters, threads, cpu and failover. It publishes each part that has all its rows in
+docs/reference/benchmarks.md and the README. A run of named workloads or systems, or of fewer than nine rounds, only prints.
 
   bench/run                    the complete run: about 20 minutes once all is built
+  bench/run --only cpu         measures and publishes one part
   bench/run --build            only installs and builds the programs
   bench/run --resume           measures the rows that the last complete run lacks; give it the same flags
   bench/run --again cpu/set    measures a part or one of its rows again, and keeps the rest of the last complete run
@@ -16,7 +17,7 @@ and the README's table, also if some rows have failed. A run of named workloads 
   bench/run --smoke            tests this script in seconds, with the installed systems; writes no docs
 
 The other benchmarks are subcommands, each with its own --help: across, all, archive, capacity, cpu, failover, instructions, memory,
-profile, search, shards, start, threads, vectors and zones.
+profile, regions, search, shards, spill, start, tail, threads, vectors and zones.
 
 Redis and Valkey come from testing/harness/install-references. etcd and protoc are installed from Debian if they are missing. QUORATE
 and QUORATE_LOAD name programs that are built already; for etcd, the load generator needs its feature `etcd`. Run nothing else on the
@@ -28,18 +29,17 @@ import contextlib
 import json
 import os
 import shutil
-import sys
 import time
 import traceback
 import xml.dom.minidom
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
-from comparison import churn, clusters, cpu, failover, machine, memory, pages, reader, threads, works
+from comparison import clusters, cpu, failover, machine, pages, reader, steal, threads, works
 from comparison.commands import WORKLOADS
 from comparison.machine import ROOT, say
-from comparison.pages import Form, Results
+from comparison.pages import Part, Results
 from comparison.systems import SYSTEMS, OtherBuild, Quorate
 from nodes import Failure
 
@@ -50,16 +50,15 @@ PAGE_WORKS = ["set-1", "set-50", "set-50-p16", "get-50", "get-50-p16", "set-1-tm
 SMOKE_WORKS, SMOKE_COMMANDS, SMOKE_KEYS = ["set-50", "get-follower"], ["xrange", "limiter", "json-get"], 1_000
 PARTS = {
     "clusters": PAGE_WORKS,
-    "memory": list(memory.ROWS),
-    "peaks": [],
-    "churn": list(churn.EVENTS),
     "threads": list(threads.TRANSPORTS),
     "cpu": [workload.name for workload in WORKLOADS],
-    "failover": [],
+    "failover": list(failover.EVENTS),
 }
+# Fewer rounds give quartiles that mean little.
+ROUNDS_MIN = 9
 TRIALS_PER_ROUND = 2
 # A complete run saves its results here after each row.
-PROGRESS = machine.TARGET / "bench-progress.json"
+PROGRESS = machine.TARGET / "bench-parts.json"
 
 
 def arguments() -> argparse.Namespace:
@@ -67,9 +66,10 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("works", nargs="*", metavar="WORKLOAD", help=f"some of {' '.join(works.BY_NAME)}")
     for flag in ("--quick", "--resume", "--render", "--smoke"):
         parser.add_argument(flag, action="store_true")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), metavar="PART", help="measure only these parts")
     parser.add_argument("--again", action="append", default=[], metavar="PART[/ROW]", help="may be given several times")
     parser.add_argument("--build", action="store_true", help="only install and build")
-    parser.add_argument("--rounds", type=int, default=pages.ROUNDS_MIN, help="turns of each system at each workload (default: 9)")
+    parser.add_argument("--rounds", type=int, default=ROUNDS_MIN, help="turns of each system at each workload (default: 9)")
     parser.add_argument("--seconds", type=float, default=1.0, help="the measured time of a turn; one node gets a fifth (default: 1)")
     parser.add_argument("--systems", default=",".join(USUAL_SYSTEMS), help="some of %(default)s; Quorate always runs")
     parser.add_argument("--against", type=os.path.abspath, metavar="PROGRAM", help="another build of Quorate, as one more peer")
@@ -93,15 +93,16 @@ def arguments() -> argparse.Namespace:
         if part not in PARTS or row not in ["", *PARTS[part]]:
             parser.error(f"--again: {name} is unknown; give one of {' '.join(PARTS.get(part) or PARTS)}")
     options.resume = options.resume or bool(options.again)
-    if (options.resume or options.smoke) and not options.is_complete:
-        parser.error("--resume, --again and --smoke take no workloads, --systems or --against")
+    if (options.resume or options.smoke or options.only != list(PARTS)) and not options.is_complete:
+        parser.error("--only, --resume, --again and --smoke take no workloads, --systems or --against")
+    options.publish = options.is_complete and not options.smoke and options.rounds >= ROUNDS_MIN
     return options
 
 
 def prepare(options: argparse.Namespace) -> Path:
     """Installs and builds the programs, and returns the load generator. A smoke test leaves etcd out instead of installing it."""
     for_etcd = ["etcd"] if "QUORATE_LOAD" in os.environ else ["etcd", "protoc"]
-    if options.smoke and not all(map(shutil.which, for_etcd)):
+    if (options.smoke and not all(map(shutil.which, for_etcd))) or not {"clusters", "failover"} & set(options.only):
         options.systems.remove("etcd")
     if "etcd" in options.systems:
         machine.install(for_etcd)
@@ -110,29 +111,16 @@ def prepare(options: argparse.Namespace) -> Path:
     return Path(generator)
 
 
-def first_results(options: argparse.Namespace, folder: str) -> Results:
+def first_results(options: argparse.Namespace) -> Results:
     """Returns empty results, or with --resume those of the last complete run."""
-    form = Form(
-        command=" ".join(["bench/run", *sys.argv[1:]]), rounds=options.rounds, seconds=options.seconds, cpu_seconds=options.seconds / 5,
-        trials=1 if options.smoke else options.rounds * TRIALS_PER_ROUND, memory_keys=SMOKE_KEYS if options.smoke else memory.KEYS,
-    )  # fmt: skip
-    described = machine.describe(folder, options.systems, Quorate.program)
-    if not options.resume:
-        return Results(machine=described, form=form, clusters={}, cpu={}, memory={}, peaks={}, churn={}, threads={}, failover={})
-    results = load(PROGRESS)
-    form["command"] = results["form"]["command"]
-    if results["form"] != form or results["machine"]["versions"] != described["versions"]:
-        raise Failure(f"the last run was `{form['command']}` with {results['machine']['versions']}: use the same, or start a new run")
+    results = load(PROGRESS) if options.resume else {}
     for name in options.again:
         part, _, row = name.partition("/")
-        rows = part_of(results, part)
-        for forgotten in [row] if row else list(rows):
-            rows.pop(forgotten, None)
+        if row and part in results:
+            results[part]["figures"].pop(row, None)
+        else:
+            results.pop(part, None)
     return results
-
-
-def part_of(results: Results, part: str) -> dict[str, Any]:
-    return cast(dict[str, dict[str, Any]], results)[part]
 
 
 def load(path: Path) -> Results:
@@ -150,7 +138,7 @@ class Run:
         self.plan = clusters.Plan(
             options.systems, generator, folder, options.rounds, options.seconds, SMOKE_KEYS if options.smoke else works.KEYS
         )
-        self.results = first_results(options, folder)
+        self.results = first_results(options)
         self.failed: list[str] = []
         # A container's /dev/shm may be too small for the smoke test.
         self.single_folder = folder if options.smoke else None
@@ -158,15 +146,24 @@ class Run:
     def complete(self) -> None:
         """Runs every part, also after one has failed."""
         parts: dict[str, Callable[[], list[str]]] = {
-            "clusters": self.compare_clusters, "memory": self.compare_memory, "peaks": self.measure_peaks, "churn": self.compare_churn,
-            "threads": self.compare_threads, "cpu": self.compare_processor_time, "failover": self.compare_failover,
+            "clusters": self.compare_clusters, "threads": self.compare_threads, "cpu": self.compare_processor_time,
+            "failover": self.compare_failover,
         }  # fmt: skip
-        self.save()
-        for name, part in parts.items():
+        for name in self.options.only:
             began = time.monotonic()
             with self.attempt(name):
-                print(*part(), "", sep="\n", flush=True)
+                print(*parts[name](), "", sep="\n", flush=True)
             say(f"{name} took {time.monotonic() - began:.0f} s")
+
+    def begin(self, name: str, method: str) -> dict[str, Any]:
+        """Begins or resumes a part, and returns its rows."""
+        described = machine.describe(self.plan.folder, self.options.systems, Quorate.program)
+        part = self.results.setdefault(name, Part(machine=described, method=method, figures={}))
+        if part["method"] != method or any(part["machine"][it] != described[it] for it in ("versions", "build", "processor", "cores")):
+            raise Failure(f"the last run of {name} had other flags, programs or hardware: use the same, or add --again {name}")
+        steal.begin_part(part["machine"]["turns"])
+        rows: dict[str, Any] = part["figures"]
+        return rows
 
     @contextlib.contextmanager
     def attempt(self, name: str) -> Iterator[None]:
@@ -179,47 +176,27 @@ class Run:
         self.save()
 
     def save(self) -> None:
-        if not self.options.is_complete or self.options.smoke:
+        if not self.options.publish:
             return
         # A repeated row returns to its place.
-        for part, names in PARTS.items():
-            rows = part_of(self.results, part)
-            rows.update({name: rows.pop(name) for name in names if name in rows})
+        for name, part in self.results.items():
+            rows = part["figures"]
+            rows.update({row: rows.pop(row) for row in PARTS[name] if row in rows})
         pages.save(PROGRESS, self.results)
 
     def compare_clusters(self) -> list[str]:
         names = self.options.works or (SMOKE_WORKS if self.options.smoke else PAGE_WORKS)
-        done = self.results["clusters"]
+        method = f"There were {self.plan.rounds} rounds of {self.plan.seconds:g} s. etcd and `WAITAOF` took part in every third."
+        done = self.begin("clusters", method)
         for work, turns in clusters.measure(self.plan, [work for work in works.ALL if work.name in names and work.name not in done]):
             done[work.name] = turns
             self.save()
-        return [*clusters.lines(done), clusters.faults(done)]
-
-    def compare_memory(self) -> list[str]:
-        done, keys = self.results["memory"], self.results["form"]["memory_keys"]
-        names = [name for name in memory.ROWS if name not in done]
-        # `bench/run memory --smoke` covers the other rows.
-        if names := names[:2] if self.options.smoke else names:
-            done.update(memory.measure(names, SINGLE_SYSTEMS, self.plan.folder, keys))
-        return memory.lines(done, keys)
-
-    def measure_peaks(self) -> list[str]:
-        keys = self.results["form"]["memory_keys"]
-        self.results["peaks"] = self.results["peaks"] or memory.measure_peaks(self.plan.folder, keys)
-        return memory.peak_lines(self.results["peaks"], keys)
-
-    def compare_churn(self) -> list[str]:
-        done, keys = self.results["churn"], self.results["form"]["memory_keys"]
-        for event in ["deleted"] if self.options.smoke else churn.EVENTS:
-            if event not in done:
-                with self.attempt(f"churn/{event}"):
-                    done[event] = churn.measure(event, SINGLE_SYSTEMS, self.plan.folder, keys)
-        return churn.lines(done, keys)
+        return clusters.lines(done)
 
     def compare_threads(self) -> list[str]:
         rounds, seconds = min(self.plan.rounds, threads.Plan.rounds), threads.Plan.seconds * self.plan.seconds
         plan = threads.Plan(SINGLE_SYSTEMS, rounds, seconds, keys=self.plan.keys, folder=self.single_folder)
-        done = self.results["threads"]
+        done = self.begin("threads", f"There were {rounds} rounds of {seconds:g} s.")
         for transport in threads.TRANSPORTS:
             if transport not in done:
                 with self.attempt(f"threads/{transport}"):
@@ -228,7 +205,8 @@ class Run:
 
     def compare_processor_time(self) -> list[str]:
         kinds = [SYSTEMS[name] for name in SINGLE_SYSTEMS]
-        done, rounds, seconds = self.results["cpu"], min(self.plan.rounds, cpu.ROUNDS), self.results["form"]["cpu_seconds"]
+        rounds, seconds = min(self.plan.rounds, cpu.ROUNDS), self.plan.seconds / 5
+        done = self.begin("cpu", f"There were {rounds} rounds of about {seconds:g} s.")
         for workload in WORKLOADS:
             if workload.name not in done and (workload.name in SMOKE_COMMANDS or not self.options.smoke):
                 with self.attempt(f"cpu/{workload.name}"):
@@ -236,11 +214,12 @@ class Run:
         return cpu.lines(done)
 
     def compare_failover(self) -> list[str]:
-        if not self.results["failover"]:
+        done = self.begin("failover", "")
+        if done.keys() != failover.EVENTS.keys():
             # `bench/run failover --smoke` covers etcd, whose elections take seconds.
             names = ["quorate"] if self.options.smoke else ["quorate", "etcd"]
-            self.results["failover"] = failover.measure(names, self.plan.folder, self.results["form"]["trials"])
-        return failover.lines(self.results["failover"])
+            done.update(failover.measure(names, self.plan.folder, 1 if self.options.smoke else self.plan.rounds * TRIALS_PER_ROUND))
+        return failover.lines(done)
 
 
 def check_smoke(results: Results, copy: Path) -> None:
@@ -254,21 +233,21 @@ def check_smoke(results: Results, copy: Path) -> None:
         xml.dom.minidom.parse(str(plot))
     if wrong := [line for page in pages.PAGES for line in reader.mistakes((copy / page).read_text())]:
         raise Failure(f"a ratio does not follow from its figures: {wrong[0]}")
-    if any(turn["faults"] for turns in results["clusters"].values() for own in turns.values() for turn in own):
-        raise Failure(clusters.faults(results["clusters"]))
+    rows = results["clusters"]["figures"] if "clusters" in results else {}
+    if any(turn["faults"] for turns in rows.values() for own in turns.values() for turn in own):
+        raise Failure(clusters.faults(rows))
 
 
 def publish(results: Results) -> None:
-    results.setdefault("others", pages.stored().get("others", {}))
-    pages.save(ROOT / pages.RESULTS, results)
-    pages.write(ROOT, results)
+    """Publishes the complete parts. A mean of fewer rows would mislead."""
+    pages.publish({name: part for name, part in results.items() if part["figures"].keys() >= set(PARTS[name])})
     say(f"written: {pages.PAGE}, its plots and results, and {pages.README}")
 
 
 def main() -> None:
     options = arguments()
     if options.render:
-        publish(load(PROGRESS if options.resume else ROOT / pages.RESULTS))
+        publish(load(PROGRESS) if options.resume else {})
         return
     generator = prepare(options)
     if options.build:
@@ -282,8 +261,8 @@ def main() -> None:
         run.complete()
         if options.smoke:
             check_smoke(run.results, Path(folder) / "docs")
-        else:
-            publish(run.results)
+        elif options.publish:
+            publish({name: part for name, part in run.results.items() if name in options.only and name not in run.failed})
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     if run.failed:

@@ -11,10 +11,10 @@ QUORATE names a program that is built already.
 """
 
 import argparse
-import json
 import shutil
 
 from comparison import failover, machine, pages, report
+from comparison.ratios import TRIALS
 from comparison.systems import Quorate
 from nodes import Failure
 
@@ -28,6 +28,8 @@ def main() -> None:
     parser.add_argument("--publish", action="store_true", help="replace these figures in the manual and the README")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
+    if options.publish and options.trials < TRIALS:
+        parser.error(f"--publish needs at least {TRIALS} trials")
     is_smoke = options.trials == 1
     if not is_smoke:
         machine.install(["etcd"])
@@ -35,15 +37,12 @@ def main() -> None:
     Quorate.program = machine.build_quorate()
     folder = machine.work_folder(options.dir)
     try:
-        origin = report.origin(machine.describe(folder, names, Quorate.program), "bench/run failover")
-        print(*origin, sep="\n")
+        described = machine.describe(folder, names, Quorate.program)
         trials = failover.measure(names, folder, options.trials)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-    print(*failover.lines(trials), sep="\n")
+    print(*report.origin(described, "bench/run failover"), *failover.lines(trials), sep="\n")
     if is_smoke and any(trial["failed"] for by_system in trials.values() for trial in by_system["quorate"]):
         raise Failure("a write through a follower of Quorate has failed")
     if options.publish:
-        results = json.loads((machine.ROOT / pages.RESULTS).read_text()) | {"failover": trials, "failover_origin": origin}
-        pages.save(machine.ROOT / pages.RESULTS, results)
-        pages.write(machine.ROOT, results)
+        pages.publish({"failover": pages.Part(machine=described, method="", figures=trials)})

@@ -22,7 +22,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from bed import Bed
-from comparison import machine, pages, report
+from comparison import machine, pages, report, steal
 from nodes import Connection, Failure, Node, await_leader, encoded, serve_command, wait_until
 
 PAGE = "docs/operating/regions.md"
@@ -133,6 +133,15 @@ class Trial:
         return figures | {LATENCY: 1000 * statistics.median(times), LOST: max(len(times) - kept_count, 0)}
 
 
+def run_trial(program: Path, folder: str, setup: str, key_count: int) -> dict[str, float]:
+    with tempfile.TemporaryDirectory(dir=folder) as own, contextlib.closing(Trial(program, Path(own), setup)) as trial:
+        figures = trial.measure(key_count)
+    # A repeat must not hide this.
+    if setup == "Five voters" and figures[LOST]:
+        raise Failure(f"five voters have lost {figures[LOST]} acknowledged writes")
+    return figures
+
+
 def await_reply(node: Node, *words: str) -> int:
     return int(wait_until(f"a number from the {node}", lambda: node.ask(*words), lambda it: it.startswith(":"), seconds=120)[1:])
 
@@ -152,9 +161,8 @@ def main() -> None:
         described = machine.describe(folder, [], program)
         for setup in list(SETUPS) * trial_count:
             machine.say(setup)
-            with tempfile.TemporaryDirectory(dir=folder) as own, contextlib.closing(Trial(program, Path(own), setup)) as trial:
-                for row, value in trial.measure(key_count).items():
-                    figures[row, setup].append(value)
+            for row, value in steal.turn(run_trial, program, folder, setup, key_count).items():
+                figures[row, setup].append(value)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     table = [["median (range)", *SETUPS], ["---"] + ["---:"] * len(SETUPS)]

@@ -1,38 +1,39 @@
 """Text and vector queries through the server, beside tantivy and hnswlib.
 
-  bench/run search                         both parts at 100,000 and 1,000,000 documents; about 40 minutes, most of it hnswlib's build
-  bench/run search text --counts 100000    one part at one size; about a minute
+  bench/run search                         both parts at 100,000 and 1,000,000 documents; about 45 minutes, plus hnswlib's build
+  bench/run search text --counts 100000    one part at one size
   bench/run search --systems quorate       keeps the stored figures of the peers
   bench/run search --smoke                 a minute, once the tools are installed; prints, and changes no page
   bench/run search --render                only writes the page from the stored results
 
 A run replaces only the stored figures of its own parts, sizes and systems. It installs the peers from PyPI into target/vectors, and
-downloads a model from Hugging Face and Debian's dict-gcide. The documents stay in target/search.
+downloads a model from Hugging Face and Debian's dict-gcide. The documents stay in target/search. So does hnswlib's index with
+the figures of its one build, which takes half an hour or more; delete target/search/hnswlib-* to build it again.
 QUORATE names a program that is built already.
 """
 
 import argparse
 import contextlib
+import hashlib
 import itertools
 import json
 import os
 import shutil
 import statistics
-import sys
 import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
-from comparison import machine, pages, passages, search_node, searches, workers
+from comparison import machine, pages, passages, search_node, searches, steal, workers
 from comparison.machine import ROOT, TARGET, say
 from comparison.neighbours import DIMENSION, VECTOR_BYTES, Point
 from comparison.passages import QUERY_COUNT, Row
-from comparison.ratios import rotated
+from comparison.ratios import TRIALS, rotated
 from comparison.search_node import Node, search
-from comparison.searches import EFFORT, Figures, Results, Text, Vectors
+from comparison.searches import EFFORT, Build, Figures, Results, Text, Vectors
 from comparison.systems import Quorate
 from comparison.workers import PYTHON, Worker
 from nodes import Failure, encoded
@@ -56,6 +57,7 @@ class TextSystem:
     figures: Text
     # Takes a row and a rate of writes, and returns the processor milliseconds of a query.
     turn: Callable[[Row, int], float]
+    node: Node | None = None
 
 
 @dataclass(frozen=True)
@@ -63,6 +65,24 @@ class VectorSystem:
     figures: Vectors
     # Takes a filter and an effort, and returns the processor seconds and the neighbours of all queries.
     turn: Callable[[str, int], tuple[float, list[set[int]]]]
+    node: Node | None = None
+
+
+System = TypeVar("System", TextSystem, VectorSystem)
+
+
+def built(stack: contextlib.ExitStack, start: Callable[[contextlib.ExitStack], System], trials: int) -> System:
+    """Builds the index in a new process for each trial. The last process stays for the queries."""
+    own, latest = stack.enter_context(contextlib.ExitStack()), list[System]()
+
+    def trial() -> Build:
+        own.close()
+        latest[:] = [start(own)]
+        return latest[0].figures["builds"][0]
+
+    builds = [steal.turn(trial) for _ in range(trials)]
+    latest[0].figures["builds"] = builds
+    return latest[0]
 
 
 def requests(row: Row) -> list[bytes]:
@@ -82,9 +102,9 @@ def text_node(stack: contextlib.ExitStack, count: int, folder: str) -> Node:
 def our_text(node: Node, seconds: float) -> TextSystem:
     build_seconds, resident_bytes = node.build(*TEXT_SCHEMA.split())
     matches = {name: sum(node.client.ask(request)[0] for request in requests(row)) for name, row in ROWS.items()}
-    figures = Text(build_seconds=round(build_seconds, 3), bytes=node.index_bytes(), matches=matches, ms={}, writing_ms={})
-    figures["resident_bytes"] = resident_bytes
-    return TextSystem(figures, lambda row, write_rate: node.turn(requests(row), seconds, write_rate))
+    build = Build(seconds=round(build_seconds, 3), bytes=node.index_bytes(), resident_bytes=resident_bytes)
+    figures = Text(builds=[build], matches=matches, ms={}, writing_ms={})
+    return TextSystem(figures, lambda row, write_rate: node.turn(requests(row), seconds, write_rate), node)
 
 
 def tantivy(stack: contextlib.ExitStack, count: int) -> Worker:
@@ -100,7 +120,7 @@ def their_text(worker: Worker, seconds: float) -> TextSystem:
 
     build_seconds, size = call("build")
     matches = {name: call("matches", row.queries) for name, row in ROWS.items()}
-    figures = Text(build_seconds=round(build_seconds, 3), bytes=size, matches=matches, ms={}, writing_ms={})
+    figures = Text(builds=[Build(seconds=round(build_seconds, 3), bytes=size)], matches=matches, ms={}, writing_ms={})
     return TextSystem(figures, lambda row, write_rate: call("turn", row.queries, row.sort_field, seconds, write_rate))
 
 
@@ -115,10 +135,10 @@ def measure_text(count: int, folder: str, options: argparse.Namespace) -> dict[s
     with contextlib.ExitStack() as stack:
         systems, node = {}, None
         if "tantivy" in options.systems:
-            systems["tantivy"] = their_text(tantivy(stack, count), options.seconds)
+            systems["tantivy"] = built(stack, lambda own: their_text(tantivy(own, count), options.seconds), options.builds)
         if "quorate" in options.systems:
-            node = text_node(stack, count, folder)
-            systems["quorate"] = our_text(node, options.seconds)
+            systems["quorate"] = built(stack, lambda own: our_text(text_node(own, count, folder), options.seconds), options.builds)
+            node = systems["quorate"].node
         check_matches(list(systems.values()))
         # Writes change the index, so their turns come last.
         for write_rate in (0, WRITE_RATE):
@@ -126,7 +146,7 @@ def measure_text(count: int, folder: str, options: argparse.Namespace) -> dict[s
             for number, (name, row) in itertools.product(range(options.rounds), (passages.ROWS if write_rate else ROWS).items()):
                 for system in rotated(list(systems.values()), number):
                     times = system.figures["writing_ms"] if write_rate else system.figures["ms"]
-                    times.setdefault(name, []).append(round(system.turn(row, write_rate), 4))
+                    times.setdefault(name, []).append(round(steal.turn(system.turn, row, write_rate), 4))
         if node:
             say("one core and two, and then a bulk load")
             node.wait_until_idle()
@@ -134,8 +154,10 @@ def measure_text(count: int, folder: str, options: argparse.Namespace) -> dict[s
             figures["rates"] = [[], []]
             for number in range(options.rounds):
                 for core_count in rotated([1, 2], number):
-                    figures["rates"][core_count - 1].append(round(node.rate(search(COSTLY_QUERY), core_count, 5 * options.seconds), 2))
-            figures["load"] = node.bulk_load(min(count, BULK_COUNT_MAX), requests(passages.ABSENT)[0])
+                    rate = steal.turn(node.rate, search(COSTLY_QUERY), core_count, 5 * options.seconds)
+                    figures["rates"][core_count - 1].append(round(rate, 2))
+            absent = requests(passages.ABSENT)[0]
+            figures["loads"] = [steal.turn(node.bulk_load, min(count, BULK_COUNT_MAX), absent) for _ in range(options.rounds)]
     return {name: system.figures for name, system in systems.items()}
 
 
@@ -183,17 +205,33 @@ def our_vectors(node: Node, vectors: bytes) -> VectorSystem:
         replies = [node.client.ask(request) for request in nearest(vectors, among, effort)]
         return node.system.cpu_seconds() - before, [{int(key.partition(":")[2]) for key in reply[1:]} for reply in replies]
 
-    empty_bytes = machine.resident_bytes(node.pid)
     seconds, _ = node.build(*VECTOR_SCHEMA.split())
-    figures = Vectors(build_seconds=round(seconds, 3), bytes=machine.resident_bytes(node.pid) - empty_bytes, all=[], half=[])
-    figures["counted_bytes"] = node.data_bytes() + node.index_bytes()
-    return VectorSystem(figures, turn)
+    build = Build(seconds=round(seconds, 3), bytes=machine.allocated_bytes(node.pid), counted_bytes=node.data_bytes() + node.index_bytes())
+    return VectorSystem(Vectors(builds=[build], all=[], half=[]), turn, node)
 
 
-def their_vectors(worker: Worker) -> VectorSystem:
-    empty_bytes = machine.resident_bytes(worker.pid)
-    seconds = worker.timed("insert")
-    figures = Vectors(build_seconds=round(seconds, 3), bytes=machine.resident_bytes(worker.pid) - empty_bytes, all=[], half=[])
+def kept_index(count: int, processor: str) -> Path:
+    """Returns the place of hnswlib's index. Its name covers all that the index and the time of its build depend on."""
+    with vector_file(count).open("rb") as file:
+        digest = hashlib.file_digest(file, "sha256")
+    digest.update((ROOT / "bench/vectors/peer.py").read_bytes() + f"{workers.pins()['hnswlib']} {processor}".encode())
+    return FOLDER / f"hnswlib-{count}-{digest.hexdigest()[:12]}.index"
+
+
+def their_vectors(worker: Worker, index: Path) -> VectorSystem:
+    # The figures are written last, so an interrupted run leaves no index that looks complete.
+    record = index.with_suffix(".json")
+    if record.exists() and index.exists():
+        say(f"hnswlib reads {index}")
+        worker.ask(f"load {index}")
+    else:
+        record.unlink(missing_ok=True)
+        # The worker already holds Python and its input.
+        empty_bytes = machine.allocated_bytes(worker.pid)
+        build = Build(seconds=round(worker.timed("insert"), 3), bytes=machine.allocated_bytes(worker.pid) - empty_bytes)
+        worker.ask(f"save {index}")
+        record.write_text(json.dumps(build))
+    figures = Vectors(builds=[json.loads(record.read_text())], all=[], half=[])
     return VectorSystem(figures, lambda among, effort: (worker.timed(f"search {among} {effort} {QUERY_COUNT}"), worker.found()))
 
 
@@ -215,11 +253,13 @@ def measure_vectors(count: int, folder: str, options: argparse.Namespace) -> dic
         systems, node, pool = {}, None, ThreadPoolExecutor(1)
         stack.callback(pool.shutdown, wait=False)
         # hnswlib's build is long, so it runs beside Quorate's.
-        peer = pool.submit(their_vectors, stack.enter_context(vector_peer("hnswlib", count))) if "hnswlib" in options.systems else None
+        peer = None
+        if "hnswlib" in options.systems:
+            peer = pool.submit(their_vectors, stack.enter_context(vector_peer("hnswlib", count)), kept_index(count, options.processor))
         if "quorate" in options.systems:
             vectors = vector_file(count).read_bytes()
-            node = vector_node(stack, count, folder, vectors)
-            systems["quorate"] = our_vectors(node, vectors)
+            systems["quorate"] = built(stack, lambda own: our_vectors(vector_node(own, count, folder, vectors), vectors), options.builds)
+            node = systems["quorate"].node
         if peer:
             systems["hnswlib"] = peer.result()
         say("queries at each effort")
@@ -229,9 +269,9 @@ def measure_vectors(count: int, folder: str, options: argparse.Namespace) -> dic
             turns += [(system, among, point) for among, points in zip(FILTERS, curves, strict=True) for point in points]
         for number in range(options.rounds):
             for system, among, point in rotated(turns, number):
-                point["rates"].append(round(QUERY_COUNT / system.turn(among, point["effort"])[0], 1))
+                point["rates"].append(round(QUERY_COUNT / steal.turn(system.turn, among, point["effort"])[0], 1))
         if node:
-            times = [node.turn(nearest(vectors, "all", EFFORT), options.seconds, WRITE_RATE) for _ in range(options.rounds)]
+            times = [steal.turn(node.turn, nearest(vectors, "all", EFFORT), options.seconds, WRITE_RATE) for _ in range(options.rounds)]
             systems["quorate"].figures["writing_ms"] = [round(it, 4) for it in times]
     return {name: system.figures for name, system in systems.items()}
 
@@ -243,18 +283,19 @@ def measure(results: Results, options: argparse.Namespace) -> None:
     Quorate.program = machine.build_quorate() if "quorate" in options.systems else None
     folder = machine.work_folder(options.dir)
     try:
-        described = machine.describe(folder, [], Quorate.program or "true")
         for part, count in itertools.product(options.parts or searches.SYSTEMS, options.counts):
             if not (names := [name for name in searches.SYSTEMS[part] if name in options.systems]):
                 continue
             say(f"{part}: building the indexes of {count:,} documents")
+            described = machine.describe(folder, [], Quorate.program or "true")
+            options.processor = described["processor"]
             versions = {"Quorate": described["versions"]["Quorate"]} if "quorate" in names else {}
             versions |= {name: version for name, version in workers.pins().items() if name in names}
             for name, figures in (measure_text if part == "text" else measure_vectors)(count, folder, options).items():
-                figures["run"] = {"command": " ".join(["bench/run search", *sys.argv[1:]]), "machine": described | {"versions": versions}}
+                figures["machine"] = described | {"versions": versions}
                 searches.record(results, part, count, name, figures)
             # An interrupted run keeps its finished sizes for --render.
-            if not options.smoke:
+            if options.publish:
                 (ROOT / searches.RESULTS).write_text(json.dumps(results, separators=(",", ":")) + "\n")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
@@ -266,21 +307,23 @@ def main() -> None:
     parser.add_argument("parts", nargs="*", metavar="PART", help="text or vectors (default: both)")
     parser.add_argument("--counts", type=int, nargs="+", default=[100_000, 1_000_000], metavar="N", help="the numbers of documents")
     parser.add_argument("--systems", nargs="+", choices=systems, default=systems)
-    parser.add_argument("--rounds", type=int, default=3, help="the turns of each system at each row (default: 3)")
+    parser.add_argument("--rounds", type=int, default=TRIALS, help="the turns at each row; fewer than %(default)s change no page")
+    parser.add_argument("--builds", type=int, default=TRIALS, help="the builds of each index but hnswlib's (default: %(default)s)")
     parser.add_argument("--seconds", type=float, default=0.2, help="the least time of a turn (default: 0.2)")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--render", action="store_true")
     if parser.parse_args().smoke:
-        parser.set_defaults(counts=[10_000], rounds=1, seconds=0.05)
+        parser.set_defaults(counts=[10_000], rounds=1, builds=1, seconds=0.05)
     options = parser.parse_args()
     if not set(options.parts) <= set(searches.SYSTEMS):
         parser.error("a part is text or vectors")
-    if options.rounds < 1 or min(options.counts) < 1_000:
-        parser.error("--rounds must be at least 1, and each of --counts at least 1000")
+    if min(options.rounds, options.builds) < 1 or min(options.counts) < 1_000:
+        parser.error("--rounds and --builds must be at least 1, and each of --counts at least 1000")
+    options.publish = not options.smoke and options.rounds >= TRIALS
     results = {} if options.smoke else searches.stored()
     if not options.render:
         measure(results, options)
         print(*(line for part in searches.parts(results).values() for line in [*part, ""]), sep="\n")
-    if not options.smoke:
+    if options.publish:
         pages.replace_parts(ROOT / searches.PAGE, searches.parts(results))

@@ -1,10 +1,11 @@
 """Measures how shards divide a node's work, and how long clients pause while slots move.
 
-  bench/run shards            1, 2, 4 and 8 shards: some minutes; needs 10 GiB of memory and 20 GiB of disk
+  bench/run shards            1, 2, 4 and 8 shards: ten minutes; needs 10 GiB of memory and 20 GiB of disk
   bench/run shards --keys N   another number of keys; more keys shrink the share of a node's fixed memory
+  bench/run shards --move     only prints the pauses while a second shard joins
   bench/run shards --smoke    seconds
 
-All but the last rewrite the figures of docs/reference/benchmarks.md, and their plot.
+The first two rewrite the figures of docs/reference/benchmarks.md, and their plot.
 QUORATE and QUORATE_LOAD name programs that are built already.
 """
 
@@ -17,17 +18,17 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from comparison import machine, pages, plots, report
-from comparison.ratios import figure, printed
-from comparison.sharded import CONNECTIONS, PAGE, PIPELINE, VALUE_BYTES, Cluster, Shard, started
+from comparison import machine, pages, plots, report, steal
+from comparison.ratios import TRIALS, figure, printed, with_range
+from comparison.sharded import CONNECTIONS, PIPELINE, VALUE_BYTES, Cluster, Shard, started
 from comparison.systems import Quorate
 from nodes import request
 
 PLOT = machine.ROOT / "docs/reference/bench/shards.svg"
-KEYS = 2_000_000
+KEYS = 1_000_000
 RESOURCES = {"processor time": "#0072b2", "bytes written to disk": "#e69f00", "memory": "#009e73"}
-# The use of each resource by the node that uses most of it, in seconds or bytes, for each number of shards.
-Uses = dict[int, tuple[float, ...]]
+# The use of each resource by the node that uses most of it, in seconds or bytes, for each number of shards and each trial.
+Uses = dict[int, list[tuple[float, ...]]]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -57,7 +58,7 @@ def measure_use(cluster: Cluster, keys: int) -> tuple[float, ...]:
     cluster.load(keys, "--fill")
     cluster.wait_until_idle()
     nodes = [
-        (machine.cpu_seconds(pid) - seconds, written_bytes(pid) - written, machine.resident_bytes(pid))
+        (machine.cpu_seconds(pid) - seconds, written_bytes(pid) - written, machine.allocated_bytes(pid))
         for pid, (seconds, written) in before.items()
     ]
     return tuple(max(column) for column in zip(*nodes, strict=True))
@@ -103,8 +104,8 @@ def measure_move(cluster: Cluster, extent: Extent) -> list[str]:
 
 
 def amounts(uses: Uses, count: int) -> list[str]:
-    seconds, written, resident = uses[count]
-    return [f"{figure(seconds)} s", *(f"{figure(size / 2**20)} MiB" for size in (written, resident))]
+    seconds, *sizes = zip(*uses[count], strict=True)
+    return [f"{with_range(seconds)} s", *(f"{with_range(own, report.mebibytes)} MiB" for own in sizes)]
 
 
 def shares(uses: Uses, count: int) -> list[float]:
@@ -138,32 +139,37 @@ def plot(uses: Uses) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--smoke", action="store_true")
+    parser.add_argument("--move", action="store_true")
     parser.add_argument("--keys", type=int, default=KEYS)
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     options = parser.parse_args()
-    extent = Extent(5_000, (1, 2), 5_000, 0.2) if options.smoke else Extent(options.keys, (1, 2, 4, 8), max(options.keys // 4, 1), 2)
+    extent = Extent(5_000, (1, 2), 5_000, 0.2) if options.smoke else Extent(options.keys, (1, 2, 4, 8), max(options.keys // 2, 1), 2)
     Quorate.program, generator = machine.build(False)
     folder = machine.work_folder(options.dir)
     uses: Uses = {}
-    command = "bench/run shards" + (f" --keys {extent.keys}" if extent.keys != KEYS else "")
+    trials = 1 if options.smoke else TRIALS
+
+    def trial(count: int) -> tuple[float, ...]:
+        machine.say(f"shards: {count}")
+        with started(count, folder, generator) as cluster:
+            return measure_use(cluster, extent.keys)
+
     try:
+        if options.move or options.smoke:
+            with started(2, folder, generator) as cluster:
+                print(*measure_move(cluster, extent), sep="\n")
+        if options.move:
+            return
         described = machine.describe(folder, [], Quorate.program)
-        machine.say("a move under load")
-        with started(2, folder, generator) as cluster:
-            move = measure_move(cluster, extent)
-        for count in extent.shard_counts:
-            machine.say(f"shards: {count}")
-            with started(count, folder, generator) as cluster:
-                uses[count] = measure_use(cluster, extent.keys)
+        for count in extent.shard_counts * trials:
+            uses.setdefault(count, []).append(steal.turn(trial, count))
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     method = (
-        f"Each shard had three nodes, all on that machine. {CONNECTIONS} connections to each shard wrote {extent.keys:,} keys with values "
-        f"of {VALUE_BYTES} bytes, in pipelines of {PIPELINE}. A figure is that of the busiest node; memory is its resident set at the end."
+        f"Each shard had three nodes. In {trials} trials, {CONNECTIONS} connections to each shard wrote {extent.keys:,} keys with values "
+        f"of {VALUE_BYTES} bytes, in pipelines of {PIPELINE}. A figure is that of the busiest node, with its anonymous memory at the end."
     )
-    parts = {"shards": [*report.paragraph(pages.origin(described, command) + " " + method), *table(uses)]}
-    print(*parts["shards"], "", *move[:-1], sep="\n")
     picture = plot(uses)
+    pages.finish("shards", pages.Part(machine=described, method=method, figures=uses), table(uses), not options.smoke)
     if not options.smoke:
-        pages.replace_parts(PAGE, parts)
         PLOT.write_text(picture)

@@ -17,6 +17,7 @@ import argparse
 import base64
 import concurrent.futures
 import contextlib
+import functools
 import json
 import os
 import random
@@ -26,13 +27,13 @@ import subprocess
 import tempfile
 import time
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 from bed import Bed
-from comparison import machine, pages, report, works
-from comparison.ratios import rotated, with_spread
+from comparison import machine, pages, report, steal, works
+from comparison.ratios import TRIALS, rotated, with_spread
 from comparison.single import batches, feed, is_saving, template, text
 from nodes import Connection, Failure, Process, Refusal, encoded, wait_until
 
@@ -148,6 +149,7 @@ class Store:
         return float(done["throughput"])
 
     def read(self, key_count: int, seed: int) -> dict[str, Any]:
+        self.drop_page_cache()
         return self.load("--read-share", 1, "--keys", key_count, "--seed", seed, "--connections", GET_CONNECTIONS,
                          "--duration", self.options.seconds, "--warm-up", self.options.seconds / 4)
 
@@ -181,6 +183,17 @@ class Figures:
         self.lines.setdefault(title, {}).setdefault(store.side, []).append(value)
         machine.say(f"{title} ({store.side}): {with_spread([value])}")
 
+    def add_pair(self, measure: Callable[[str, "Figures"], None], trial: int) -> None:
+        """Measures a node with the switch and one without. Each is one turn."""
+
+        def attempt(side: str) -> Figures:
+            measure(side, own := Figures())
+            return own
+
+        for side in rotated([SPILLING, RESIDENT], trial):
+            for title, sides in steal.turn(attempt, side).lines.items():
+                self.lines.setdefault(title, {}).setdefault(side, []).extend(sides[side])
+
     def table(self) -> list[str]:
         rows = []
         for title, sides in self.lines.items():
@@ -209,7 +222,8 @@ def measure_jobs(options: argparse.Namespace, trial: int, figures: Figures) -> N
     # The pipelines repeat after megabytes, which is farther than the compression looks.
     source, count = random.Random(trial), options.unit_count // 1000 * 1000
     pipelines = [b"".join(encoded("LPUSH", "jobs", celery_job(source)) for _ in range(1000)) for _ in range(10)]
-    for side in rotated([SPILLING, RESIDENT], trial):
+
+    def measure(side: str, figures: Figures) -> None:
         with contextlib.ExitStack() as stack:
             store = Store(stack, side, options, is_limited=False)
             empty = machine.resident_bytes(store.process.pid)
@@ -219,10 +233,13 @@ def measure_jobs(options: argparse.Namespace, trial: int, figures: Figures) -> N
             figures.add("Celery's jobs: pushes a second", store, count / seconds)
             figures.add("Celery's jobs: pops a second", store, store.drain(count))
 
+    figures.add_pair(measure, trial)
+
 
 def measure_backlog(options: argparse.Namespace, trial: int, figures: Figures) -> None:
     count, push = BACKLOG_SIZE * options.unit_count, template("LPUSH", "jobs", ("%b", VALUE_BYTES))
-    for side in rotated([SPILLING, RESIDENT], trial):
+
+    def measure(side: str, figures: Figures) -> None:
         with concurrent.futures.ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
             store = Store(stack, side, options)
             seconds = store.fill(b"".join([push % text(job, VALUE_BYTES) for job in jobs]) for jobs in batches(0, count))
@@ -239,6 +256,8 @@ def measure_backlog(options: argparse.Namespace, trial: int, figures: Figures) -
             figures.add("backlog: other clients' p99 in the worst turn, ms", store, max(turns_ms))
             figures.add("backlog: peak memory, MiB", store, store.peak_mib())
             store.confirm_reads()
+
+    figures.add_pair(measure, trial)
 
 
 def strings(count: int) -> Iterator[bytes]:
@@ -275,8 +294,8 @@ def measure_values(options: argparse.Namespace, trial: int, figures: Figures) ->
                     store.load("--fill", "--keys", hot_count, "--command=GET {key}")
                 for turn in range(GET_TURNS):
                     for store in rotated(stores, trial + turn):
-                        store.drop_page_cache()
-                        figures.add(f"{row} keys: GETs a second", store, store.read(key_count, seed=turn)["throughput"])
+                        done = steal.seeded_turn(functools.partial(store.read, key_count), turn)
+                        figures.add(f"{row} keys: GETs a second", store, done["throughput"])
                 for store in stores:
                     figures.add(f"{row} keys: peak memory, MiB", store, store.peak_mib())
                     store.confirm_reads()
@@ -296,7 +315,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--limit", type=int, default=256, metavar="MIB", help="the memory of a server (default: %(default)s)")
     parser.add_argument("--reserve", type=int, default=32, metavar="MIB", help="the setting memory-reserve (default: %(default)s)")
     parser.add_argument("--read-ms", type=float, default=1, metavar="MS", help="the added time of a read (default: %(default)s)")
-    parser.add_argument("--trials", type=int, default=3, metavar="N")
+    parser.add_argument("--trials", type=int, default=TRIALS, metavar="N")
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--dir", help="a directory on a disk, with room for fifty times the limit")
     options = parser.parse_args()
@@ -342,5 +361,5 @@ def main() -> None:
         method += f" While it was loading the keys, the spilling node answered `OOM` for up to {max(figures.refused_seconds):.0f} s in all."
     lines = [*report.origin(described, "bench/run spill"), *report.paragraph(method), *figures.table()]
     print(*lines, sep="\n")
-    if options.rows == ROWS and not options.smoke:
+    if options.rows == ROWS and options.trials >= TRIALS:
         pages.replace_parts(machine.ROOT / PAGE, {"spill": lines})

@@ -1,4 +1,4 @@
-"""Measures the p99 of GET and SET under an open load, beside Redis and Valkey, and writes bench/results/tail.md.
+"""Measures the p99 of GET and SET under an open load, beside Redis and Valkey, for docs/reference/benchmarks.md.
 
   bench/run tail                                           all rows and stores; needs an idle machine
   bench/run tail lru --stores quorate --against PROGRAM    one row of two builds; writes no page
@@ -32,18 +32,18 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
-from comparison import machine, report, tails, works
-from comparison.ratios import rotated
+from comparison import machine, pages, report, steal, tails, works
+from comparison.ratios import TRIALS, rotated
 from comparison.systems import SYSTEMS, OtherBuild, Quorate, Redis, System
 from comparison.tails import Turn
 from nodes import PATIENCE_SECONDS, Connection, Failure, encoded, wait_until
 
 STORES = [store for store in tails.STORES if store != "against"]
-DEFAULTS = {"keys": 1_000_000, "seconds": 2, "trials": 3, "stolen_percent": 3, "repeat_seconds": 60, "stores": ",".join(STORES)}
+DEFAULTS = {"keys": 1_000_000, "seconds": 2, "trials": TRIALS, "stolen_percent": steal.PERCENT_MAX, "repeat_seconds": 60,
+            "stores": ",".join(STORES)}
 SMOKE = {"keys": 20_000, "seconds": 0.3, "trials": 1, "repeat_seconds": 0}
-CONNECTIONS, ATTEMPTS_MAX, BATCH_KEYS = 100, 3, 200
+CONNECTIONS, BATCH_KEYS = 100, 200
 GROWTH_RATE = 100_000
 # The load runs this long before a turn. The turn outlasts its disturbance by as much, to include the removal of old files.
 MARGIN_SECONDS = 0.2
@@ -59,10 +59,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, help="the least length of a turn (default: %(default)s)")
     parser.add_argument("--trials", type=int, help="the turns of each row and store (default: %(default)s)")
     parser.add_argument("--stolen-percent", type=float, help="reject a turn that lost more of one core (default: %(default)s)")
-    parser.add_argument("--repeat-seconds", type=float, help="the time for repeated turns, split among the stores (default: %(default)s)")
+    parser.add_argument("--repeat-seconds", type=float, help="extra time for repeats, split among the stores (default: %(default)s)")
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--publish", action="store_true", help="write the page even if rows or stores are left out")
-    parser.add_argument("--render", action="store_true", help="only write the page again, from the stored results")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     if parser.parse_args().smoke:
         parser.set_defaults(**SMOKE)
@@ -76,21 +75,17 @@ def arguments() -> argparse.Namespace:
         parser.error(f"--against: {options.against} is not a program")
     if options.keys < SMOKE["keys"] or options.trials < 1 or not 0.1 <= options.seconds <= 600:
         parser.error(f"--keys must be at least {SMOKE['keys']}, --trials at least 1, and --seconds 0.1 to 600")
-    if options.publish and (options.smoke or options.against):
-        parser.error("--smoke and --against write no page")
+    is_trial = options.smoke or options.against or options.trials < TRIALS
+    if options.publish and is_trial:
+        parser.error(f"--smoke, --against and fewer than {TRIALS} trials write no page")
     options.stores = [store for store in STORES if store in stores] + ["against"] * bool(options.against)
-    options.publish |= options.stores == STORES and not options.rows and not options.smoke
+    options.publish |= options.stores == STORES and not options.rows and not is_trial
     options.rows = [row for row in tails.ROWS if row in options.rows or not options.rows]
     return options
 
 
 def main() -> None:
     options = arguments()
-    if options.render:
-        if not (machine.ROOT / tails.RESULTS).exists():
-            raise Failure(f"{tails.RESULTS} does not exist yet")
-        write(machine.ROOT, json.loads((machine.ROOT / tails.RESULTS).read_text()))
-        return
     Quorate.program, options.generator = machine.build(with_etcd=False)
     OtherBuild.program = options.against
     folder, failures = machine.work_folder(options.dir), []
@@ -103,20 +98,17 @@ def main() -> None:
             except (Failure, OSError) as failure:
                 failures.append(f"{name}: {failure}")
                 machine.say(failures[-1])
-        print(*report.origin(run.results["machine"], options.command), *tails.table(run.results, " / "), sep="\n")
+        print(*report.origin(run.machine, options.command), *tails.table(run.results, " / "), sep="\n")
         if failures:
             raise Failure("; ".join(failures))
-        # Every run renders its page, so that a smoke run tests that too.
-        write(machine.ROOT if options.publish else Path(folder), run.results)
+        if options.publish:
+            method = (
+                f"{options.keys:,} keys got {tails.RATE:,} requests a second, {100 * tails.READ_SHARE:.0f} % of them GETs, in "
+                f"{options.trials} trials of at least {options.seconds:g} s. Three nodes got half the keys and requests."
+            )
+            pages.publish({"tail": pages.Part(machine=run.machine, method=method, figures=run.results)})
     finally:
         shutil.rmtree(folder, ignore_errors=True)
-
-
-def write(root: Path, results: tails.Results) -> None:
-    (root / tails.PAGE).parent.mkdir(parents=True, exist_ok=True)
-    (root / tails.RESULTS).write_text(json.dumps(results, separators=(",", ":")) + "\n")
-    (root / tails.PAGE).write_text(tails.page(results))
-    (root / tails.PLOT).write_text(tails.plot(results))
 
 
 class Run:
@@ -126,12 +118,10 @@ class Run:
         self.options, self.folder, self.began = options, folder, time.monotonic()
         # The stores of each system.
         self.stores = {name: list(own) for name, own in itertools.groupby(options.stores, lambda it: it.removesuffix("-everysec"))}
-        self.repeat_seconds = dict.fromkeys(options.stores, options.repeat_seconds / len(options.stores))
-        self.results = tails.Results(
-            machine=machine.describe(folder, self.stores, Quorate.program), command=options.command, keys=options.keys,
-            trials=options.trials, stolen_percent_max=options.stolen_percent, repeated_turns=0,
-            rows={row: {} for row in options.rows},
-        )  # fmt: skip
+        # The stores run one after another, so the first must not use up the others' time for repeats.
+        self.limits = {it: steal.Limits(options.stolen_percent, options.repeat_seconds / len(options.stores)) for it in options.stores}
+        self.machine = machine.describe(folder, self.stores, Quorate.program)
+        self.results = tails.Results(stolen_percent_max=options.stolen_percent, rows={row: {} for row in options.rows})
 
     def one_node(self, name: str) -> None:
         if set(self.options.rows) - {"three", "growth"}:
@@ -169,18 +159,10 @@ class Run:
                     self.results["rows"][row].setdefault(store, []).append(turn)
 
     def least_stolen(self, row: str, store: str, measure: Callable[[str], Turn]) -> Turn:
-        turns = []
-        for attempt in range(ATTEMPTS_MAX):
-            began = time.monotonic()
-            turns.append(turn := measure(store))
-            if attempt:
-                self.results["repeated_turns"] += 1
-                self.repeat_seconds[store] -= time.monotonic() - began
-            figures = "".join(f"{command}{ms:8.2f} ms   " for command, ms in turn["p99_ms"].items())
-            machine.say(f"{time.monotonic() - self.began:4.0f} s  {row:9}{store:16}{figures}{turn['stolen_percent']} % stolen")
-            if turn["stolen_percent"] <= self.options.stolen_percent or self.repeat_seconds[store] <= 0:
-                break
-        return min(turns, key=lambda turn: turn["stolen_percent"])
+        turn = steal.attempts(lambda: measure(store), lambda it: it["stolen_percent"], self.limits[store])[0]
+        figures = "".join(f"{command}{ms:8.2f} ms   " for command, ms in turn["p99_ms"].items())
+        machine.say(f"{time.monotonic() - self.began:4.0f} s  {row:9}{store:16}{figures}{turn['stolen_percent']} % stolen")
+        return turn
 
 
 class Server:
@@ -261,13 +243,13 @@ class Server:
         with self.load(self.keys * key_factor) as samples:
             prepare()
             pause(MARGIN_SECONDS)
-            began, stolen = time.monotonic(), machine.stolen_seconds()
+            began, watch = time.monotonic(), steal.Watch()
             disturb()
             pause(began + self.options.seconds - MARGIN_SECONDS - time.monotonic())
             wait_until("the disturbance to end", is_over, pause_seconds=0.1)
             pause(MARGIN_SECONDS)
-            ended, stolen = time.monotonic(), machine.stolen_seconds() - stolen
-        return tails.turn_of([it for it in samples if began <= it[0] / 1e6 < ended], round(100 * stolen / (ended - began), 1))
+            ended, stolen_percent = time.monotonic(), watch.percent()
+        return tails.turn_of([it for it in samples if began <= it[0] / 1e6 < ended], stolen_percent)
 
     @contextlib.contextmanager
     def load(self, keys: int) -> Iterator[list[tails.Sample]]:

@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from comparison import machine, neighbours, workers
+from comparison import machine, neighbours, steal, workers
 from comparison.machine import ROOT, TARGET, say
 from comparison.neighbours import DIMENSION, Figures, Point, Results
 from comparison.ratios import rotated
@@ -99,7 +99,7 @@ def measure(count: int, program: Path, options: argparse.Namespace) -> dict[str,
             for turn in rotated(turns, number):
                 name, among, effort = turn
                 asked = QUERY_COUNT if among == "all" and effort else SLOW_QUERY_COUNT
-                rates[turn].append(asked / running[name].timed(f"search {among} {effort} {asked}"))
+                rates[turn].append(asked / steal.turn(running[name].timed, f"search {among} {effort} {asked}"))
                 pairs = zip(running[name].found(), truth[among][:asked], strict=True)
                 recalls[turn] = statistics.mean(len(found & true) / len(true) for found, true in pairs)
     for turn in turns:

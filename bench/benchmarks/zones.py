@@ -10,19 +10,21 @@ It installs etcd from Debian. QUORATE and QUORATE_LOAD name programs that are bu
 import argparse
 import contextlib
 import dataclasses
+import functools
 import shutil
 import statistics
 from pathlib import Path
 
-from comparison import machine, pages, report, summary, works
-from comparison.ratios import ratio, rotated
+from comparison import machine, pages, report, steal, summary, works
+from comparison.ratios import TRIALS, rotated, with_range
 from comparison.systems import Etcd, Quorate, Redis, RedisWithWaitAof, System
 from nodes import Failure, fields, request, wait_until
 
 ROUND_TRIP_MS, SYNC_MS, LEASE = 1.5, 1.0, "200ms"
 ROUNDS, TURN_SECONDS, KEYS = 5, 0.7, 20_000
-PAGE_GETS = 50
 SESSION_RATE = 5_000
+# The medians of all turns and their 99th percentiles, for each place of each system.
+Latencies = dict[str, list[list[float]]]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -78,8 +80,7 @@ def places(system: System) -> list[str]:
     return [system.leader, system.follower] if system.elects_leaders else [system.leader]
 
 
-def measure(row: Row, systems: list[System], generator: Path, options: argparse.Namespace) -> dict[str, list[float]]:
-    """Returns the two figures of each place of each system."""
+def measure(row: Row, systems: list[System], generator: Path, options: argparse.Namespace) -> Latencies:
     # Without a write, WAITAOF is plain Redis. A lone writer would wait for the replica's timer.
     has_waitaof = row.read_share == 0 and row.flags != ("--connections", 1)
     turns: dict[str, list[tuple[float, float]]] = {}
@@ -87,17 +88,22 @@ def measure(row: Row, systems: list[System], generator: Path, options: argparse.
         for system in rotated([it for it in systems if has_waitaof or not it.write_flags], number):
             flags = ("--keys", options.keys, "--seed", number, *row.flags, *(system.write_flags or ("--read-share", row.read_share)))
             for place, address in enumerate(places(system)):
-                turns.setdefault(f"{system.name} {place}", []).append(turn(generator, system, address, flags, options.seconds))
+                turns.setdefault(f"{system.name} {place}", []).append(steal.turn(turn, generator, system, address, flags, options.seconds))
     machine.say(f"{row.title}: measured")
-    return {name: [statistics.median(column) for column in zip(*own, strict=True)] for name, own in turns.items()}
+    return {name: [list(column) for column in zip(*own, strict=True)] for name, own in turns.items()}
 
 
-def local_share(system: System, generator: Path, flags: tuple[object, ...], seconds: float) -> str:
-    """Returns the share of a follower's reads that need no round trip."""
+def local_share(system: System, generator: Path, flags: tuple[object, ...], seconds: float, seed: int) -> float:
+    """Returns the percentage of a follower's reads that need no round trip."""
     before = counts(system.follower)
-    turn(generator, system, system.follower, (*flags, "--connections", 32, "--rate", SESSION_RATE), seconds)
+    turn(generator, system, system.follower, (*flags, "--seed", seed, "--connections", 32, "--rate", SESSION_RATE), seconds)
     leased, unleased = (after - earlier for after, earlier in zip(counts(system.follower), before, strict=True))
-    return f"{100 * leased / (leased + unleased):.1f} %"
+    return 100 * leased / (leased + unleased)
+
+
+def local_shares(system: System, generator: Path, flags: tuple[object, ...], options: argparse.Namespace) -> str:
+    trial = functools.partial(local_share, system, generator, ("--keys", options.keys, *flags), 3 * options.seconds)
+    return with_range([steal.seeded_turn(trial, seed) for seed in range(min(options.rounds, TRIALS))]) + " %"
 
 
 def fill_cache(system: System) -> None:
@@ -118,24 +124,15 @@ def start(stack: contextlib.ExitStack, kind: type[System], folder: str, generato
     return system
 
 
-def lines(systems: list[System], figures: dict[str, dict[str, list[float]]]) -> list[str]:
-    def cell(own: dict[str, list[float]], name: str) -> str:
-        return " / ".join(map(report.milliseconds, own[name])) if name in own else ""
+def lines(systems: list[System], figures: dict[str, Latencies]) -> list[str]:
+    def cell(own: Latencies, name: str) -> str:
+        return "<br>".join(with_range(turns, report.milliseconds) for turns in own.get(name, []))
 
     rows = []
     for title, own in figures.items():
         for place, node in enumerate(["leader", "follower"]):
             rows.append(["" if place else title, node, *(cell(own, f"{system.name} {place}") for system in systems)])
-    return report.table(["ms: median / p99", "client's node", *(system.label for system in systems)], rows, 2)
-
-
-def page_sentence(medians: dict[str, list[float]]) -> str:
-    pages_ms = {name: report.milliseconds(own[0] * PAGE_GETS) for name, own in medians.items()}
-    sentence = f"By those medians, a page of {PAGE_GETS} GETs in a row at a follower takes {pages_ms['quorate 1']} ms, and "
-    sentence += f"{pages_ms['leased 1']} ms with leases."
-    if redis := pages_ms.get("redis 0"):
-        sentence += f" That is {ratio(pages_ms['quorate 1'], redis)} and {ratio(pages_ms['leased 1'], redis)} times the time of Redis."
-    return sentence
+    return report.table(["ms: median<br>p99", "client's node", *(system.label for system in systems)], rows, 2)
 
 
 def main() -> None:
@@ -158,27 +155,24 @@ def main() -> None:
         with contextlib.ExitStack() as stack:
             systems = [start(stack, kind, folder, generator, options.keys) for kind in kinds]
             figures = {row.title: measure(row, systems, generator, options) for row in ROWS}
-            seconds, keys = options.seconds * options.rounds, ("--keys", options.keys)
-            plain = local_share(systems[1], generator, (*keys, "--read-share", 0.95), seconds)
+            plain = local_shares(systems[1], generator, ("--read-share", 0.95), options)
         with contextlib.ExitStack() as stack:
             cache = start(stack, LeasedCache, folder, generator, options.keys)
             fill_cache(cache)
             mix = ("--command=GET {key}", "--command=SET new:{key}:{member} {value}", "--weights", "95,5")
-            evicting = local_share(cache, generator, (*keys, *mix), seconds)
+            evicting = local_shares(cache, generator, mix, options)
             if fields(request(cache.ports[0], "INFO", "stats"))["evicted_keys"] == "0":
                 raise Failure("the cache has evicted nothing")
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     method = (
-        f"A figure is the median of {options.rounds} turns of {options.seconds:g} s on {options.keys:,} keys. The second and the third "
+        f"There were {options.rounds} rounds of {options.seconds:g} s on {options.keys:,} keys. The second and the third "
         f"workload sent {SESSION_RATE:,} commands a second, and the others as many as they could."
     )
     shares = (
         f"With sessions, a follower answered {plain} of its reads by its lease. In a full cache under `allkeys-lru`, where each of "
         f"those writes adds a key, it answered {evicting}."
     )
-    part = [*report.paragraph(pages.origin(described, "bench/run zones") + " " + method), *lines(systems, figures), ""]
-    part += report.paragraph(f"{page_sentence(figures[ROWS[0].title])} {shares}")[:-1]
-    print(*part, sep="\n")
-    if options.publish:
-        pages.publish_part("zones", part, described, {title: figures[title] for title in summary.ZONE_ROWS})
+    medians = {title: {name: [*map(statistics.median, own)] for name, own in figures[title].items()} for title in summary.ZONE_ROWS}
+    table = [*lines(systems, figures), "", *report.paragraph(shares)[:-1]]
+    pages.finish("zones", pages.Part(machine=described, method=method, figures=medians), table, options.publish)

@@ -3,16 +3,15 @@
 import contextlib
 import dataclasses
 import itertools
-import statistics
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
-from . import disks, works
+from . import disks, steal, works
 from .machine import say
 from .ratios import compared, rate, rotated, with_spread
-from .report import milliseconds, number, table
-from .systems import SYSTEMS
+from .report import milliseconds, number, paragraph, table
+from .systems import SYSTEMS, System
 from .works import Turn, Work
 
 # The turns of one workload, by system and round.
@@ -61,18 +60,23 @@ def measure(plan: Plan, chosen: list[Work]) -> Iterator[tuple[Work, Turns]]:
                     for name in rotated(list(turns), count):
                         if name in SLOW_STARTERS and count % SLOW_STARTERS_PERIOD:
                             continue
-                        warm_up = LONG_WARM_UP_SECONDS if name in SLOW_STARTERS else plan.seconds * WARM_UP_SHARE
-                        turns[name].append(works.measure(systems[name], work, plan.generator, plan.seconds, warm_up, count + 2, plan.keys))
+                        turns[name].append(turn(plan, systems[name], work, seed=count + 2))
                     say(f"{work.name:14}" + "".join(f"{name:>9} {number(own[-1]['throughput']):>9}/s" for name, own in turns.items()))
                 yield work, turns
 
 
+def turn(plan: Plan, system: System, work: Work, seed: int) -> Turn:
+    warm_up = LONG_WARM_UP_SECONDS if system.name in SLOW_STARTERS else plan.seconds * WARM_UP_SHARE
+    kept, *rejected = steal.attempts(lambda: works.measure(system, work, plan.generator, plan.seconds, warm_up, seed, plan.keys))
+    # A repeat must not hide a fault.
+    for other in rejected:
+        kept["faults"] += other["faults"]
+        kept["leader_changed"] |= other["leader_changed"]
+    return kept
+
+
 def values(turns: list[Turn], metric: Metric) -> list[float]:
     return [turn[metric] for turn in turns]
-
-
-def median(turns: list[Turn], metric: Metric) -> float:
-    return statistics.median(values(turns, metric))
 
 
 def lines(results: dict[str, Turns]) -> list[str]:
@@ -84,15 +88,15 @@ def lines(results: dict[str, Turns]) -> list[str]:
         for name, own in turns.items():
             is_ours = name == "quorate"
             # With WAITAOF, the last writes of each turn wait for the replicas' timer, which would distort the tail.
-            tail = "" if name == "waitaof" else milliseconds(median(own, "p99_us"))
+            tail = "" if name == "waitaof" else with_spread(values(own, "p99_us"), milliseconds)
             rows.append([
                 works.BY_NAME[work].title if is_ours else "", SYSTEMS[name].label,
                 rates[name], "" if is_ours else compared(rates["quorate"], rates[name]),
                 times[name], "" if is_ours else compared(times["quorate"], times[name]),
-                milliseconds(median(own, "p50_us")), tail,
+                with_spread(values(own, "p50_us"), milliseconds), tail,
             ])  # fmt: skip
     head = ["workload", "system", "commands a second", "Quorate ÷ this", "processor µs", "Quorate ÷ this", "p50 ms", "p99 ms"]
-    return table(head, rows, 2)
+    return table(head, rows, 2) + (["", *paragraph(found)[:-1]] if (found := faults(results)) else [])
 
 
 def faults(results: dict[str, Turns]) -> str:

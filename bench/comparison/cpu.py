@@ -1,13 +1,14 @@
 """Measures the processor time of a command on one node, and tabulates it."""
 
 import contextlib
+import functools
 import statistics
 import time
 from pathlib import Path
 
 from nodes import Failure, request
 
-from . import disks, works
+from . import disks, steal, works
 from .commands import MANY, SCRIPTS, WORKLOADS, Fill, Workload
 from .machine import say
 from .ratios import figure, printed, ratio, rotated, with_spread
@@ -42,7 +43,8 @@ def measure(
                 turn(server, workload, generator, min(seconds, WARM_UP_SECONDS), seed=2)
         for number in range(rounds):
             for server in rotated(servers, number):
-                times[server.name].append(round(turn(server, workload, generator, seconds, seed=3 + number), 3))
+                microseconds = steal.seeded_turn(functools.partial(turn, server, workload, generator, seconds), 3 + number)
+                times[server.name].append(round(microseconds, 3))
     say(f"{workload.name:14}" + "".join(f"{name:>9} {figure(statistics.median(turns)):>6} µs" for name, turns in times.items()))
     return times
 

@@ -5,16 +5,15 @@ import contextlib
 import itertools
 import random
 import signal
-import statistics
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any, TypedDict
 
 from nodes import Failure
 
-from . import works
+from . import steal, works
 from .machine import say
-from .ratios import figure, rotated
+from .ratios import figure, rotated, with_range
 from .report import table
 from .systems import SYSTEMS, Etcd, Quorate
 
@@ -163,13 +162,22 @@ def measure_events(events: list[str], names: list[str], folder: str, count: int,
             system.wait_until_quiet()
         for event, number in itertools.product(events, range(count)):
             for system in rotated(systems, number):
-                # A cluster that never recovers must not hang the run.
-                trials[event][system.name].append(asyncio.run(asyncio.wait_for(observe(system, event), TRIAL_SECONDS_MAX)))
+                trials[event][system.name].append(run_trial(system, event))
             pauses = "".join(f"  {name} {figure(own[-1]['pause_ms']):>5} ms" for name, own in trials[event].items())
             say(f"{EVENTS[event][0]}, {number + 1} of {count}:{pauses}")
         for system in systems:
             check_counter(system, [trial for by_system in trials.values() for trial in by_system[system.name]])
     return trials
+
+
+def run_trial(system: Cluster, event: str) -> Trial:
+    # A cluster that never recovers must not hang the run.
+    kept, *rejected = steal.attempts(lambda: asyncio.run(asyncio.wait_for(observe(system, event), TRIAL_SECONDS_MAX)))
+    # Only the pause is rejected. Every write counts.
+    for other in rejected:
+        kept["acknowledged"] += other["acknowledged"]
+        kept["failed"] += other["failed"]
+    return kept
 
 
 def check_counter(system: Cluster, trials: list[Trial]) -> None:
@@ -185,8 +193,7 @@ def lines(trials: Trials) -> list[str]:
     rows = []
     for event, by_system in trials.items():
         for place, (name, own) in enumerate(by_system.items()):
-            pauses = sorted(trial["pause_ms"] for trial in own)
-            figures = statistics.median(pauses), pauses[(len(pauses) * 9 - 1) // 10], pauses[-1]
+            pause = with_range([trial["pause_ms"] for trial in own])
             failed = f"{sum(trial['failed'] > 0 for trial in own)} of {len(own)}"
-            rows.append(["" if place else EVENTS[event][0], SYSTEMS[name].label, *map(figure, figures), failed])
-    return table(["event", "system", "median pause, ms", "90 %", "longest", "trials with a failed write"], rows, 2)
+            rows.append(["" if place else EVENTS[event][0], SYSTEMS[name].label, pause, failed])
+    return table(["event", "system", "pause, ms", "trials with a failed write"], rows, 2)

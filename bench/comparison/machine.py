@@ -17,6 +17,8 @@ import time
 from nodes import LIBC
 from nodes import Failure as Trouble
 
+from . import steal
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # The Debian packages that each program needs.
 PACKAGES = {
@@ -173,7 +175,7 @@ def output(*command):
 
 
 def describe(folder, systems, quorate):
-    """What the reader of the figures must know."""
+    """Begins a part, and returns its machine and programs. The entry `turns` counts the turns until the next call."""
     processor = "unknown"
     for line in pathlib.Path("/proc/cpuinfo").read_text().splitlines():
         if line.startswith("model name"):
@@ -200,6 +202,7 @@ def describe(folder, systems, quorate):
         # Cargo names the program's folder after its profile.
         "build": next((name for name in ("release", "dist") if pathlib.Path(quorate).parent.name == name), None),
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
+        "turns": steal.begin_part(),
     }
 
 
@@ -231,9 +234,10 @@ def cpu_seconds(pid):
     return time.clock_gettime(clock.value) + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
-def stolen_seconds() -> float:
-    """Returns the time for which the host has kept this machine's cores waiting, to the tick."""
-    return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+def allocated_bytes(pid: int) -> int:
+    """Returns the anonymous memory of a process. The resident set also has pages of the program, which the kernel drops at any time."""
+    status = pathlib.Path(f"/proc/{pid}/status").read_text()
+    return sum(int(status.partition(name)[2].split()[0]) for name in ("RssAnon:", "VmSwap:")) * 1024
 
 
 def resident_bytes(pid):

@@ -1,4 +1,8 @@
-"""Measures the resident bytes of a key or an element, and Quorate's peaks of memory."""
+"""Measures the bytes of a key or an element, and Quorate's peaks of memory.
+
+A key's figure divides all anonymous memory of the process. Subtracting an empty process would not repeat: that still holds memory from
+its start, and pages of the program that the kernel drops later. Each row has at least 400 MB instead, so that fixed costs matter little.
+"""
 
 import contextlib
 import dataclasses
@@ -8,28 +12,37 @@ import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from typing import TypedDict
 
 from nodes import OPENER, PATIENCE_SECONDS, Connection, request, serve_command, wait_until
 
 from . import machine, single, works
 from .machine import say
-from .ratios import figure, printed, ratio
-from .report import number, table
+from .ratios import figure, printed, ratio, with_range
+from .report import mebibytes, number, table
 from .single import Server, template, text
 from .systems import SYSTEMS, Quorate
 
-KEYS, SMOKE_KEYS = 2_000_000, 2_000
-# Resident bytes of one key or element, by row and system.
-Sizes = dict[str, dict[str, float]]
-# A node's `used_memory`, and its resident bytes at rest and at the peak, by event.
-Peaks = dict[str, list[int]]
+KEYS, SMOKE_KEYS = 10_000_000, 10_000
+# A node's `used_memory`, and its resident bytes at rest and at the peak, by event and trial.
+Peaks = dict[str, list[list[int]]]
 # Quorate returns free memory once a second.
 REST_SECONDS = 2.2
+BACKGROUND_SECONDS_MAX = 600
 # After a snapshot, each log entry merges the copies of more than this many keys.
 MERGED_KEYS = 1000
 KEY = ("key:%011d", 15)
 # With little data, a leader keeps at most 160 MiB of log for a follower that lags.
 PADDING_MIB = 192
+
+
+class Size(TypedDict):
+    count: int
+    # The bytes of one key or element, by system and trial.
+    bytes: dict[str, list[float]]
+
+
+Sizes = dict[str, Size]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -54,16 +67,16 @@ def string(title: str, share: float, size: int, *options: str) -> Row:
 
 FIELDS: list[str | tuple[str, int]] = [word for field in range(10) for word in (f"field{field}", ("%b", 10))]
 ROWS = {
-    "counter": Row("counter", 1 / 2, template("INCRBY", KEY, "123456"), lambda n: (n,)),
-    "string-32": string("string of 32 bytes", 1 / 2, 32),
+    "counter": Row("counter", 1, template("INCRBY", KEY, "123456"), lambda n: (n,)),
+    "string-32": string("string of 32 bytes", 1, 32),
     "string-128": string("string of 128 bytes", 1 / 2, 128),
     "expiring": string("string of 128 bytes with an expiry", 1 / 2, 128, "EX", "86400"),
-    "hash": Row("hash of 10 fields: names of 6 bytes, values of 10", 1 / 2, template("HSET", KEY, *FIELDS),
+    "hash": Row("hash of 10 fields: names of 6 bytes, values of 10", 1 / 4, template("HSET", KEY, *FIELDS),
                 lambda n: (n, *[text(n, 10)] * 10)),
     "set": Row("set of 5 members of 8 bytes", 1 / 2, template("SADD", KEY, *[(f"{member}%b", 8) for member in "abcde"]),
                lambda n: (n, *[text(n, 7)] * 5)),
     "string-1000": string("string of 1,000 bytes", 1 / 8, 1000),
-    "sorted-set": Row("member of 15 bytes in a large sorted set", 1 / 2, template("ZADD", "ranking", ("%d", 9), KEY),
+    "sorted-set": Row("member of 15 bytes in a large sorted set", 1, template("ZADD", "ranking", ("%d", 9), KEY),
                       lambda n: (10**8 + n * 2654435761 % (9 * 10**8), n)),
     "list": Row("element of 100 bytes in a large list", 1 / 2, template("RPUSH", "list", ("%b", 100)), lambda n: (text(n, 100),)),
     "stream": Row("entry of 10 bytes in a large stream", 2, template("XADD", "stream", "*", "field", ("%b", 10)), lambda n: (text(n, 10),)),
@@ -71,27 +84,28 @@ ROWS = {
 EVENTS = {"overwrite": "every key is overwritten during snapshots", "install": "a follower installs a snapshot"}
 
 
-def measure(names: Sequence[str], systems: Sequence[str], folder: str, keys: int) -> Sizes:
-    """Returns the growth of an empty server for each key. The rows run together, so that they share their rests."""
-    with contextlib.ExitStack() as stack:
-        servers = {name: [Server(stack, system, folder, ()) for system in systems] for name in names}
-        pids = [server.process.pid for own in servers.values() for server in own]
-        empty = resting_bytes(pids)
-        for name, own in servers.items():
-            say(f"memory: {name}")
-            single.feed([server.connection for server in own], ROWS[name].pipelines(0, ROWS[name].count(keys)))
-        for name, own in servers.items():
-            for server in own:
-                finish_background_work(server.connection, bool(single.quorate_program(server.system)), ROWS[name].count(keys))
-        # A few keys may fit into memory that is resident already. A ratio needs a positive figure.
-        growth = {pid: max(full - empty[pid], 1) for pid, full in resting_bytes(pids).items()}
-    return {name: {server.system: growth[server.process.pid] / ROWS[name].count(keys) for server in own} for name, own in servers.items()}
+def measure(name: str, systems: Sequence[str], folder: str, keys: int, trials: int) -> Size:
+    """Fills new servers in each trial."""
+    count = ROWS[name].count(keys)
+    sizes: dict[str, list[float]] = {system: [] for system in systems}
+    for _ in range(trials):
+        with contextlib.ExitStack() as stack:
+            servers = [Server(stack, system, folder, ()) for system in systems]
+            single.feed([server.connection for server in servers], ROWS[name].pipelines(0, count))
+            for server in servers:
+                finish_background_work(server.connection, bool(single.quorate_program(server.system)), count)
+            if keys > SMOKE_KEYS:
+                resting_bytes([server.process.pid for server in servers])
+            for server in servers:
+                sizes[server.system].append(round(machine.allocated_bytes(server.process.pid) / count, 2))
+        say(f"{name:14}" + "".join(f"{system:>9} {figure(own[-1]):>6} bytes" for system, own in sizes.items()))
+    return Size(count=count, bytes=sizes)
 
 
 def finish_background_work(connection: Connection, is_quorate: bool, keys: int) -> None:
     """Lets a server free its temporary copies now. An idle server would take many seconds for that."""
     if is_quorate:
-        wait_until("a snapshot to end", lambda: not single.is_saving(connection))
+        wait_until("a snapshot to end", lambda: not single.is_saving(connection), seconds=BACKGROUND_SECONDS_MAX)
         for _ in range(keys // MERGED_KEYS):
             connection.call("DEL", "absent")
         return
@@ -101,7 +115,7 @@ def finish_background_work(connection: Connection, is_quorate: bool, keys: int) 
         single.feed([connection], [template("EXISTS", "absent") * single.BATCH])
         return connection.info("memory").get("mem_overhead_db_hashtable_rehashing", "0") == "0"
 
-    wait_until(f"{connection.label} to rehash", has_rehashed)
+    wait_until(f"{connection.label} to rehash", has_rehashed, seconds=BACKGROUND_SECONDS_MAX, pause_seconds=0)
     connection.call("MEMORY", "PURGE")
 
 
@@ -131,7 +145,12 @@ class Cluster(Quorate):
         return next(int(line.split()[-1]) for line in lines if line.startswith("quorate_snapshots_received_total"))
 
 
-def measure_peaks(folder: str, keys: int) -> Peaks:
+def measure_peaks(folder: str, keys: int, trials: int) -> Peaks:
+    outcomes = [peaks_trial(folder, keys) for _ in range(trials)]
+    return {event: [outcome[event] for outcome in outcomes] for event in EVENTS}
+
+
+def peaks_trial(folder: str, keys: int) -> dict[str, list[int]]:
     """Pauses a follower, overwrites every key while the leader writes snapshots, and lets the follower catch up."""
     row = ROWS["string-128"]
     with works.started(Cluster, folder) as cluster, contextlib.ExitStack() as stack:
@@ -187,26 +206,27 @@ def peak_bytes(pid: int) -> int:
 
 def ratios(sizes: Sizes) -> dict[str, str]:
     """Returns our size divided by the smallest peer's, for each row that has a peer."""
-    peers = {name: [size for system, size in row.items() if system != "quorate"] for name, row in sizes.items()}
-    return {name: ratio(figure(sizes[name]["quorate"]), figure(min(own))) for name, own in peers.items() if own}
+    medians = {name: {system: statistics.median(own) for system, own in row["bytes"].items()} for name, row in sizes.items()}
+    peers = {name: [size for system, size in row.items() if system != "quorate"] for name, row in medians.items()}
+    return {name: ratio(figure(medians[name]["quorate"]), figure(min(own))) for name, own in peers.items() if own}
 
 
 def geometric_mean(sizes: Sizes) -> str:
     return figure(statistics.geometric_mean(map(printed, ratios(sizes).values())))
 
 
-def lines(sizes: Sizes, keys: int) -> list[str]:
-    systems, column = list(next(iter(sizes.values()), {})), ratios(sizes)
+def lines(sizes: Sizes) -> list[str]:
+    systems, column = next((list(row["bytes"]) for row in sizes.values()), []), ratios(sizes)
     head = ["bytes of one", "number", *(SYSTEMS[system].label for system in systems)]
-    rows = [[ROWS[name].title, number(ROWS[name].count(keys)), *map(figure, row.values())] for name, row in sizes.items()]
+    rows = [[ROWS[name].title, number(row["count"]), *map(with_range, row["bytes"].values())] for name, row in sizes.items()]
     if not column:
         return table(head, rows)
     rows = [[*row, cell] for row, cell in zip(rows, column.values(), strict=True)]
     return table([*head, "Quorate ÷ the better"], [*rows, ["**geometric mean**", *[""] * (len(head) - 1), f"**{geometric_mean(sizes)}**"]])
 
 
-def peak_lines(peaks: Peaks, keys: int) -> list[str]:
-    cells = {event: [figure(size / 2**20) for size in sizes] for event, sizes in peaks.items()}
+def peak_lines(peaks: Peaks) -> list[str]:
+    cells = {event: [with_range(sizes, mebibytes) for sizes in zip(*trials, strict=True)] for event, trials in peaks.items()}
     rows = [[EVENTS[event], data, rest, peak, ratio(peak, rest), ratio(peak, data)] for event, (data, rest, peak) in cells.items()]
-    head = [f"a node with {keys:,} strings of 128 bytes", "data, MiB", "at rest, MiB", "peak, MiB", "peak ÷ rest", "peak ÷ data"]
+    head = ["event", "data, MiB", "at rest, MiB", "peak, MiB", "peak ÷ rest", "peak ÷ data"]
     return table(head, rows)

@@ -41,14 +41,14 @@ def median(point: Point) -> float:
     return statistics.median(point["rates"])
 
 
-def rate_at_recall(points: list[Point]) -> str:
+def rate_at_recall(points: list[Point], rate_of: Callable[[Point], float] = median) -> str:
     """Interpolates between two efforts. Takes the least effort if that already exceeds the recall."""
     if points[0]["recall"] >= RECALL:
-        return rate(median(points[0]))
+        return rate(rate_of(points[0]))
     for low, high in itertools.pairwise(points):
         if high["recall"] >= RECALL:
             share = (RECALL - low["recall"]) / (high["recall"] - low["recall"])
-            return rate(median(low) * (median(high) / median(low)) ** share)
+            return rate(rate_of(low) * (rate_of(high) / rate_of(low)) ** share)
     return ""
 
 

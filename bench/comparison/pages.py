@@ -1,80 +1,69 @@
-"""Writes the results of one run into the benchmarks' page, its plots and the README."""
+"""Stores the latest results of each part, and writes them into the benchmarks' page, its plots and the README."""
 
 import json
 import re
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, NotRequired, TypedDict
+from typing import Any, TypedDict
 
 from nodes import Failure
 
-from . import churn, clusters, cpu, failover, memory, plots, report, summary, threads
+from . import churn, clusters, cpu, failover, memory, plots, report, summary, tails, threads
 from .machine import ROOT
 
 PAGE, NODE_PAGE, README = summary.PAGE, "bench/results/node.md", "README.md"
 PAGES = (PAGE, NODE_PAGE, README)
 RESULTS = "docs/reference/bench/results.json"
-# Fewer rounds give quartiles that mean little.
-ROUNDS_MIN = 9
+# The page and the table of each part that is written from its stored figures. The other parts write their own tables.
+TABLES: dict[str, tuple[str, Callable[[Any], list[str]]]] = {
+    "tail": (PAGE, tails.lines),
+    "clusters": (PAGE, clusters.lines),
+    "failover": (PAGE, failover.lines),
+    "memory": (PAGE, memory.lines),
+    "cpu": (NODE_PAGE, cpu.lines),
+    "peaks": (NODE_PAGE, memory.peak_lines),
+    "churn": (NODE_PAGE, churn.lines),
+    "threads": (NODE_PAGE, threads.lines),
+}
+PLOTS: dict[str, tuple[str, Callable[[Any], str]]] = {
+    "tail": (tails.PLOT, tails.plot),
+    "clusters": ("throughput.svg", plots.throughput),
+    "cpu": ("cpu.svg", plots.processor_time),
+}
+# The names of parts for a reader, where they differ.
+TITLES = {"clusters": "loopback", "cpu": "CPU", "churn": "compaction", "across": "keys of several shards"}
 
 
-class Form(TypedDict):
-    """The command of a run, and its extent."""
-
-    command: str
-    rounds: int
-    # The measured time of a turn of three nodes, and of one node.
-    seconds: float
-    cpu_seconds: float
-    trials: int
-    memory_keys: int
-
-
-class Results(TypedDict):
+class Part(TypedDict):
     machine: dict[str, Any]
-    form: Form
-    clusters: dict[str, clusters.Turns]
-    cpu: cpu.Times
-    memory: memory.Sizes
-    peaks: memory.Peaks
-    churn: churn.Outcomes
-    threads: threads.Times
-    failover: failover.Trials
-    # The paragraph that describes a later run of only that part.
-    failover_origin: NotRequired[list[str]]
-    # The machines of later runs of `bench/run memory`, by its argument.
-    memory_machines: NotRequired[dict[str, dict[str, Any]]]
-    # The figures that the README takes from other subcommands, each with its machine.
-    others: NotRequired[dict[str, dict[str, Any]]]
+    # The sentences above the table. They are stored, so that older figures keep their own method.
+    method: str
+    figures: Any
+
+
+Results = dict[str, Part]
 
 
 def save(path: Path, results: Results) -> None:
     """Writes the results as compact JSON, with a line for each workload."""
     text = json.dumps(results, separators=(",", ":"))
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(re.sub(r'("[\w-]+":\{"quorate")', r"\n\1", text) + "\n")
+    path.write_text(re.sub(r'("[\w-]+":\{"(?:quorate|machine)")', r"\n\1", text) + "\n")
 
 
 def write(root: Path, results: Results) -> None:
     """Writes the plots, and the marked parts of the page and the README, below `root`."""
     folder = (root / RESULTS).parent
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / "throughput.svg").write_text(plots.throughput(results["clusters"]))
-    (folder / "cpu.svg").write_text(plots.processor_time(results["cpu"]))
-    faults = clusters.faults(results["clusters"])
-    keys = results["form"]["memory_keys"]
-    replace_parts(root / PAGE, {
-        "run": run_paragraphs(results),
-        "clusters": [*clusters.lines(results["clusters"]), *([""] + report.paragraph(faults)[:-1] if faults else [])],
-        "memory": with_origins(results, ["fresh"], memory.lines(results["memory"], keys)),
-        "failover": [*results.get("failover_origin", []), *failover.lines(results["failover"])] if results["failover"] else [],
-    })  # fmt: skip
-    replace_parts(root / NODE_PAGE, {
-        "cpu": cpu.lines(results["cpu"]),
-        "peaks": with_origins(results, ["peaks"], memory.peak_lines(results["peaks"], keys)),
-        "churn": with_origins(results, list(churn.EVENTS), churn.lines(results["churn"], keys)),
-        "threads": threads.lines(results["threads"]),
-    })  # fmt: skip
-    replace_parts(root / README, {"speed": summary.lines(results, trial_note(results["form"]))})
+    for name, (file, draw) in PLOTS.items():
+        if name in results:
+            (folder / file).write_text(draw(results[name]["figures"]))
+    for name, (page, table) in TABLES.items():
+        replace_parts(root / page, {name: with_method(results[name], table(results[name]["figures"])) if name in results else []})
+    machines = {TITLES.get(name, name): part["machine"] for name, part in results.items()}
+    replace_parts(root / PAGE, {"run": report.origins(machines)})
+    figures = {name: part["figures"] for name, part in results.items()}
+    replace_parts(root / README, {"speed": summary.lines(figures, list(machines.values()))})
 
 
 def stored() -> Results:
@@ -82,26 +71,25 @@ def stored() -> Results:
     return results
 
 
-def origin(machine: dict[str, Any], command: str) -> str:
-    """Returns the sentences that say where a part comes from. They are short if the head of the page describes it."""
-    is_described = summary.is_same_run(machine, stored()["machine"])
-    return f"`{command}` measures this part." if is_described else " ".join(report.origin(machine, command)[:-1])
-
-
-def publish_part(name: str, lines: list[str], machine: dict[str, Any], figures: object) -> None:
-    """Writes the part of a subcommand, and passes its figures to the README."""
-    replace_parts(ROOT / PAGE, {name: lines})
-    results = stored()
-    results.setdefault("others", {})[name] = {"machine": machine, "figures": figures}
+def publish(parts: Results) -> None:
+    """Replaces these parts, and keeps all others."""
+    results = stored() | parts
     save(ROOT / RESULTS, results)
     write(ROOT, results)
 
 
-def with_origins(results: Results, names: list[str], lines: list[str]) -> list[str]:
-    """Puts a paragraph before the lines for each later run of `bench/run memory` that has measured some of them."""
-    machines = {name: own for name, own in results.get("memory_machines", {}).items() if name in names}
-    runs = {" ".join(name for name in machines if machines[name] == own): own for own in machines.values()}
-    return lines and [line for words, own in runs.items() for line in report.origin(own, f"bench/run memory {words}")] + lines
+def finish(name: str, part: Part, table: list[str], is_published: bool) -> None:
+    """Prints a part that writes its own table, and publishes it if asked."""
+    lines = with_method(part, table)
+    print(*report.paragraph(report.setting([part["machine"]])), *lines, sep="\n")
+    if is_published:
+        replace_parts(ROOT / PAGE, {name: lines})
+        publish({name: part})
+
+
+def with_method(part: Part, table: list[str]) -> list[str]:
+    text = (part["method"] + report.disturbance(part["machine"])).strip()
+    return [*report.paragraph(text), *table] if text else table
 
 
 def replace_parts(path: Path, parts: dict[str, list[str]]) -> None:
@@ -112,29 +100,5 @@ def replace_parts(path: Path, parts: dict[str, list[str]]) -> None:
         _, found, after = rest.partition(end)
         if not found:
             raise Failure(f"{path} lacks the marks '{begin.strip()}' and '{end}'")
-        text = before + begin + "\n".join(lines or ["The run has no figures for this part."]) + "\n" + end + after
+        text = before + begin + "\n".join(lines or ["No run has measured this yet."]) + "\n" + end + after
     path.write_text(text)
-
-
-def trial_note(form: Form) -> str:
-    return f" **This was a trial run: {form['rounds']} rounds allow no conclusion.**" if form["rounds"] < ROUNDS_MIN else ""
-
-
-def run_paragraphs(results: Results) -> list[str]:
-    form = results["form"]
-    extent = f"A turn measured {form['seconds']:g} s of three nodes, or about {form['cpu_seconds']:g} s of one node."
-    extent += rounds_sentence(results) + trial_note(form)
-    return report.paragraph(" ".join([*report.origin(results["machine"], form["command"])[:-1], extent]))[:-1]
-
-
-def rounds_sentence(results: Results) -> str:
-    """Returns the sentence that gives each part's number of rounds."""
-    turns = [(name, len(own)) for row in results["clusters"].values() for name, own in row.items()]
-    counts = {
-        "three nodes": [count for name, count in turns if name not in clusters.SLOW_STARTERS],
-        "etcd and `WAITAOF`": [count for name, count in turns if name in clusters.SLOW_STARTERS],
-        "processor time": [len(row["quorate"]) for row in results["cpu"].values()],
-        "threads": [len(setups[0]["main_us"]["GET"]) for setups in results["threads"].values()],
-    }
-    parts = [f"{own[0]} for {part}" for part, own in counts.items() if own]
-    return f" The rounds were {', '.join(parts)}." if parts else ""

@@ -8,7 +8,13 @@ import statistics
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+from . import steal
+
 Item = TypeVar("Item")
+# The least number of trials of a published figure.
+TRIALS = 3
+# The quartiles of fewer values would hide most of their range.
+QUARTILE_VALUES_MIN = 5
 
 
 def rotated(items: Sequence[Item], round_number: int) -> list[Item]:
@@ -36,7 +42,7 @@ def rate(value: float) -> str:
 
 def printed(text: str) -> float:
     """Returns the number at the start of a text."""
-    return float(text.split()[0].replace(",", ""))
+    return float(text.split()[0].rstrip("†").replace(",", ""))
 
 
 def ratio(dividend: str, divisor: str) -> str:
@@ -45,14 +51,29 @@ def ratio(dividend: str, divisor: str) -> str:
 
 def compared(dividend: str, divisor: str) -> str:
     """Returns the ratio of two figures with their spreads, or "equal" if their ranges overlap."""
-    margins = [printed(it) * float(it.partition("±")[2].rstrip("%") or 0) / 100 for it in (dividend, divisor)]
-    return "equal" if abs(printed(dividend) - printed(divisor)) <= sum(margins) else ratio(dividend, divisor)
+    lows, highs = zip(bounds(dividend), bounds(divisor), strict=True)
+    return "equal" if max(lows) <= min(highs) else ratio(dividend, divisor)
+
+
+def bounds(text: str) -> tuple[float, float]:
+    """Returns both ends of a printed figure's range."""
+    if "[" in text:
+        low, high = text.partition("[")[2].rstrip("]").split("–")
+        return printed(low), printed(high)
+    margin = printed(text) * float(text.partition("±")[2].rstrip("%") or 0) / 100
+    return printed(text) - margin, printed(text) + margin
+
+
+def with_range(values: Sequence[float], form: Callable[[float], str] = figure) -> str:
+    """Returns the median, and the least and the greatest value."""
+    median = form(statistics.median(values))
+    return f"{median} [{form(min(values))}–{form(max(values))}]" if len(values) > 1 else median
 
 
 def with_spread(values: list[float], form: Callable[[float], str] = figure) -> str:
-    """Returns the median, and half the distance between the quartiles as a share of it."""
+    """Returns the median, and half the distance between the quartiles as a share of it. A few values get their whole range."""
     low, median, high = quartiles(values)
-    return f"{form(median)} ±{(high - low) / 2 / median:.0%}" if len(values) > 1 else form(median)
+    return f"{form(median)} ±{(high - low) / 2 / median:.0%}" if median and len(values) >= QUARTILE_VALUES_MIN else with_range(values, form)
 
 
 def paired(ours: Callable[[], float], theirs: Callable[[], float], rounds: int) -> list[str]:
@@ -60,6 +81,6 @@ def paired(ours: Callable[[], float], theirs: Callable[[], float], rounds: int) 
     rates: dict[Callable[[], float], list[float]] = {ours: [], theirs: []}
     for number in range(rounds):
         for turn in rotated([ours, theirs], number):
-            rates[turn].append(turn())
+            rates[turn].append(steal.turn(turn))
     first, second = (with_spread(own, rate) for own in rates.values())
     return [first, second, ratio(first, second)]

@@ -19,6 +19,8 @@ def mistakes(page: str) -> list[str]:
 def claims(page: str) -> Iterator[Claim]:
     for block in re.findall(r"(?:^\|.*\n)+", page, re.MULTILINE):
         head, _, *rows = ([cell.strip(" *") for cell in line.split("|")[1:-1]] for line in block.splitlines())
+        # A row of the tail has two lines in each cell.
+        rows = [[cell.split("<br>")[line] for cell in row] for row in rows for line in ([0, -1] if "<br>" in head[0] else [0])]
         for column, title in enumerate(head):
             if "÷" in title:
                 yield from column_claims(head, rows, column)
@@ -58,9 +60,15 @@ def column_claims(head: Row, rows: list[Row], column: int) -> Iterator[Claim]:
 
 
 def overlap(*cells: str) -> bool:
-    """Returns true if the ranges of figures such as "120 ±5%" share a value."""
-    ranges = [(number(cell), float(spread[1]) / 100 if (spread := re.search(r"±(\d+)%", cell)) else 0) for cell in cells]
-    return max(value * (1 - share) for value, share in ranges) <= min(value * (1 + share) for value, share in ranges) + 1e-9
+    """Returns true if the ranges of figures such as "120 ±5%" or "120 [110–125]" share a value."""
+    return max(ends(cell)[0] for cell in cells) <= min(ends(cell)[1] for cell in cells) + 1e-9
+
+
+def ends(cell: str) -> tuple[float, float]:
+    if whole := re.search(r"\[(.*)–(.*)\]", cell):
+        return number(whole[1]), number(whole[2])
+    share = float(spread[1]) / 100 if (spread := re.search(r"±(\d+)%", cell)) else 0
+    return number(cell) * (1 - share), number(cell) * (1 + share)
 
 
 def number(cell: str) -> float:

@@ -8,7 +8,6 @@ from typing import Any
 from .ratios import figure
 
 LINE_WIDTH = 150
-BUILDS = {"release": "cargo build --release", "dist": "cargo build --profile dist"}
 
 
 def number(value: float) -> str:
@@ -17,6 +16,10 @@ def number(value: float) -> str:
 
 def milliseconds(microseconds: float) -> str:
     return figure(microseconds / 1000)
+
+
+def mebibytes(size: float) -> str:
+    return figure(size / 2**20)
 
 
 def paragraph(text: str) -> list[str]:
@@ -35,10 +38,40 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]], text_columns: int 
 
 def origin(machine: Mapping[str, Any], command: str) -> list[str]:
     """Returns the paragraph that names the command, the programs and the machine."""
-    versions = ", ".join(f"{name} {version}" for name, version in machine["versions"].items())
-    return paragraph(
-        f"`{command}` measured {versions} on {machine['date']}. The machine had {machine['cores']} cores ({machine['processor']}), "
-        f"{machine['memory_gib']} GiB and Linux {machine['kernel']}. Its disk had {machine['file_system']}, where `fdatasync` of 4 KiB "
-        f"took {machine['sync_us']} µs. The load average before the run was {machine['load_average']}."
-        + (f" Quorate was built with `{build}`." if (build := BUILDS.get(machine.get("build", ""))) else "")
-    )
+    return paragraph(f"`{command}` measured {setting([machine])}{disturbance(machine)}")
+
+
+def setting(machines: Sequence[Mapping[str, Any]]) -> str:
+    """Names the programs, the dates and the hardware of parts that ran on one machine."""
+
+    def span(name: str) -> str:
+        values = sorted({machine[name] for machine in machines})
+        return f"{values[0]} to {values[-1]}" if values[1:] else str(values[0])
+
+    versions = dict.fromkeys(f"{name} {version}" for machine in machines for name, version in machine["versions"].items())
+    return (
+        f"{', '.join(versions)} on {span('date')}. The machine had {span('cores')} cores ({span('processor')}), {span('memory_gib')} GiB, "
+        f"Linux {span('kernel')} and {span('file_system')}, where syncing 4 KiB took {span('sync_us')} µs."
+    ) + " Quorate had the profile `dist`." * (machines[0].get("build") == "dist")
+
+
+def origins(parts: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """Takes the machine of each part. Returns a list with one item for each build of Quorate and each machine."""
+    groups: dict[object, list[str]] = {}
+    for name, machine in parts.items():
+        key = machine["versions"].get("Quorate"), *map(machine.get, ("build", "processor", "cores", "kernel", "file_system"))
+        groups.setdefault(key, []).append(name)
+    items = (f"**{', '.join(names) if len(groups) > 1 else 'All parts'}:** {setting([parts[it] for it in names])}"
+             for names in groups.values())
+    return [line for item in items for line in bullet(item)]
+
+
+def disturbance(machine: Mapping[str, Any]) -> str:
+    """Returns a further sentence if turns with stolen time count."""
+    turns = machine.get("turns", {})
+    return f" Stolen time remains in {turns['disturbed']} of {turns['counted']} turns." if turns.get("disturbed") else ""
+
+
+def bullet(text: str) -> list[str]:
+    first, *rest = paragraph(text)[:-1]
+    return [f"- {first}", *(f"  {line}" for line in rest)]

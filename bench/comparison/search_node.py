@@ -72,7 +72,10 @@ class Node:
             return sum(pool.map(lambda client: repeat(client, [request], seconds), clients)) / (time.monotonic() - start)
 
     def bulk_load(self, count: int, request: bytes) -> Load:
-        """Adds documents at full speed, and meanwhile repeats a query. The last query begins after the last write."""
+        """Adds documents at full speed, and meanwhile repeats a query. The last query begins after the last write.
+
+        Afterwards it deletes them, so that each trial begins with equally many.
+        """
         writes = [self.write(self.count + source, source) for source in range(count)]
         waits, refused_count, is_last = [], 0, False
         with ThreadPoolExecutor(1) as pool:
@@ -87,6 +90,8 @@ class Node:
                     machine.say(str(refusal))
                 waits.append(1000 * (time.monotonic() - start))
         machine.say(f"{len(waits):,} queries ran beside the load, and their median took {statistics.median(waits):.1f} ms")
+        self.load(encoded("DEL", f"passage:{self.count + source}") for source in range(count))
+        self.wait_until_idle()
         return {"wait_ms": round(max(waits), 2), "rate": round(count / loader.result()), "refused": refused_count}
 
     def wait_until_idle(self) -> None:

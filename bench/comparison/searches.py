@@ -7,9 +7,9 @@ from typing import Any, NotRequired, TypedDict
 
 from . import report
 from .machine import ROOT
-from .neighbours import RECALL, Point, median, rate_at_recall
+from .neighbours import RECALL, Point, rate_at_recall
 from .passages import ABSENT, ROWS
-from .ratios import figure, printed, rate, ratio
+from .ratios import figure, printed, rate, ratio, with_range
 
 PAGE, RESULTS = "bench/results/search.md", "bench/results/search.json"
 SYSTEMS = {"text": ("quorate", "tantivy"), "vectors": ("quorate", "hnswlib")}
@@ -17,9 +17,12 @@ SYSTEMS = {"text": ("quorate", "tantivy"), "vectors": ("quorate", "hnswlib")}
 EFFORT = 10
 
 
-class Run(TypedDict):
-    command: str
-    machine: dict[str, Any]
+class Build(TypedDict):
+    seconds: float
+    bytes: int
+    # Only Quorate has these, for text and for vectors.
+    resident_bytes: NotRequired[int]
+    counted_bytes: NotRequired[int]
 
 
 class Load(TypedDict):
@@ -30,9 +33,8 @@ class Load(TypedDict):
 
 
 class Figures(TypedDict):
-    run: NotRequired[Run]
-    build_seconds: float
-    bytes: int
+    machine: NotRequired[dict[str, Any]]
+    builds: list[Build]
 
 
 class Text(Figures):
@@ -41,9 +43,8 @@ class Text(Figures):
     ms: dict[str, list[float]]
     writing_ms: dict[str, list[float]]
     # Only Quorate has the rest. The rates are those of each round, on one core and on two.
-    resident_bytes: NotRequired[int]
     rates: NotRequired[list[list[float]]]
-    load: NotRequired[Load]
+    loads: NotRequired[list[Load]]
 
 
 class Vectors(Figures):
@@ -52,7 +53,6 @@ class Vectors(Figures):
     half: list[Point]
     # Only Quorate has the rest.
     writing_ms: NotRequired[list[float]]
-    counted_bytes: NotRequired[int]
 
 
 # The figures by part, number of documents and system.
@@ -95,9 +95,9 @@ def pair(systems: dict[str, Any], peer: str, cell: Cell, count: int) -> list[str
 
 def compared(sizes: dict[str, dict[str, Any]], peer: str, cells: dict[str, Cell], title: str) -> list[str]:
     rows = [
-        [label, f"{int(count):,}", *pair(systems, peer, cell, int(count))]
+        ["" if place else label, f"{int(count):,}", *pair(systems, peer, cell, int(count))]
         for label, cell in cells.items()
-        for count, systems in sizes.items()
+        for place, (count, systems) in enumerate(sizes.items())
     ]
     return report.table([title, "documents", "Quorate", peer, f"Quorate ÷ {peer}"], rows)
 
@@ -110,7 +110,15 @@ def ours(sizes: dict[str, dict[str, Any]], cells: dict[str, Cell]) -> list[str]:
 
 
 def time_cell(kind: str, row: str) -> Cell:
-    return lambda it, _: figure(statistics.median(it[kind][row]))
+    return lambda it, _: with_range(it[kind][row])
+
+
+def built(figures: Any, name: str, divisor: float = 1) -> str:
+    return with_range([build[name] / divisor for build in figures["builds"]])
+
+
+def load_cell(name: str, form: Callable[[float], str]) -> Cell:
+    return lambda it, _: with_range([load[name] for load in it["loads"]], form)
 
 
 def text_table(count: int, systems: dict[str, Text]) -> list[str]:
@@ -122,20 +130,23 @@ def text_table(count: int, systems: dict[str, Text]) -> list[str]:
         return " / ".join(report.number(total / len(ROWS[name].queries)) for total in totals)
 
     rows = [row(f"{own.title}, ms", time_cell("ms", name), matches(name)) for name, own in ROWS.items()]
-    rows.append(row("the build, s", lambda it, _: figure(it["build_seconds"])))
+    rows.append(row("the build, s", lambda it, _: built(it, "seconds")))
     if len(systems) == 2:
         rows.append(["**geometric mean**", "", "", f"**{figure(statistics.geometric_mean(printed(it[3]) for it in rows))}**", ""])
-    rows.append(row("the index, MB", lambda it, _: figure(it["bytes"] / 1e6)))
+    rows.append(row("the index, MB", lambda it, _: built(it, "bytes", 1e6)))
     rows.append([*row(f"{ABSENT.title}, ms", time_cell("ms", "absent"))[:3], "", ""])
     return report.table([f"{count:,} documents", "Quorate", "tantivy", "Quorate ÷ tantivy", "matches of each"], rows)
 
 
 def core_rate(figures: Text, core_count: int) -> str:
-    return figure(statistics.median(figures["rates"][core_count - 1]))
+    return with_range(figures["rates"][core_count - 1])
 
 
 def ms_at_recall(points: list[Point]) -> str:
-    return figure(1000 / printed(found)) if (found := rate_at_recall(points)) else ""
+    def in_round(number: int) -> float:
+        return 1000 / printed(rate_at_recall(points, lambda point: point["rates"][number]))
+
+    return with_range([in_round(number) for number in range(len(points[0]["rates"]))]) if rate_at_recall(points) else ""
 
 
 def at_default(points: list[Point]) -> Point:
@@ -143,41 +154,41 @@ def at_default(points: list[Point]) -> Point:
 
 
 def default_ms(points: list[Point]) -> str:
-    return figure(1000 / median(at_default(points)))
+    return with_range([1000 / it for it in at_default(points)["rates"]])
 
 
 def runs(results: Results) -> list[str]:
-    """Names each machine once, and then its runs."""
-    machines: dict[str, dict[str, None]] = {}
-    for run in (figures["run"] for sizes in results.values() for systems in sizes.values() for figures in systems.values()):
-        machine = run["machine"]
-        versions = ", ".join(f"{name} {version}" for name, version in machine["versions"].items())
-        heading = f"On {machine['cores']} cores ({machine['processor']}), {machine['memory_gib']} GiB and Linux {machine['kernel']}:"
-        line = f"- `{run['command']}` measured {versions} on {machine['date']}, after a load average of {machine['load_average']}."
-        machines.setdefault(heading, {})[line] = None
-    return [line for heading, own in machines.items() for line in [heading, "", *own, ""]][:-1]
+    """Names the programs and the machine of each part and size, and of each system if they ran apart."""
+    machines = {}
+    for part, sizes in results.items():
+        for count, systems in sizes.items():
+            for system, own in systems.items():
+                is_shared = all(other["machine"] == own["machine"] for other in systems.values())
+                machines[f"{part} at {int(count):,}" + f" ({system})" * (not is_shared)] = own["machine"]
+    turns = {name: sum(it.get("turns", {}).get(name, 0) for it in machines.values()) for name in ("counted", "disturbed")}
+    return report.origins(machines) + (["", note.strip()] if (note := report.disturbance({"turns": turns})) else [])
 
 
 NODE_CELLS: dict[str, Cell] = {
     "costly queries a second on one core": lambda it, _: core_rate(it, 1),
     "on two cores (times the rate on one)": lambda it, _: f"{core_rate(it, 2)} ({ratio(core_rate(it, 2), core_rate(it, 1))})",
-    "documents a second in a bulk load": lambda it, _: rate(it["load"]["rate"]),
-    "the longest query meanwhile, ms": lambda it, _: figure(it["load"]["wait_ms"]),
-    "queries that got an error meanwhile": lambda it, _: report.number(it["load"]["refused"]),
-    "growth of the resident memory by the build, MB": lambda it, _: report.number(it["resident_bytes"] / 1e6),
+    "documents a second in a bulk load": load_cell("rate", rate),
+    "the longest query meanwhile, ms": load_cell("wait_ms", figure),
+    "queries that got an error meanwhile": load_cell("refused", report.number),
+    "growth of the resident memory by the build, MB": lambda it, _: built(it, "resident_bytes", 1e6),
 }
 VECTOR_CELLS: dict[str, Cell] = {
     f"ms at recall {RECALL}": lambda it, _: ms_at_recall(it["all"]),
     f"ms at recall {RECALL} with the filter": lambda it, _: ms_at_recall(it["half"]),
-    "the build, s": lambda it, _: figure(it["build_seconds"]),
-    "resident bytes a vector, with its original": lambda it, count: report.number(it["bytes"] / count),
+    "the build, s": lambda it, _: built(it, "seconds"),
+    "resident bytes a vector, with its original": lambda it, count: built(it, "bytes", count),
 }
 DEFAULT_EFFORT_CELLS: dict[str, Cell] = {
     "ms at the default `EF_RUNTIME`": lambda it, _: default_ms(it["all"]),
     "with the filter (times the cost without)": lambda it, _: (
         f"{default_ms(it['half'])} ({ratio(default_ms(it['half']), default_ms(it['all']))})"
     ),
-    "with writes": lambda it, _: figure(statistics.median(it["writing_ms"])),
+    "with writes": lambda it, _: with_range(it["writing_ms"]),
     "recall without / with the filter": lambda it, _: " / ".join(f"{at_default(it[among])['recall']:.3f}" for among in ("all", "half")),
-    "bytes a vector, as the node counts its keys and index": lambda it, count: report.number(it["counted_bytes"] / count),
+    "bytes a vector, as the node counts its keys and index": lambda it, count: built(it, "counted_bytes", count),
 }

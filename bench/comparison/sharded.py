@@ -8,10 +8,9 @@ from typing import Any
 
 from nodes import Failure, request, serve_command, wait_until
 
-from . import machine, pages, works
+from . import machine, works
 from .systems import NODES, Quorate, info
 
-PAGE = machine.ROOT / pages.PAGE
 VALUE_BYTES = 512
 # The connections to each shard, and the pipeline of each.
 CONNECTIONS, PIPELINE = 8, 128

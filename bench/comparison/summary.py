@@ -1,10 +1,10 @@
 """Writes the README's figures."""
 
 import statistics
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from . import clusters, cpu, memory, report, works
+from . import clusters, cpu, memory, report, tails, works
 from .ratios import compared, figure, printed, rate, with_spread
 from .systems import SYSTEMS
 
@@ -12,39 +12,37 @@ PAGE = "docs/reference/benchmarks.md"
 # The rows of `bench/run zones`, and its columns: the system, with 0 for the leader and 1 for a follower.
 ZONE_ROWS = ["GET, 1 connection", "SET, 16 connections"]
 ZONE_COLUMNS = {"quorate 1": "Quorate", "leased 1": "with leases", "redis 0": "Redis", "waitaof 0": "Redis with WAITAOF", "etcd 1": "etcd"}
+TAIL_ROWS = ["steady", "lru", "snapshot", "expiry"]
 WORKS = ["set-1", "set-50", "set-50-p16", "get-50", "set-1-tmpfs"]
 
 
-def is_same_run(machine: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
-    is_same_program = machine["versions"]["Quorate"] == other["versions"]["Quorate"]
-    return is_same_program and all(machine.get(it) == other.get(it) for it in ("build", "date", "processor", "cores"))
-
-
-def lines(results: Mapping[str, Any], trial_note: str) -> list[str]:
-    others = {name: own["figures"] for name, own in results.get("others", {}).items()}
-    costs = [processor_time(results), memory_size(results["memory"]), failover(results["failover"]), shards(others)]
+def lines(figures: Mapping[str, Any], machines: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Takes the figures of each part, and the machines of all."""
+    costs = [tail(figures), processor_time(figures), memory_size(figures.get("memory", {})), failover(figures.get("failover", {})),
+             shards(figures)]
     return [
-        *(zones(others["zones"]) if "zones" in others else []),
-        *loopback(results["clusters"]),
-        *(line for text in costs if text for line in bullet(text)),
+        *(zones(figures["zones"]) if "zones" in figures else []),
+        *loopback(figures.get("clusters", {})),
+        *(line for text in costs if text for line in report.bullet(text)),
         "",
-        *report.paragraph(origin(results) + trial_note)[:-1],
+        *report.paragraph(origin(machines))[:-1],
     ]
 
 
-def bullet(text: str) -> list[str]:
-    first, *rest = report.paragraph(text)[:-1]
-    return [f"- {first}", *(f"  {line}" for line in rest)]
+def origin(machines: Sequence[Mapping[str, Any]]) -> str:
+    versions = " and ".join(sorted({it["versions"]["Quorate"].split()[0] for it in machines}))
+    cores = " or ".join(sorted({str(it["cores"]) for it in machines}))
+    return f"Quorate {versions} shared {cores} cores with its clients. [Benchmarks]({PAGE}) has the ranges, commits and machines."
 
 
-def origin(results: Mapping[str, Any]) -> str:
-    machine = results["machine"]
-    build = f", built with `{name}`," if (name := report.BUILDS.get(machine.get("build"))) else ""
-    later = [own["machine"] for own in results.get("others", {}).values()] + list(results.get("memory_machines", {}).values())
-    is_one_run = "failover_origin" not in results and all(is_same_run(it, machine) for it in later)
+def tail(figures: Mapping[str, Any]) -> str:
+    rows = figures.get("tail", {}).get("rows", {})
+    if not all({"quorate", "redis"} <= rows.get(row, {}).keys() for row in TAIL_ROWS):
+        return ""
+    ours, theirs = ([figure(statistics.median(tails.p99s(rows[row][it], "SET"))) for row in TAIL_ROWS] for it in ("quorate", "redis"))
     return (
-        f"{'All' if is_one_run else 'Most'} figures are medians of one run of Quorate {machine['versions']['Quorate']}{build} on "
-        f"{machine['cores']} cores that all nodes and clients shared. [Benchmarks]({PAGE}) has the method and the spreads."
+        f"**Tail.** One node's [p99 of SET]({PAGE}#tail-latency) is {ours[0]} ms under steady load, {ours[1]} in a full cache, {ours[2]} "
+        f"during a snapshot and {ours[3]} during mass expiry. Redis has {', '.join(theirs[:3])} and {theirs[3]}."
     )
 
 
@@ -76,14 +74,10 @@ def rate_cell(turns: clusters.Turns, system: str) -> str:
 
 def processor_time(results: Mapping[str, Any]) -> str:
     sentences = []
-    if "redis" in (turns := results["clusters"].get("set-50", {})):
+    if "redis" in (turns := results.get("clusters", {}).get("set-50", {})):
         times = [with_spread(clusters.values(turns[name], "cpu_us")).split()[0] for name in ("quorate", "redis")]
-        tails = [report.milliseconds(clusters.median(turns[name], "p99_us")) for name in ("quorate", "redis")]
-        sentences.append(
-            f"With 50 connections, three nodes take {times[0]} µs for a SET, and three of Redis take {times[1]}. "
-            f"The p99 is {tails[0]} ms against {tails[1]}."
-        )
-    if column := cpu.ratios(results["cpu"], "redis"):
+        sentences.append(f"With 50 connections, three nodes take {times[0]} µs for a SET, and three of Redis take {times[1]}.")
+    if column := cpu.ratios(results.get("cpu", {}), "redis"):
         worst, name = max((printed(cell), name) for name, cell in column.items())
         sentences.append(
             f"One node takes {cpu.geometric_mean(results['cpu'], 'redis')} times the time of Redis, as the mean of "
@@ -96,8 +90,9 @@ def memory_size(sizes: memory.Sizes) -> str:
     if not (column := memory.ratios(sizes)):
         return ""
     worst, name = max((printed(cell), name) for name, cell in column.items())
+    subject = "A node" if sizes[name]["bytes"]["quorate"][1:] else "In one trial, a node"
     return (
-        f"**Memory.** A node needs {memory.geometric_mean(sizes)} times that of the better of Redis and Valkey, as the mean of "
+        f"**Memory.** {subject} needs {memory.geometric_mean(sizes)} times that of the better of Redis and Valkey, as the mean of "
         f"[{len(column)} kinds of data]({PAGE}#memory); the worst ratio is {figure(worst)} ({memory.ROWS[name].title})."
     )
 
@@ -122,11 +117,9 @@ def shards(others: Mapping[str, Any]) -> str:
     capacity, costs = others["capacity"], sorted(others["across"], key=printed)
     # Each row has the gains of two shards and of eight.
     pace, gains = ("At full load", capacity["full"]) if "full" in capacity else ("At a fixed rate", capacity["paced"])
-    proxied = gains.get("twemproxy")
-    proxy = f" For GET and SET, two Redis behind twemproxy take {proxied[0]} times, and eight {proxied[1]}." if proxied else ""
     return (
         f"**Shards.** {pace}, eight take {gains['direct'][1]} times one node's load from cluster clients, {gains['ordinary'][1]} times "
         f"from plain clients, and {gains['web'][1]} times with multi-key commands, as [estimated]({PAGE}#capacity) from CPU time. Two take "
-        f"{gains['ordinary'][0]} times from plain clients, and {gains['web'][0]} times with multi-key commands.{proxy} Cross-shard "
+        f"{gains['ordinary'][0]} times from plain clients, and {gains['web'][0]} times with multi-key commands. Cross-shard "
         f"workloads run at {costs[0]} to {costs[-1]} times their unsharded rate."
     )

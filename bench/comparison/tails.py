@@ -1,13 +1,12 @@
-"""Sums up the turns of `bench/run tail`, and writes their page and plot."""
+"""Sums up the turns of `bench/run tail`, and writes their table and plot."""
 
 import math
-import statistics
-from typing import Any, TypedDict
+from typing import TypedDict
 
 from . import plots, report
-from .ratios import figure, ratio
+from .ratios import ratio, with_range
 
-PAGE, RESULTS, PLOT = "bench/results/tail.md", "bench/results/tail.json", "bench/results/tail.svg"
+PLOT = "tail.svg"
 ROWS = {"steady": "steady", "lru": "full LRU cache", "growth": "growth", "snapshot": "snapshot", "expiry": "mass expiry",
         "three": "three nodes"}
 STORES = {"quorate": "Quorate", "against": "other build", "redis": "Redis", "redis-everysec": "Redis everysec", "valkey": "Valkey",
@@ -28,12 +27,7 @@ class Turn(TypedDict):
 
 
 class Results(TypedDict):
-    machine: dict[str, Any]
-    command: str
-    keys: int
-    trials: int
     stolen_percent_max: float
-    repeated_turns: int
     # The trials of each row and store.
     rows: dict[str, dict[str, list[Turn]]]
 
@@ -51,6 +45,10 @@ def turn_of(samples: list[Sample], stolen_percent: float) -> Turn:
     return {"p99_ms": {"GET": p99(True), "SET": p99(False)}, "longest_ms": [*longest.values()], "stolen_percent": stolen_percent}
 
 
+def p99s(turns: list[Turn], command: str) -> list[float]:
+    return [turn["p99_ms"][command] for turn in turns]
+
+
 def stores_of(results: Results) -> list[str]:
     return [store for store in STORES if any(store in own for own in results["rows"].values())]
 
@@ -59,9 +57,8 @@ def table(results: Results, separator: str) -> list[str]:
     """Returns the lines of the table. In each cell, the separator stands between GET and SET."""
 
     def cell(turns: list[Turn], command: str) -> str:
-        values = sorted(turn["p99_ms"][command] for turn in turns)
         mark = "†" if any(turn["stolen_percent"] > results["stolen_percent_max"] for turn in turns) else ""
-        return f"{figure(statistics.median(values))} [{figure(values[0])}–{figure(values[-1])}]{mark}"
+        return with_range(p99s(turns, command)) + mark
 
     stores, rows = stores_of(results), []
     peers = [peer for peer in ("against", "redis") if {"quorate", peer} <= set(stores)]
@@ -73,18 +70,10 @@ def table(results: Results, separator: str) -> list[str]:
     return report.table(head, rows)
 
 
-def page(results: Results) -> str:
-    return "\n".join([
-        "# Tail latency", "",
-        *report.origin(results["machine"], results["command"]),
-        *report.paragraph(f"{results['keys']:,} keys get {RATE:,} requests a second, {READ_SHARE:.0%} GETs. Latency counts from each "
-                          f"request's planned time. Cells give the median and range of {results['trials']} [trials](tail.json). "
-                          "Peers use `appendfsync always` or `everysec`."),
-        *table(results, "<br>"), "",
-        f"† The host stole over {results['stolen_percent_max']:g}% of a core.", "",
-        "![Latency over time](tail.svg)", "",
-        "`bench/run tail --help` describes the rows.", "",
-    ])  # fmt: skip
+def lines(results: Results) -> list[str]:
+    rows = table(results, "<br>")
+    note = [f"† The host stole over {results['stolen_percent_max']:g} % of a core in a trial.", ""] if "†" in "".join(rows) else []
+    return [*rows, "", *note, f"![Latency over time](bench/{PLOT})"]
 
 
 def plot(results: Results) -> str:

@@ -3,7 +3,6 @@
 import contextlib
 import dataclasses
 import signal
-import statistics
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -12,9 +11,9 @@ from typing import NamedTuple, TypedDict
 
 from nodes import Failure, Process, wait_until
 
-from . import disks, machine, single, works
+from . import disks, machine, single, steal, works
 from .machine import say
-from .ratios import figure, ratio, rotated, with_spread
+from .ratios import TRIALS, figure, ratio, rotated, with_spread
 from .report import table
 from .single import Server, template, text
 from .systems import SYSTEMS
@@ -42,8 +41,8 @@ class Setup(TypedDict):
     main_us: dict[str, list[float]]
     process_us: dict[str, list[float]]
     io_us: dict[str, list[float]]
-    # The processor time in an idle second after the load.
-    idle_ms: float
+    # The processor time in an idle second after the load, in each trial.
+    idle_ms: list[float]
 
 
 # The setups of each transport.
@@ -68,7 +67,7 @@ def measure(plan: Plan, transport: str) -> list[Setup]:
         pairs = []
         for system in plan.systems:
             for count, flags in flags_by_threads(system, plan.io_threads).items():
-                setup = Setup(system=system, io_threads=count, main_us={}, process_us={}, io_us={}, idle_ms=0)
+                setup = Setup(system=system, io_threads=count, main_us={}, process_us={}, io_us={}, idle_ms=[])
                 pairs.append((Server(stack, system, folder, flags, certificates), setup))
         pipelines = (b"".join(SET % (n, text(n, works.VALUE_BYTES)) for n in batch) for batch in single.batches(0, plan.keys))
         single.feed([server.connection for server, _ in pairs], pipelines)
@@ -77,15 +76,17 @@ def measure(plan: Plan, transport: str) -> list[Setup]:
                 for server, setup in rotated(pairs, number):
                     # Valkey's I/O threads spin for a while after a load. They must not take a core from another server.
                     with paused([other for other, _ in pairs if other.system == "valkey" and other is not server]):
-                        main_us, process_us, io_us = turn(server, command, plan, has_threads=setup["io_threads"] > 1)
+                        main_us, process_us, io_us = steal.turn(turn, server, command, plan, has_threads=setup["io_threads"] > 1)
                     setup["main_us"].setdefault(command, []).append(round(main_us, 3))
                     setup["process_us"].setdefault(command, []).append(round(process_us, 3))
                     setup["io_us"].setdefault(command, []).append(round(io_us, 3))
                 cells = (f"  {it['system']} {it['io_threads']}: {figure(it['main_us'][command][-1])} µs" for _, it in pairs)
                 say(f"{command} {transport}" + "".join(cells))
-        idle = idle_milliseconds([server for server, _ in pairs], plan.seconds * IDLE_TURNS)
-        for (_, setup), milliseconds in zip(pairs, idle, strict=True):
-            setup["idle_ms"] = round(milliseconds, 3)
+        # The table has the idle time of the first transport only.
+        for _ in range(min(plan.rounds, TRIALS) if transport == "plain" else 1):
+            idle = steal.turn(idle_milliseconds, [server for server, _ in pairs], plan.seconds * IDLE_TURNS)
+            for (_, setup), milliseconds in zip(pairs, idle, strict=True):
+                setup["idle_ms"].append(round(milliseconds, 3))
         return [setup for _, setup in pairs]
 
 
@@ -200,12 +201,12 @@ def lines(times: Times) -> list[str]:
             for place, (system, own) in enumerate(by_system(setups).items()):
                 title = "" if place else command + TRANSPORTS[transport]
                 main, process = [it["main_us"][command] for it in own], [it["process_us"][command] for it in own]
-                io = figure(statistics.median(own[-1]["io_us"][command])) if len(own) > 1 else ""
+                io = with_spread(own[-1]["io_us"][command]) if len(own) > 1 else ""
                 rows.append([title, SYSTEMS[system].label, *cells(main), *cells(process), io])
     many = counts[-1] if len(counts) > 1 else "more"
     head = [cell for part in ("main thread", "process") for cell in (f"{part}, µs: 1 thread", f"{many} threads", f"{many} ÷ 1")]
     idle = [
-        [SYSTEMS[system].label, *(figure(it["idle_ms"]) for it in own), ""][:3]
+        [SYSTEMS[system].label, *(with_spread(it["idle_ms"]) for it in own), ""][:3]
         for system, own in by_system(next(iter(times.values()))).items()
     ]
     head = ["request", "system", *head, "I/O threads alone, µs"]

@@ -3,6 +3,7 @@
 The file has QUERIES vectors of length 1, and then COUNT documents. The program prints a line when it is ready, and answers these lines:
 
   insert                      adds all documents
+  save PATH, load PATH        writes hnswlib's index, or reads it instead of `insert`
   finish                      does the remaining work of the build
   search AMONG EFFORT COUNT   finds ten neighbours for COUNT queries among `all` documents, every second (`half`) or every hundredth (`few`)
   found                       prints the last search's documents as JSON
@@ -45,10 +46,13 @@ class Faiss:
 
 
 class Hnswlib:
-    def __init__(self, documents: Any) -> None:
+    def __init__(self, documents: Any, path: str | None = None) -> None:
         self.index = hnswlib.Index("ip", documents.shape[1])
-        self.index.init_index(len(documents), M=LINKS, ef_construction=BUILD_EFFORT)
-        self.index.add_items(documents, num_threads=1)
+        if path:
+            self.index.load_index(path)
+        else:
+            self.index.init_index(len(documents), M=LINKS, ef_construction=BUILD_EFFORT)
+            self.index.add_items(documents, num_threads=1)
         self.filters = {it: (bytes([1] + [0] * (it - 1)) * (len(documents) // it + 1)).__getitem__ for it in STRIDES.values() if it > 1}
 
     def search(self, queries: Any, stride: int, effort: int) -> Any:
@@ -87,6 +91,10 @@ def main() -> None:
         match line.split():
             case ["insert"]:
                 index = {"truth": Truth, "faiss": Faiss, "hnswlib": Hnswlib, "redis": Redis}[name](rows[query_count:])
+            case ["save", *_]:
+                index.index.save_index(line.removeprefix("save").strip())
+            case ["load", *_]:
+                index = Hnswlib(rows[query_count:], line.removeprefix("load").strip())
             case ["finish"]:
                 pass
             case ["search", among, effort, asked]:
