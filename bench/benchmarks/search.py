@@ -1,7 +1,7 @@
 """Text and vector queries through the server, beside tantivy and hnswlib.
 
-  bench/run search                         both parts at 100,000 and 1,000,000 documents; about 45 minutes, plus hnswlib's build
-  bench/run search text --counts 100000    one part at one size
+  bench/run search                         both parts at 1,000,000 documents; about 35 minutes, plus hnswlib's build
+  bench/run search text                    one part
   bench/run search --systems quorate       keeps the stored figures of the peers
   bench/run search --smoke                 a minute, once the tools are installed; prints, and changes no page
   bench/run search --render                only writes the page from the stored results
@@ -305,7 +305,7 @@ def main() -> None:
     systems = ["quorate", "tantivy", "hnswlib"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help="text or vectors (default: both)")
-    parser.add_argument("--counts", type=int, nargs="+", default=[100_000, 1_000_000], metavar="N", help="the numbers of documents")
+    parser.add_argument("--counts", type=int, nargs="+", default=[1_000_000], metavar="N", help="the numbers of documents")
     parser.add_argument("--systems", nargs="+", choices=systems, default=systems)
     parser.add_argument("--rounds", type=int, default=TRIALS, help="the turns at each row; fewer than %(default)s change no page")
     parser.add_argument("--builds", type=int, default=TRIALS, help="the builds of each index but hnswlib's (default: %(default)s)")

@@ -78,9 +78,9 @@ def parts(results: Results) -> dict[str, list[str]]:
     text, vectors = results.get("text", {}), results.get("vectors", {})
     tables = {
         "text": [text_table(int(count), systems) for count, systems in text.items()],
-        "writes": [compared(text, "tantivy", {row.title: time_cell("writing_ms", name) for name, row in ROWS.items()}, "ms with writes")],
+        "writes": compared(text, "tantivy", {f"{row.title}, ms": time_cell("writing_ms", name) for name, row in ROWS.items()}),
         "node": [ours(text, NODE_CELLS)],
-        "vectors": [compared(vectors, "hnswlib", VECTOR_CELLS, ""), ours(vectors, DEFAULT_EFFORT_CELLS)],
+        "vectors": [*compared(vectors, "hnswlib", VECTOR_CELLS), ours(vectors, DEFAULT_EFFORT_CELLS)],
         "runs": [runs(results)],
     }
     joined = {name: [line for table in own if table for line in [*table, ""]][:-1] for name, own in tables.items()}
@@ -93,13 +93,13 @@ def pair(systems: dict[str, Any], peer: str, cell: Cell, count: int) -> list[str
     return [first, second, ratio(first, second) if first and second else ""]
 
 
-def compared(sizes: dict[str, dict[str, Any]], peer: str, cells: dict[str, Cell], title: str) -> list[str]:
-    rows = [
-        ["" if place else label, f"{int(count):,}", *pair(systems, peer, cell, int(count))]
-        for label, cell in cells.items()
-        for place, (count, systems) in enumerate(sizes.items())
-    ]
-    return report.table([title, "documents", "Quorate", peer, f"Quorate ÷ {peer}"], rows)
+def compared(sizes: dict[str, dict[str, Any]], peer: str, cells: dict[str, Cell]) -> list[list[str]]:
+    """Returns a table for each size."""
+    return [
+        report.table([f"{int(count):,} documents", "Quorate", peer, f"Quorate ÷ {peer}"],
+                     [[label, *pair(systems, peer, cell, int(count))] for label, cell in cells.items()])
+        for count, systems in sizes.items()
+    ]  # fmt: skip
 
 
 def ours(sizes: dict[str, dict[str, Any]], cells: dict[str, Cell]) -> list[str]:
