@@ -131,6 +131,13 @@ def check_matches(systems: list[TextSystem]) -> None:
             raise Failure(f"the systems find different numbers of documents for {row.title}: {totals}")
 
 
+def bulk_load(node: Node) -> searches.Load:
+    kept, *rejected = steal.attempts(lambda: node.bulk_load(min(node.count, BULK_COUNT_MAX), requests(passages.ABSENT)[0]))
+    # A repeat must not hide an error.
+    kept["refused"] += sum(other["refused"] for other in rejected)
+    return kept
+
+
 def measure_text(count: int, folder: str, options: argparse.Namespace) -> dict[str, Figures]:
     with contextlib.ExitStack() as stack:
         systems, node = {}, None
@@ -156,8 +163,7 @@ def measure_text(count: int, folder: str, options: argparse.Namespace) -> dict[s
                 for core_count in rotated([1, 2], number):
                     rate = steal.turn(node.rate, search(COSTLY_QUERY), core_count, 5 * options.seconds)
                     figures["rates"][core_count - 1].append(round(rate, 2))
-            absent = requests(passages.ABSENT)[0]
-            figures["loads"] = [steal.turn(node.bulk_load, min(count, BULK_COUNT_MAX), absent) for _ in range(options.rounds)]
+            figures["loads"] = [bulk_load(node) for _ in range(options.rounds)]
     return {name: system.figures for name, system in systems.items()}
 
 

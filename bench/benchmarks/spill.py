@@ -226,10 +226,9 @@ def measure_jobs(options: argparse.Namespace, trial: int, figures: Figures) -> N
     def measure(side: str, figures: Figures) -> None:
         with contextlib.ExitStack() as stack:
             store = Store(stack, side, options, is_limited=False)
-            empty = machine.resident_bytes(store.process.pid)
             seconds = store.fill(pipelines[number % len(pipelines)] for number in range(count // 1000))
             figures.add("Celery's jobs: `mem_data`, MiB", store, int(store.connection.info("memory")["mem_data"]) / MIB)
-            figures.add("Celery's jobs: growth of the process, MiB", store, (machine.resident_bytes(store.process.pid) - empty) / MIB)
+            figures.add("Celery's jobs: anonymous memory, MiB", store, machine.allocated_bytes(store.process.pid) / MIB)
             figures.add("Celery's jobs: pushes a second", store, count / seconds)
             figures.add("Celery's jobs: pops a second", store, store.drain(count))
 

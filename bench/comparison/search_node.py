@@ -41,13 +41,13 @@ class Node:
         """Writes the documents, and then indexes them. Returns the processor seconds of the index, and the memory's growth by it."""
         self.load(self.write(key, key) for key in range(self.count))
         self.wait_until_idle()
-        seconds, resident_bytes = self.system.cpu_seconds(), machine.resident_bytes(self.pid)
+        seconds, resident_bytes = self.system.cpu_seconds(), machine.allocated_bytes(self.pid)
         self.client.call("FT.CREATE", INDEX, "PREFIX", 1, "passage:", "SCHEMA", *schema)
         wait_until("the index", self.is_built, seconds=PATIENCE_SECONDS, pause_seconds=0.2)
         self.wait_until_idle()
         if (indexed_count := int(self.info()["num_docs"])) != self.count:
             raise Failure(f"the index has {indexed_count:,} of {self.count:,} documents")
-        return self.system.cpu_seconds() - seconds, machine.resident_bytes(self.pid) - resident_bytes
+        return self.system.cpu_seconds() - seconds, machine.allocated_bytes(self.pid) - resident_bytes
 
     def turn(self, requests: Sequence[bytes], seconds: float, write_rate: int = 0) -> float:
         """Repeats the requests, one at a time, and returns the node's processor milliseconds for each."""
