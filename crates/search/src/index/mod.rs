@@ -18,6 +18,7 @@
 //! | `fields` | keeps the structures of all fields |
 //! | `figures` | reports sizes and failures |
 //! | `patterns` | finds the terms of a prefix, a wildcard or a fuzzy word |
+//! | `fuzzy` | tests the distance of terms from a word |
 //! | `plan` | looks up the terms of a query |
 //! | `positions` | checks phrases and slop |
 //! | `sets` | joins sets of documents |
@@ -33,6 +34,7 @@ mod column;
 mod contents;
 mod fields;
 mod figures;
+mod fuzzy;
 mod load;
 mod matches;
 mod numbers;

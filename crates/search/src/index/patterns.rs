@@ -2,6 +2,7 @@
 
 use memchr::memmem::Finder;
 
+use super::fuzzy::Automaton;
 use super::terms::Part;
 use super::words;
 use crate::query::Pattern;
@@ -18,9 +19,8 @@ pub(super) struct Matcher {
     /// The start of all matching terms.
     prefix: Vec<u8>,
     test: Test,
-    /// Room for the letters of a term, and for a row of distances.
+    /// Room for the letters of a term.
     letters: Vec<u32>,
-    row: Vec<usize>,
     /// The least term that can match after the last mismatch, or nothing.
     next: Vec<u8>,
 }
@@ -31,7 +31,7 @@ enum Test {
     Suffix(Vec<u8>),
     Infix(Box<Finder<'static>>),
     Wildcard(Vec<u32>),
-    Fuzzy(Vec<u32>, usize),
+    Fuzzy(Automaton),
 }
 
 impl Matcher {
@@ -67,17 +67,15 @@ impl Matcher {
                 let literal = text.iter().take_while(|it| !b"*?\\".contains(it));
                 (literal.copied().collect(), Test::Wildcard(letters))
             }
-            Fuzzy { distance, .. } => {
-                let letters = letters(&text).collect();
-                (Vec::new(), Test::Fuzzy(letters, usize::from(*distance)))
-            }
+            Fuzzy { distance, .. } => (
+                Vec::new(),
+                Test::Fuzzy(Automaton::new(letters(&text), *distance)),
+            ),
         };
-        let (letters, row) = (Vec::new(), Vec::new());
         Ok(Matcher {
             prefix,
             test,
-            letters,
-            row,
+            letters: Vec::new(),
             next: Vec::new(),
         })
     }
@@ -100,7 +98,8 @@ impl Matcher {
             part.seek(least.max(&self.prefix), part.ranks()),
             part.ranks().end,
         );
-        while rank < end && part.term(rank).starts_with(&self.prefix) {
+        // Comparing with an empty vector reads at its dangling address under a mask, which is slow with AVX-512.
+        while rank < end && (self.prefix.is_empty() || part.term(rank).starts_with(&self.prefix)) {
             let term = part.term(rank);
             budget.charge(1 + term.len() / 32)?;
             self.next.clear();
@@ -123,7 +122,7 @@ impl Matcher {
 
     /// Tests a term that has the prefix.
     fn accepts(&mut self, term: &[u8], budget: &mut Budget) -> Result<bool, Error> {
-        match &self.test {
+        match &mut self.test {
             Test::Exact => Ok(term == self.prefix),
             Test::Prefix => Ok(true),
             Test::Suffix(suffix) => Ok(term.ends_with(suffix)),
@@ -132,15 +131,12 @@ impl Matcher {
                 spell(term, &mut self.letters, budget)?;
                 fits(pattern, &self.letters, budget)
             }
-            Test::Fuzzy(word, distance) => {
+            Test::Fuzzy(automaton) => {
                 // No more letters than these can match, and a letter has one to four bytes.
-                let start = &term[..term.len().min((word.len() + distance + 2) * 4)];
+                let start = &term[..term.len().min((automaton.letter_count_max() + 2) * 4)];
                 spell(start, &mut self.letters, budget)?;
-                let verdict = compare(word, &self.letters, *distance, &mut self.row, budget)?;
-                if let Verdict::FailsAt(at) = verdict {
-                    write_next(word, &self.letters[..=at], *distance, &mut self.next);
-                }
-                Ok(verdict == Verdict::Near)
+                budget.charge(2 + self.letters.len() / 2)?;
+                Ok(automaton.accepts(&self.letters, &mut self.next))
             }
         }
     }
@@ -160,7 +156,10 @@ fn spell(term: &[u8], into: &mut Vec<u32>, budget: &mut Budget) -> Result<(), Er
         budget.charge_bytes((term.len() - into.capacity()) * size_of::<u32>())?;
         into.reserve_exact(term.len());
     }
-    into.extend(letters(term));
+    match term.is_ascii() {
+        true => into.extend(term.iter().map(|it| u32::from(*it))),
+        false => into.extend(letters(term)),
+    }
     Ok(())
 }
 
@@ -201,61 +200,62 @@ fn fits(pattern: &[u32], term: &[u32], budget: &mut Budget) -> Result<bool, Erro
     Ok(false)
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Verdict {
-    Near,
-    /// A longer term with the same start may be near.
-    Far,
-    /// No term that begins with the letters up to this one is near.
-    FailsAt(usize),
-}
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
 
-/// Tests the Levenshtein distance, row by row, until no entry of a row is small enough.
-fn compare(
-    word: &[u32],
-    term: &[u32],
-    distance: usize,
-    row: &mut Vec<usize>,
-    budget: &mut Budget,
-) -> Result<Verdict, Error> {
-    row.clear();
-    row.extend(0..=word.len());
-    for (letter_at, letter) in term.iter().enumerate() {
-        budget.charge(1 + word.len() / 16)?;
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (at, wanted) in word.iter().enumerate() {
-            let replaced = diagonal + usize::from(wanted != letter);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
-        }
-        if row.iter().all(|it| *it > distance) {
-            return Ok(Verdict::FailsAt(letter_at));
-        }
-    }
-    Ok(match row[word.len()] <= distance {
-        true => Verdict::Near,
-        false => Verdict::Far,
-    })
-}
+    use super::*;
+    use crate::index::terms::Terms;
 
-/// Writes the least term behind a start that has failed at its last letter. Only a nearby letter of the word can do better there.
-///
-/// It writes nothing if a letter is not UTF-8, because the bytes are then in another order.
-fn write_next(word: &[u32], start: &[u32], distance: usize, next: &mut Vec<u8>) {
-    let (at, failed) = (start.len() - 1, start[start.len() - 1]);
-    let nearby =
-        &word[at.saturating_sub(distance).min(word.len())..word.len().min(at + distance + 1)];
-    if start.iter().chain(nearby).any(|it| *it >= BYTES_START) {
-        return;
+    /// Few letters make many terms near. Some bytes are UTF-8 only together.
+    fn text() -> impl Strategy<Value = Vec<u8>> {
+        let odd: &[&[u8]] = &[
+            b"\0",
+            b"\xc3\xa4",
+            b"\xe2\x82\xac",
+            b"\xc3",
+            b"\xa4",
+            b"\xff",
+        ];
+        let letter = prop_oneof![
+            6 => (b'a'..b'd').prop_map(|it| vec![it]),
+            1 => prop::sample::select(odd).prop_map(Vec::from),
+        ];
+        prop::collection::vec(letter, 0..10).prop_map(|it| it.concat())
     }
-    let better = nearby.iter().filter(|it| **it > failed).min();
-    for letter in start[..at]
-        .iter()
-        .chain(better)
-        .filter_map(|it| char::from_u32(*it))
-    {
-        next.extend(letter.encode_utf8(&mut [0; 4]).as_bytes());
+
+    fn levenshtein(word: &[u8], term: &[u8]) -> usize {
+        let mut row = Vec::from_iter(0..=letters(word).count());
+        for letter in letters(term) {
+            let above = row.clone();
+            row[0] += 1;
+            for (at, wanted) in letters(word).enumerate() {
+                let replaced = above[at] + usize::from(wanted != letter);
+                row[at + 1] = replaced.min(above[at + 1] + 1).min(row[at] + 1);
+            }
+        }
+        row[row.len() - 1]
     }
-    next.extend(better.is_none().then_some(u8::MAX));
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(8))]
+
+        #[test]
+        fn a_fuzzy_word_leaps_over_no_near_term(texts in prop::collection::vec(text(), 500)) {
+            let (mut terms, budget) = (Terms::new(false), &mut { Budget::UNLIMITED });
+            terms.begin(0, None, &mut 0);
+            texts.iter().for_each(|it| terms.push(it, 0));
+            terms.seal();
+            let part = &terms.parts()[0];
+            for (word, distance) in texts[..30].iter().zip((1..=3).cycle()) {
+                let (pattern, mut found) = (Pattern::Fuzzy { word: word.clone(), distance }, Vec::new());
+                Matcher::new(&pattern, true, budget)?.expand(part, b"", budget, &mut |rank, _| {
+                    found.push(rank);
+                    Ok(())
+                })?;
+                let near = part.ranks().filter(|it| levenshtein(word, part.term(*it)) <= distance.into());
+                prop_assert_eq!(found, Vec::from_iter(near), "{:?}", pattern);
+            }
+        }
+    }
 }
