@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use branches::prefetch_read_data;
+
 /// The items of a page. A change copies one page if a clone has it too.
 ///
 /// It is just below a power of two, so that a page with its counters fills a block of the allocator.
@@ -9,6 +11,9 @@ pub(crate) const PAGE_COUNT: usize = 248;
 
 /// The pages of a branch.
 const BRANCH_COUNT: usize = 64;
+
+/// The items that [`Paged::gather`] requests from memory before it reads the first.
+const GATHER_COUNT: usize = 128;
 
 type Page<T> = Arc<[T]>;
 
@@ -58,11 +63,35 @@ impl<T: Clone> Paged<T> {
 
     #[inline]
     pub(crate) fn at(&self, position: u32) -> &T {
-        let count = PAGE_COUNT as u32;
-        let (page, item) = ((position / count) as usize, (position % count) as usize);
-        let branch = self.branches.get(page / BRANCH_COUNT);
-        let page = branch.and_then(|it| it.get(page % BRANCH_COUNT));
-        page.and_then(|it| it.get(item)).unwrap_or(&self.filler)
+        let item = position % PAGE_COUNT as u32;
+        self.page(position)
+            .get(item as usize)
+            .unwrap_or(&self.filler)
+    }
+
+    /// Returns the items at many positions. It is faster than [`Paged::at`], because its cache misses overlap.
+    #[inline(never)]
+    pub(crate) fn gather(&self, positions: &[u32]) -> Vec<T> {
+        let mut all = Vec::with_capacity(positions.len());
+        let mut items = [&self.filler; GATHER_COUNT];
+        let (mut start, mut page) = (0, self.page(0));
+        for positions in positions.chunks(GATHER_COUNT) {
+            for (item, position) in items.iter_mut().zip(positions) {
+                *item = page
+                    .get(position.wrapping_sub(start) as usize)
+                    .unwrap_or_else(|| {
+                        (start, page) = (
+                            position - position % PAGE_COUNT as u32,
+                            self.page(*position),
+                        );
+                        page.get((position - start) as usize)
+                            .unwrap_or(&self.filler)
+                    });
+                prefetch_read_data::<T, 0>(*item);
+            }
+            all.extend(items[..positions.len()].iter().copied().cloned());
+        }
+        all
     }
 
     /// Returns the pages in their order. All items behind them are fillers.
@@ -76,6 +105,16 @@ impl<T: Clone> Paged<T> {
 
     pub(crate) fn bytes(&self) -> usize {
         crate::budget::heap_bytes(self.capacity * size_of::<T>())
+    }
+
+    /// Returns the page of a position. Beyond the last page, it is empty.
+    #[inline]
+    fn page(&self, position: u32) -> &[T] {
+        let page = (position / PAGE_COUNT as u32) as usize;
+        let branch = self.branches.get(page / BRANCH_COUNT);
+        branch
+            .and_then(|it| it.get(page % BRANCH_COUNT))
+            .map_or(&[], |it| it)
     }
 
     fn grow(&mut self) {
@@ -95,6 +134,14 @@ impl<T: Clone> Paged<T> {
     fn resize_only_page(&mut self, count: usize) {
         let page = Page::from_iter((0..count as u32).map(|it| self.at(it).clone()));
         (self.branches, self.capacity) = (vec![[page].into()], count);
+    }
+}
+
+/// Asks the processor to load some items into its second cache.
+#[inline(always)]
+pub(crate) fn prefetch<T>(items: &[T]) {
+    for line in 0..size_of_val(items).div_ceil(64) {
+        prefetch_read_data::<T, 1>(items.as_ptr().wrapping_byte_add(64 * line));
     }
 }
 
@@ -128,6 +175,8 @@ mod tests {
             }
             for (paged, model) in clones {
                 prop_assert!((0..END).all(|it| *paged.at(it as u32) == model[it]));
+                prop_assert!(paged.gather(&Vec::from_iter(1..END as u32)) == model[1..]);
+                prop_assert!(paged.gather(&Vec::from_iter((0..END as u32).rev())).iter().rev().eq(&model));
                 prop_assert!(paged.pages().flatten().eq(&model[..paged.capacity()]));
             }
         }

@@ -44,7 +44,13 @@ impl Matches<'_> {
         budget: &mut Budget,
     ) -> Result<Vec<Match>, Error> {
         if !with_scores {
-            return Best::of(self.view, &self.found, (count, false), budget, |_| 0);
+            return Best::of(
+                self.view,
+                &self.found,
+                (count, false),
+                budget,
+                Best::offer_equal,
+            );
         }
         let mut best = Best::new(self.view, (count, false), self.count(), budget)?;
         self.score(&self.found, budget, &mut |numbers, scores| {
@@ -67,10 +73,14 @@ impl Matches<'_> {
         let key = |value: Option<u64>| value.map_or(MISSING, |it| it ^ mask);
         let position = match sort.key {
             SortKey::Distance(at) => {
-                let distance =
-                    |number| key(self.distances[at].get(&number).copied().map(number_key));
+                let offer = |best: &mut Best<'_>, numbers: &[u32]| {
+                    for &number in numbers {
+                        let distance = self.distances[at].get(&number).copied();
+                        best.offer(key(distance.map(number_key)), Match { number, score: 0.0 });
+                    }
+                };
                 budget.charge(self.count() as usize * 2)?;
-                return Best::of(view, &self.found, wanted, budget, distance).map(Some);
+                return Best::of(view, &self.found, wanted, budget, offer).map(Some);
             }
             SortKey::Field(position) if position < view.fields.count() => position,
             SortKey::Field(_) => return Ok(None),
@@ -80,8 +90,12 @@ impl Matches<'_> {
         let is_dense = self.count().pow(2) / view.indexed.len().max(1) >= count as u64 / 4;
         match field.kind {
             FieldKind::Numeric if field.is_indexed => {
-                let number = |number| key(index.column.first(number));
-                Best::of(view, &self.found, wanted, budget, number).map(Some)
+                let offer = |best: &mut Best<'_>, numbers: &[u32]| {
+                    for (&number, first) in numbers.iter().zip(index.column.firsts(numbers)) {
+                        best.offer(key(first), Match { number, score: 0.0 });
+                    }
+                };
+                Best::of(view, &self.found, wanted, budget, offer).map(Some)
             }
             FieldKind::Text(_) | FieldKind::Tag(_) if field.is_sortable && is_dense => {
                 self.first_in_order(&index.order, wanted, budget).map(Some)
@@ -124,7 +138,7 @@ impl Matches<'_> {
                     &equal,
                     (count, is_descending),
                     budget,
-                    |_| 0,
+                    Best::offer_equal,
                 )?);
             }
         }
@@ -133,7 +147,13 @@ impl Matches<'_> {
             candidates
                 .iter()
                 .for_each(|it| _ = missing.remove(it.number));
-            candidates.extend(Best::of(self.view, &missing, wanted, budget, |_| 0)?);
+            candidates.extend(Best::of(
+                self.view,
+                &missing,
+                wanted,
+                budget,
+                Best::offer_equal,
+            )?);
         }
         budget.release_bytes(bytes);
         Ok(candidates)
@@ -141,18 +161,17 @@ impl Matches<'_> {
 }
 
 impl<'a> Best<'a> {
-    /// Returns the first of some documents by their keys.
+    /// Returns the first of some documents. `offer` offers a batch of them.
     fn of(
         view: &'a View,
         numbers: &RoaringBitmap,
         wanted: (usize, bool),
         budget: &mut Budget,
-        key: impl Fn(u32) -> u64,
+        offer: impl Fn(&mut Best<'a>, &[u32]),
     ) -> Result<Vec<Match>, Error> {
         let mut best = Best::new(view, wanted, numbers.len(), budget)?;
         in_batches(numbers, 1_024, budget, |numbers, _| {
-            (numbers.iter())
-                .for_each(|&number| best.offer(key(number), Match { number, score: 0.0 }));
+            offer(&mut best, numbers);
             Ok(())
         })?;
         Ok(best.finish(budget))
@@ -177,16 +196,30 @@ impl<'a> Best<'a> {
         })
     }
 
+    /// Offers documents that differ only in their age.
+    fn offer_equal(&mut self, numbers: &[u32]) {
+        for (&number, version) in numbers.iter().zip(self.view.versions.gather(numbers)) {
+            if version ^ self.age_mask <= self.limit.1 {
+                self.offer(0, Match { number, score: 0.0 });
+            }
+        }
+    }
+
     #[inline]
     fn offer(&mut self, key: u64, of: Match) {
         if key <= self.limit.0 {
             let age = self.view.versions.at(of.number) ^ self.age_mask;
             if (key, age) <= self.limit {
-                self.kept.push(Candidate { key, age, of });
-                if self.kept.len() == 2 * self.count {
-                    self.cut();
-                }
+                self.keep(Candidate { key, age, of });
             }
+        }
+    }
+
+    #[inline(never)]
+    fn keep(&mut self, candidate: Candidate) {
+        self.kept.push(candidate);
+        if self.kept.len() == 2 * self.count {
+            self.cut();
         }
     }
 
@@ -198,7 +231,6 @@ impl<'a> Best<'a> {
         self.kept.iter().map(|it| it.of).collect()
     }
 
-    #[inline(never)]
     fn cut(&mut self) {
         let (view, is_newest_first) = (self.view, self.age_mask != 0);
         let order = |left: &Candidate, right: &Candidate| -> Ordering {

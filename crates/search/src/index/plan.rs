@@ -145,6 +145,14 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Returns the terms of a clause of words or tags.
+    pub(super) fn terms(&self) -> Option<&[Term<'a>]> {
+        match &self.kind {
+            Kind::Words(terms) | Kind::Tags(terms) => Some(terms),
+            _ => None,
+        }
+    }
+
     /// Returns true if the plan or one of its parts, at any depth, passes a test.
     pub(super) fn has(&self, test: fn(&Kind<'_>) -> bool) -> bool {
         test(&self.kind) || self.parts().iter().any(|it| it.has(test))

@@ -10,6 +10,7 @@ use super::select::Selection;
 use super::sets::{in_batches, sorted, subset_bytes, unite};
 use super::terms::{Hit, Targets};
 use super::{View, positions};
+use crate::paged::prefetch;
 use crate::query::Scorer;
 use crate::{Budget, Error};
 
@@ -21,10 +22,14 @@ const B: f32 = 0.75;
 /// The older scorer `BM25` has another `b`.
 const OLD_B: f64 = 0.5;
 
-/// The matches that are scored together. Each batch passes all lists, so it is as large as the budget easily allows.
+/// The matches that are scored together.
 const BATCH_MIN: u64 = 1 << 10;
 const BATCH_MAX: u64 = 1 << 16;
 const BATCH_ROOM_BYTES: u64 = 256;
+
+/// A batch of this many matches stays in the processor's cache. Each batch passes all lists, so more lists enlarge it.
+const BATCH_CACHED: u64 = 1 << 14;
+const BATCH_PER_LIST: u64 = 4;
 
 struct Scoring<'a, 'b> {
     selection: &'a mut Selection<'b>,
@@ -57,7 +62,10 @@ pub(super) fn score(
         scorer,
         length_mean: view.length_total as f64 / view.indexed.len().max(1) as f64,
     };
-    let count_max = (budget.bytes_left() / BATCH_ROOM_BYTES).clamp(BATCH_MIN, BATCH_MAX) as usize;
+    let wanted = list_count(plan).map_or(BATCH_MAX, |it| BATCH_CACHED + it * BATCH_PER_LIST);
+    let count_max = wanted
+        .min(budget.bytes_left() / BATCH_ROOM_BYTES)
+        .clamp(BATCH_MIN, BATCH_MAX) as usize;
     in_batches(found, count_max, budget, |numbers, budget| {
         let mut scores = scoring.sums(plan, 1.0, numbers, budget)?;
         scoring.normalize(plan, numbers, &mut scores, budget)?;
@@ -65,6 +73,19 @@ pub(super) fn score(
         budget.release_bytes(size_of_val(&scores[..]));
         Ok(())
     })
+}
+
+/// Counts the lists of a plan. Returns `None` if it has other clauses, which each batch may have to select again.
+fn list_count(plan: &Plan<'_>) -> Option<u64> {
+    match &plan.kind {
+        Kind::Words(terms) | Kind::Tags(terms) => {
+            Some(terms.iter().map(|it| it.lists.len() as u64).sum())
+        }
+        Kind::All | Kind::And(..) | Kind::Or(_) | Kind::Optional(_) => {
+            plan.parts().iter().map(list_count).sum()
+        }
+        _ => None,
+    }
 }
 
 impl Scoring<'_, '_> {
@@ -159,6 +180,8 @@ impl Scoring<'_, '_> {
                 scores,
                 budget,
                 &mut |this, at, scores, budget| {
+                    // The lists of a pattern's many terms do not stay in the cache between batches.
+                    prefetch(terms.get(at + 2).map_or(&[], |it| &it.lists[..]));
                     this.add_term(&terms[at], weight, batch, scores, budget)
                 },
             ),
@@ -265,7 +288,8 @@ impl Scoring<'_, '_> {
         // The usual case gets a loop without other branches.
         if self.scorer == Scorer::Bm25Std && !counts_once && term.is_in_one_field() {
             return term.lists.iter().try_for_each(|list| {
-                visit_counts(list, targets, budget, |place, count| {
+                let scores = &mut scores[..];
+                visit_counts(list, targets, budget, move |place, count| {
                     scores[place] += weight * bm25(idf, count, saturations[place]);
                 })
             });
@@ -325,9 +349,8 @@ impl Scoring<'_, '_> {
         match self.scorer {
             Scorer::Bm25Std => {
                 // The second loop waits for no memory, and divides several numbers at once.
-                let lengths =
-                    Vec::from_iter(numbers.iter().map(|it| *self.view.lengths.at(*it) as f32));
-                lengths.into_iter().map(of_length).collect()
+                let lengths = self.view.lengths.gather(numbers);
+                lengths.iter().map(|it| of_length(*it as f32)).collect()
             }
             _ => vec![K1 * (1.0 - OLD_B + OLD_B * self.length_mean); numbers.len()],
         }
@@ -361,11 +384,14 @@ fn visit_counts(
     budget: &mut Budget,
     mut visit: impl FnMut(usize, f64),
 ) -> Result<(), Error> {
+    if list.postings.misses(targets) {
+        return budget.charge(1);
+    }
     let (postings, mut reader) = (list.postings, list.postings.reader());
     budget
         .charge(postings.visit_steps(targets) + postings.len().min(targets.numbers().len()) / 4)?;
     let weight = f64::from(list.weight);
-    postings.visit(targets, &mut |hits| {
+    postings.visit(targets, &mut move |hits| {
         for hit in hits {
             visit(
                 hit.place as usize,

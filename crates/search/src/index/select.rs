@@ -54,8 +54,11 @@ impl<'a> Selection<'a> {
             Kind::VectorRange(range) => self.select_range(range, within, budget)?,
             Kind::And(parts, proximity) => self.select_all(parts, *proximity, within, budget)?,
             Kind::Or(parts) => {
-                let mut found = RoaringBitmap::new();
-                for part in parts {
+                // One union of all lists is cheaper than a set for each part.
+                budget.charge(parts.len())?;
+                let terms = parts.iter().filter_map(Plan::terms).flatten();
+                let mut found = unite(terms.flat_map(Term::searched), within, budget)?;
+                for part in parts.iter().filter(|it| it.terms().is_none()) {
                     let more = self.select(part, within, budget)?;
                     budget.charge(pass_steps(&more) + pass_steps(&found))?;
                     found |= more;
@@ -97,6 +100,8 @@ impl<'a> Selection<'a> {
         };
         let mut close = RoaringBitmap::new();
         in_batches(&found, positions::BATCH_MAX, budget, |numbers, budget| {
+            // A bitmap seeks its highest number for each push, but only once for a batch.
+            let mut kept = Vec::with_capacity(numbers.len());
             positions::visit(
                 parts,
                 numbers,
@@ -104,11 +109,13 @@ impl<'a> Selection<'a> {
                 budget,
                 |place, lists, budget| {
                     if positions::are_close(lists, proximity, budget)? {
-                        close.try_push(numbers[place]).expect("the numbers rise");
+                        kept.push(numbers[place]);
                     }
                     Ok(())
                 },
-            )
+            )?;
+            close.append(kept).expect("the numbers rise");
+            Ok(())
         })?;
         Ok(close)
     }

@@ -1,5 +1,7 @@
 //! Makes and joins sets of documents, and charges for that.
 
+use std::borrow::Cow;
+
 use roaring::RoaringBitmap;
 
 use super::terms::Postings;
@@ -11,6 +13,8 @@ pub(super) struct Union {
     bitmap: RoaringBitmap,
     /// Numbers in any order. Adding a batch is faster than inserting each.
     batch: Vec<u32>,
+    /// One bit for each number of the dense batches. It takes at most about 1 MiB.
+    bits: Vec<u8>,
 }
 
 impl Union {
@@ -18,6 +22,9 @@ impl Union {
 
     /// Setting bits is faster than sorting if the batch has one in so many numbers.
     const SPARSENESS_MAX: usize = 512;
+
+    /// A list of this length joins the bitmap directly, if the bitmap has nothing in its range.
+    const COPIED_MIN: u64 = 1 << 10;
 
     /// Adds a list. It may leave out the documents that are not in `within`.
     pub(super) fn add(
@@ -28,23 +35,41 @@ impl Union {
     ) -> Result<(), Error> {
         let Some((documents, hidden)) = postings.bitmaps() else {
             budget.charge(1 + postings.len() / 4)?;
-            self.batch.extend(postings.listed());
+            postings.append_listed(&mut self.batch);
             return self.flush(Union::BATCH_MAX, budget);
         };
-        let mut more = intersect(documents, within, budget)?;
+        // A large `within` would remove little, and `finish` applies it anyway.
+        let mut more = match documents
+            .max()
+            .is_some_and(|it| within.len() > u64::from(it / 2))
+        {
+            true => Cow::Borrowed(documents),
+            false => Cow::Owned(intersect(documents, within, budget)?),
+        };
         if !hidden.is_empty() {
             budget.charge(intersection_steps(&more, hidden))?;
-            more -= hidden;
+            more = Cow::Owned(&*more - hidden);
         }
-        if self.bitmap.is_empty() {
-            self.bitmap = more;
-        } else if more.len() as usize <= 4 * pass_steps(&self.bitmap) {
-            self.batch.extend(more);
-        } else {
-            budget.charge(pass_steps(&self.bitmap) + pass_steps(&more))?;
-            self.bitmap |= more;
+        let Some((first, last)) = more.min().zip(more.max()) else {
+            return Ok(());
+        };
+        // Roaring keeps sparse numbers in arrays, and is slow to merge them.
+        let is_dense = more.serialized_size() < 2 * more.len() as usize;
+        let is_apart =
+            || more.len() >= Union::COPIED_MIN && self.bitmap.range(first..=last).next().is_none();
+        if is_dense || self.bitmap.is_empty() || is_apart() {
+            let passed_steps = pass_steps(&self.bitmap).min((last - first) as usize / 256);
+            budget.charge(passed_steps + pass_steps(&more))?;
+            self.bitmap |= &*more;
+            return Ok(());
         }
-        self.flush(Union::BATCH_MAX, budget)
+        budget.charge(4)?;
+        let (mut rest, mut numbers) = (more.iter(), [0; 256]);
+        while let numbers @ [_, ..] = rest.next_many(&mut numbers) {
+            self.batch.extend_from_slice(numbers);
+            self.flush(Union::BATCH_MAX, budget)?;
+        }
+        Ok(())
     }
 
     /// Returns the documents that are in `within`.
@@ -54,21 +79,28 @@ impl Union {
         budget: &mut Budget,
     ) -> Result<RoaringBitmap, Error> {
         self.flush(1, budget)?;
+        if !self.bits.is_empty() {
+            budget.charge(self.bits.len() / 32 + pass_steps(&self.bitmap))?;
+            self.bitmap |= RoaringBitmap::from_lsb0_bytes(0, &self.bits);
+        }
         intersect(&self.bitmap, within, budget)
     }
 
-    /// Adds the batch to the bitmap, if it has at least `count_min` numbers.
+    /// Empties the batch into the bits or the bitmap, if it has at least `count_min` numbers.
     fn flush(&mut self, count_min: usize, budget: &mut Budget) -> Result<(), Error> {
         if self.batch.len() < count_min {
             return Ok(());
         }
-        budget.charge(self.batch.len() / 2 + pass_steps(&self.bitmap))?;
-        let end = self.batch.iter().max().map_or(0, |it| *it as usize + 1);
-        if end <= self.batch.len() * Union::SPARSENESS_MAX {
-            let mut bits = vec![0_u8; end.div_ceil(8)];
+        let end = self.batch.iter().fold(0, |max, it| max.max(*it)) as usize + 1;
+        if end <= (self.batch.len() * Union::SPARSENESS_MAX).max(8 * self.bits.len()) {
+            budget.charge(self.batch.len() / 4)?;
+            let size = end.div_ceil(8).max(self.bits.len());
+            self.bits.reserve_exact(size - self.bits.len());
+            self.bits.resize(size, 0);
+            let bits = &mut self.bits[..];
             (self.batch.drain(..)).for_each(|it| bits[it as usize / 8] |= 1 << (it % 8));
-            self.bitmap |= RoaringBitmap::from_lsb0_bytes(0, &bits);
         } else {
+            budget.charge(self.batch.len() / 2 + pass_steps(&self.bitmap))?;
             self.batch.sort_unstable();
             self.batch.dedup();
             self.bitmap |= sorted(self.batch.drain(..));
@@ -157,4 +189,45 @@ pub(super) fn pass_steps(bitmap: &RoaringBitmap) -> usize {
 /// Returns the most memory that a subset of a bitmap takes.
 pub(super) fn subset_bytes(bitmap: &RoaringBitmap) -> usize {
     64 + 2 * bitmap.serialized_size()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::index::terms::Terms;
+
+    /// A document has the term of each stride that divides its number. So there are dense, sparse and short lists.
+    #[test]
+    fn a_union_joins_lists_of_any_density() {
+        let (strides, end) = ([13_u32, 17, 18, 19, 100, 1_001, 30_001], 140_000);
+        let mut terms = Terms::new(false);
+        let of = |strides: &[u32]| {
+            RoaringBitmap::from_iter(strides.iter().flat_map(|it| (0..end).step_by(*it as usize)))
+        };
+        for number in of(&strides) {
+            terms.begin(number, None, &mut 0);
+            (strides.iter().filter(|it| number % **it == 0))
+                .for_each(|it| terms.push(&it.to_be_bytes(), 0));
+        }
+        terms.seal();
+        let mut wide = RoaringBitmap::new();
+        wide.insert_range(1_000..end);
+        for hidden in [of(&[]), of(&[45])] {
+            hidden.iter().for_each(|it| terms.remove(it));
+            for chosen in [&strides[..], &[17, 13], &[100, 19], &[1_001], &[30_001]] {
+                let (texts, all) = (
+                    Vec::from_iter(chosen.iter().map(|it| it.to_be_bytes())),
+                    of(chosen) - &hidden,
+                );
+                for within in [&wide, &of(&[22]), &sorted([1])] {
+                    let lists = texts.iter().flat_map(|it| terms.find(it));
+                    assert_eq!(
+                        unite(lists, within, &mut { Budget::UNLIMITED }),
+                        Ok(&all & within),
+                        "{chosen:?}"
+                    );
+                }
+            }
+        }
+    }
 }

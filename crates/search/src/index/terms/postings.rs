@@ -1,5 +1,8 @@
 //! Reads the documents that have one term in one segment.
 
+use std::hint::select_unpredictable;
+
+use multiversion::multiversion;
 use roaring::RoaringBitmap;
 
 use super::segment::{BLOCK_COUNT, List, MANY, Posting, SHORT_MAX, take};
@@ -8,7 +11,7 @@ use super::segment::{BLOCK_COUNT, List, MANY, Posting, SHORT_MAX, take};
 const RANK_COST: usize = 512;
 
 /// [`Targets`] have a table if they are at least one in so many numbers.
-const TABLE_SPARSENESS_MAX: usize = 32;
+const TABLE_SPARSENESS_MAX: usize = 512;
 
 /// A list of this length is read into a small buffer, which is quicker to clear.
 const TINY_MAX: usize = 16;
@@ -18,7 +21,8 @@ const TINY_MAX: usize = 16;
 pub(in crate::index) struct Postings<'a> {
     list: List<'a>,
     hidden: &'a RoaringBitmap,
-    /// The highest number in the segment.
+    /// The lowest number in the list, and the highest in the segment.
+    first: u32,
     last: u32,
 }
 
@@ -38,8 +42,16 @@ pub(in crate::index) struct Reader<'a> {
 pub(in crate::index) struct Targets<'a> {
     /// They rise, and there is at least one.
     numbers: &'a [u32],
-    /// One more than the place in `numbers` for each number from the first on, or 0. Sparse targets have none.
-    table: Vec<u32>,
+    /// The targets among all numbers from the first on. Sparse targets have no table.
+    table: Vec<Group>,
+}
+
+/// The targets among 32 consecutive numbers. A bit for each number keeps the table in the processor's cache.
+#[derive(Clone, Copy, Debug, Default)]
+struct Group {
+    bits: u32,
+    /// The place behind the group's last target.
+    end: u32,
 }
 
 /// A target that is in a list.
@@ -53,7 +65,16 @@ pub(in crate::index) struct Hit {
 impl<'a> Postings<'a> {
     #[inline]
     pub(super) fn new(list: List<'a>, hidden: &'a RoaringBitmap, last: u32) -> Postings<'a> {
-        Postings { list, hidden, last }
+        let first = match list.long {
+            Some(long) => long.documents.min(),
+            None => sums(list.gaps).next(),
+        };
+        Postings {
+            list,
+            hidden,
+            first: first.unwrap_or(0),
+            last,
+        }
     }
 
     /// Returns true if both are the list of one term in one segment.
@@ -86,6 +107,17 @@ impl<'a> Postings<'a> {
     #[inline]
     pub(in crate::index) fn listed(&self) -> impl Iterator<Item = u32> {
         self.short().filter(|it| !self.hides(*it))
+    }
+
+    /// Appends the documents of a short list.
+    pub(in crate::index) fn append_listed(&self, out: &mut Vec<u32>) {
+        let start = out.len();
+        out.resize(start + self.len(), 0);
+        write_sums(self.list.gaps, &mut out[start..]);
+        if !self.hidden.is_empty() {
+            let count = retain(&mut out[start..], |it| !self.hidden.contains(it)).len();
+            out.truncate(start + count);
+        }
     }
 
     #[inline]
@@ -126,14 +158,14 @@ impl<'a> Postings<'a> {
     }
 
     /// Returns true if the targets are all before the list or behind its segment.
-    fn misses(&self, targets: &Targets<'_>) -> bool {
-        let is_before = |first| first > *targets.range().end();
-        self.last < targets.numbers[0] || self.short().next().is_some_and(is_before)
+    #[inline]
+    pub(in crate::index) fn misses(&self, targets: &Targets<'_>) -> bool {
+        self.last < targets.numbers[0] || self.first > *targets.range().end()
     }
 
     fn visit_short<const N: usize>(&self, targets: &Targets<'_>, visit: &mut dyn FnMut(&[Hit])) {
         let (mut batch, mut hits) = ([0; N], [Hit::default(); N]);
-        (batch.iter_mut().zip(self.short())).for_each(|(to, number)| *to = number);
+        write_sums(self.list.gaps, &mut batch);
         let hits = targets.meet(&batch[..self.len()], 0, &mut hits);
         visit(match self.hidden.is_empty() {
             true => hits,
@@ -220,7 +252,7 @@ impl<'a> Reader<'a> {
     pub(in crate::index) fn count(&mut self, rank: u32) -> u32 {
         match self.counts.get(rank as usize) {
             None => 1,
-            Some(&MANY) => self.encoded(rank as usize).0,
+            Some(&MANY) => self.large_count(rank),
             Some(count) => u32::from(*count),
         }
     }
@@ -233,6 +265,11 @@ impl<'a> Reader<'a> {
     ) -> (u32, impl Iterator<Item = u32> + use<'a>) {
         let (count, gaps) = self.encoded(rank as usize);
         (count, sums(gaps))
+    }
+
+    #[cold]
+    fn large_count(&mut self, rank: u32) -> u32 {
+        self.encoded(rank as usize).0
     }
 
     #[inline(always)]
@@ -286,10 +323,13 @@ impl<'a> Targets<'a> {
     /// # Panics
     /// If there is no number.
     pub(in crate::index) fn new(numbers: &'a [u32]) -> Targets<'a> {
-        let mut table = vec![0; Targets::bytes(numbers) / size_of::<u32>()];
+        let mut table = vec![Group::default(); Targets::bytes(numbers) / size_of::<Group>()];
         if !table.is_empty() {
-            for (place, number) in (1..).zip(numbers) {
-                table[(number - numbers[0]) as usize] = place;
+            let (first, mut last_at, mut bits) = (numbers[0], 0, 0);
+            for (end, number) in (1..).zip(numbers) {
+                let (at, bit) = ((number - first) / 32, (number - first) % 32);
+                bits = select_unpredictable(at == last_at, bits, 0) | 1 << bit;
+                (table[at as usize], last_at) = (Group { bits, end }, at);
             }
         }
         Targets { numbers, table }
@@ -298,7 +338,9 @@ impl<'a> Targets<'a> {
     /// Returns the memory that [`Targets::new`] takes.
     pub(in crate::index) fn bytes(numbers: &[u32]) -> usize {
         let span = (numbers[numbers.len() - 1] - numbers[0]) as usize + 1;
-        usize::from(span <= numbers.len() * TABLE_SPARSENESS_MAX) * span * size_of::<u32>()
+        usize::from(span <= numbers.len() * TABLE_SPARSENESS_MAX)
+            * span.div_ceil(32)
+            * size_of::<Group>()
     }
 
     pub(in crate::index) fn numbers(&self) -> &'a [u32] {
@@ -315,13 +357,7 @@ impl<'a> Targets<'a> {
     ) -> &'b mut [Hit] {
         let (numbers, mut count) = (self.numbers, 0);
         if !self.table.is_empty() {
-            // No branch depends on a hit, because it would be mispredicted.
-            for (rank, other) in (first_rank..).zip(others) {
-                let found = self.table.get(other.wrapping_sub(numbers[0]) as usize);
-                let place = found.copied().unwrap_or(0).wrapping_sub(1);
-                hits[count] = Hit { place, rank };
-                count += usize::from(place != u32::MAX);
-            }
+            count = look_up(&self.table, numbers[0], others, first_rank, hits);
             return &mut hits[..count];
         }
         let start = numbers.partition_point(|it| Some(it) < others.first());
@@ -358,14 +394,38 @@ impl<'a> Targets<'a> {
     }
 }
 
-#[inline]
-fn retain(hits: &mut [Hit], mut keeps: impl FnMut(Hit) -> bool) -> &mut [Hit] {
+/// Writes the hits among some numbers, and returns their count. The table begins at the number `first`.
+#[multiversion(targets("x86_64+bmi2+popcnt"))]
+fn look_up(
+    table: &[Group],
+    first: u32,
+    numbers: &[u32],
+    first_rank: u32,
+    hits: &mut [Hit],
+) -> usize {
     let mut count = 0;
-    for at in 0..hits.len() {
-        hits[count] = hits[at];
-        count += usize::from(keeps(hits[count]));
+    for (rank, number) in (first_rank..).zip(numbers) {
+        let offset = number.wrapping_sub(first);
+        if let Some(group) = table.get(offset as usize / 32) {
+            // No branch depends on a hit, because it would be mispredicted.
+            let bits = group.bits >> (offset % 32);
+            let place = group.end - bits.count_ones();
+            hits[count] = Hit { place, rank };
+            count += bits as usize & 1;
+        }
     }
-    &mut hits[..count]
+    count
+}
+
+#[inline]
+fn retain<T: Copy>(items: &mut [T], mut keeps: impl FnMut(T) -> bool) -> &mut [T] {
+    let mut count = 0;
+    for at in 0..items.len() {
+        let item = items[at];
+        items[count] = item;
+        count += usize::from(keeps(item));
+    }
+    &mut items[..count]
 }
 
 /// Returns the rising integers that have these gaps.
@@ -376,4 +436,16 @@ fn sums(mut gaps: &[u8]) -> impl Iterator<Item = u32> {
         sum += (!gaps.is_empty()).then(|| take(&mut gaps))?;
         Some(sum)
     })
+}
+
+/// Writes all [`sums`]. No branch depends on the size of a gap, because it would be mispredicted.
+#[inline]
+fn write_sums(gaps: &[u8], out: &mut [u32]) {
+    let (mut sum, mut factor, mut count) = (0, 1, 0);
+    for &byte in gaps {
+        sum += u32::from(byte & 0x7f) * factor;
+        out[count] = sum;
+        count += usize::from(byte < 0x80);
+        factor = select_unpredictable(byte < 0x80, 1, factor << 7);
+    }
 }

@@ -73,8 +73,10 @@ fn check(terms: &Terms, model: &Model) {
             of_term().count()
         );
         // Each stride takes another way through a list.
-        for stride in [1, 2, 40, 1_000, 10_000] {
-            let numbers = Vec::from_iter((65_000..67_500).step_by(stride));
+        // A far target leaves the others without a table.
+        let strides = [1, 2, 40, 1_000, 10_000].map(|it| (it, None));
+        for (stride, far) in strides.into_iter().chain([(2, Some(1 << 30))]) {
+            let numbers = Vec::from_iter((65_000..67_500).step_by(stride).chain(far));
             let (targets, mut found) = (Targets::new(&numbers), Vec::new());
             for postings in terms.find(term) {
                 let (mut counts, mut positions) = (postings.reader(), postings.reader());
