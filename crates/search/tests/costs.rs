@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use search::query::DEPTH_MAX;
-use search::{Budget, Error};
+use search::{Budget, Error, Request, Scope, Visible};
 
-use crate::common::{Fixture, Plain, Value};
+use crate::common::{Fixture, Plain, Value, hits_of};
 
 const COUNT: u64 = 5000;
 
@@ -144,6 +144,66 @@ fn scores_and_orders_span_batches_within_little_memory() {
             "{query}"
         );
     }
+}
+
+#[test]
+fn the_key_decides_among_many_documents_of_one_version() {
+    let mut fixture = Fixture::new("SCHEMA g TAG SORTABLE");
+    for key in ["c", "d", "e", "f", "a", "z"] {
+        fixture.put(Plain::hash(key, &[("g", "same")]).at_version(7));
+    }
+    for (order, key) in [("ASC", b"a"), ("DESC", b"z")] {
+        let hits = fixture.hits("*", &format!("SORTBY g {order} LIMIT 0 1"));
+        assert_eq!(hits.unwrap().rows[0].key, key);
+    }
+}
+
+#[test]
+fn neighbours_in_a_wide_range_need_no_set_of_its_documents() {
+    let mut fixture = Fixture::new(
+        "ON JSON SCHEMA $.n AS n NUMERIC $.v AS v VECTOR HNSW 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2",
+    );
+    let put = |fixture: &mut Fixture, at: u32, numbers: &[f64]| {
+        let vector = Value::numbers(&[at % 100, at / 100].map(f64::from));
+        fixture.put(Plain::json(
+            &at.to_string(),
+            &[("$.n", Value::numbers(numbers)), ("$.v", vector)],
+        ));
+    };
+    (0..10_000).for_each(|at| put(&mut fixture, at, &[(at % 7).into()]));
+    // The query's vector "22" is that of document 5050.
+    put(&mut fixture, 5051, &[]);
+    while fixture.index.tend(u64::MAX) {}
+    // Returns true if a range is cheaper than a set. INKEYS and hidden keys always make one.
+    let is_tested = |fixture: &mut Fixture, range: &str, options: &str, hidden: &[Vec<u8>]| {
+        let query = format!("@n:[{range}]=>[KNN 10 @v $v EF_RUNTIME 1]");
+        let options = format!("{options} PARAMS 2 v 22 DIALECT 2");
+        let args = ["FT.SEARCH", "i", &query]
+            .into_iter()
+            .chain(options.split_whitespace());
+        let args = Vec::from_iter(args.map(str::as_bytes));
+        let request = Request::parse(&fixture.definition, &args, &mut { Budget::UNLIMITED });
+        let (request, view) = (request.unwrap(), fixture.view());
+        let [own, of_set] = [hidden, &[hidden, &[b"absent".to_vec()]].concat()].map(|hidden| {
+            let (keys, mut budget) = (Visible::Except(hidden), Budget::UNLIMITED);
+            let part = view.run(&request, Scope { time_ms: 0, keys }, &mut budget);
+            (hits_of(part.unwrap()), budget.steps_taken())
+        });
+        assert_eq!(own.0, of_set.0, "{query} {options}");
+        own.1 + 200 < of_set.1
+    };
+    for range in ["2 4", "(3 inf", "3 3"] {
+        assert!(is_tested(&mut fixture, range, "", &[]), "{range}");
+    }
+    assert!(!is_tested(&mut fixture, "2 4", "INKEYS 1 3", &[]));
+    assert!(!is_tested(&mut fixture, "2 4", "", &[b"5050".to_vec()]));
+    // Removed documents stay in the lists, but do not make a range wide.
+    (3..5_000)
+        .step_by(7)
+        .for_each(|at| fixture.remove(at.to_string().as_bytes()));
+    assert!(!is_tested(&mut fixture, "3 3", "", &[]));
+    put(&mut fixture, 5050, &[9.0, 3.0]);
+    assert!(!is_tested(&mut fixture, "2 4", "", &[]));
 }
 
 #[test]

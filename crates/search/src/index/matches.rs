@@ -11,6 +11,7 @@ use super::sets::{filter, in_batches, subset_bytes};
 use super::{View, scores};
 use crate::query::{Nearest, Query, Scorer};
 use crate::schema::{Field, FieldKind};
+use crate::vector::Filter;
 use crate::{Budget, Error, SharedDocument, Source};
 
 /// The documents that a query may see.
@@ -64,30 +65,12 @@ impl View {
     ) -> Result<Matches<'a>, Error> {
         let plan = Plan::new(self, &query.root, query.language, budget)?;
         let mut selection = Selection::new(self, query);
-        let named = query.keys.as_ref().map(|it| self.named(it, budget));
-        let mut named = named.transpose()?;
-        if let Visible::Only(keys) = scope.keys {
-            let only = self.named(keys, budget)?;
-            named = Some(named.map(|it| it & &only).unwrap_or(only));
-        }
-        let mut found = selection.select(&plan, named.as_ref().unwrap_or(&self.indexed), budget)?;
-        budget.charge_bytes(2 * subset_bytes(&found))?;
-        match scope.keys {
-            Visible::Only(_) | Visible::Except([]) => {}
-            Visible::Except(keys) => found -= self.named(keys, budget)?,
-            Visible::Accepted(accepts) => {
-                found = filter(&found, |number| {
-                    let key = self.slot(number).document.key();
-                    budget.charge(3 + key.len() / 16).map(|()| accepts(key))
-                })?;
+        let found = match &query.nearest {
+            Some(nearest) => {
+                selection.select_nearest(nearest, (query, &plan), scope.keys, budget)?
             }
-        }
-        if self.fields.count() < self.definition.fields.len() {
-            found = filter(&found, |number| self.fits_added_fields(number, budget))?;
-        }
-        if let Some(nearest) = &query.nearest {
-            found = selection.keep_nearest(nearest, &found, budget)?;
-        }
+            None => selection.select_visible((query, &plan), scope.keys, budget)?,
+        };
         let mut matches = Matches {
             view: self,
             query,
@@ -133,18 +116,64 @@ impl View {
 }
 
 impl Selection<'_> {
-    fn keep_nearest(
+    fn select_visible(
+        &mut self,
+        (query, plan): (&Query, &Plan<'_>),
+        visible: Visible<'_>,
+        budget: &mut Budget,
+    ) -> Result<RoaringBitmap, Error> {
+        let view = self.view;
+        let named = query.keys.as_ref().map(|it| view.named(it, budget));
+        let mut named = named.transpose()?;
+        if let Visible::Only(keys) = visible {
+            let only = view.named(keys, budget)?;
+            named = Some(named.map(|it| it & &only).unwrap_or(only));
+        }
+        let mut found = self.select(plan, named.as_ref().unwrap_or(&view.indexed), budget)?;
+        budget.charge_bytes(2 * subset_bytes(&found))?;
+        match visible {
+            Visible::Only(_) | Visible::Except([]) => {}
+            Visible::Except(keys) => found -= view.named(keys, budget)?,
+            Visible::Accepted(accepts) => {
+                found = filter(&found, |number| {
+                    let key = view.slot(number).document.key();
+                    budget.charge(3 + key.len() / 16).map(|()| accepts(key))
+                })?;
+            }
+        }
+        if view.fields.count() < view.definition.fields.len() {
+            found = filter(&found, |number| view.fits_added_fields(number, budget))?;
+        }
+        Ok(found)
+    }
+
+    fn select_nearest(
         &mut self,
         nearest: &Nearest,
-        within: &RoaringBitmap,
+        (query, plan): (&Query, &Plan<'_>),
+        visible: Visible<'_>,
         budget: &mut Budget,
     ) -> Result<RoaringBitmap, Error> {
         let (view, field) = (self.view, nearest.field);
-        let probe = view.probe(field, &nearest.vector, within, nearest.ef_runtime);
+        let probe = |within| view.probe(field, &nearest.vector, within, nearest.ef_runtime);
+        let few_count = view.vectors(field).few_count(probe(&view.indexed).effort);
+        let sees_all = query.keys.is_none()
+            && matches!(visible, Visible::Except([]))
+            && view.fields.count() == view.definition.fields.len();
+        let wide = match (&plan.kind, few_count) {
+            (Kind::Keys(keys), Some(count)) if sees_all => keys.wider_than(count, budget)?,
+            _ => None,
+        };
+        let within = match wide.is_some() || (sees_all && matches!(plan.kind, Kind::All)) {
+            true => &*view.indexed,
+            false => &self.select_visible((query, plan), visible, budget)?,
+        };
+        let (probe, wide) = (probe(within), wide.as_ref().map(|it| it as &dyn Filter));
         let originals = &mut |number, budget: &mut Budget, visit: &mut dyn FnMut(&[u8])| {
             view.visit_vectors(field, number, budget, visit)
         };
-        let mut found = (view.vectors(field)).nearest(probe, nearest.count, originals, budget)?;
+        let mut found =
+            (view.vectors(field)).nearest_passing(probe, wide, nearest.count, originals, budget)?;
         if found.len() > nearest.count {
             budget.charge(found.len() * (1 + found.len().ilog2() as usize / 2))?;
             found.sort_by(|left, right| {

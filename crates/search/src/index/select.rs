@@ -4,16 +4,18 @@
 //! part. So a query with one rare tag or number is fast, whatever else it asks for.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use roaring::RoaringBitmap;
 
+use super::column::Column;
 use super::contents::Values;
 use super::plan::{Keys, Kind, Plan, Term};
 use super::sets::{Union, copy, filter, in_batches, intersect, pass_steps, subset_bytes, unite};
 use super::{View, positions};
 use crate::query::{Proximity, Query, VectorRange};
 use crate::schema::FieldKind;
-use crate::vector::{Neighbour, Probe, VectorField};
+use crate::vector::{Filter, Neighbour, Probe, VectorField};
 use crate::{Budget, Error, Item, Source};
 
 /// The memory of one document's distance.
@@ -201,6 +203,50 @@ impl View {
     }
 }
 
+impl Keys<'_> {
+    /// Returns the condition as a filter, if it is cheap to test and surely passes more than `count` documents.
+    pub(super) fn wider_than(
+        &self,
+        count: u64,
+        budget: &mut Budget,
+    ) -> Result<Option<WideRange<'_>>, Error> {
+        let column = &self.field.column;
+        let ([range], None, false) = (&self.ranges[..], self.circle, column.has_others()) else {
+            return Ok(None);
+        };
+        let limit = (count + 1 + self.field.terms.hidden_count()) as usize;
+        Ok((count_keys(self, limit, budget)? == limit).then_some(WideRange { column, range }))
+    }
+}
+
+/// A range of numbers that a search for neighbours tests only for the documents that it meets.
+pub(super) struct WideRange<'a> {
+    /// Invariant: no document has several keys.
+    column: &'a Column,
+    range: &'a RangeInclusive<u64>,
+}
+
+impl WideRange<'_> {
+    /// Tests both ends at once, because a branch would be mispredicted.
+    fn holds(&self, key: Option<u64>) -> bool {
+        let (least, most) = (*self.range.start(), *self.range.end());
+        key.is_some_and(|it| it.wrapping_sub(least) <= most - least)
+    }
+}
+
+impl Filter for WideRange<'_> {
+    fn passes(&self, document: u32) -> bool {
+        self.holds(self.column.first(document))
+    }
+
+    fn count_passing(&self, documents: &[u32]) -> usize {
+        self.column
+            .firsts(documents)
+            .filter(|it| self.holds(*it))
+            .count()
+    }
+}
+
 /// Orders the parts of an intersection. It counts ranges only as far as it must to find the smallest part.
 fn smallest_first<'a, 'b>(
     parts: &'a [Plan<'b>],
@@ -254,14 +300,22 @@ fn estimate(plan: &Plan<'_>, limit: usize, budget: &mut Budget) -> Result<usize,
 }
 
 fn count_keys(keys: &Keys<'_>, limit: usize, budget: &mut Budget) -> Result<usize, Error> {
-    let mut count = 0;
+    let (mut count, mut spans) = (0, Vec::new());
+    // Each key has a document, so a wide range needs no look at its lists.
     for (part, ranks) in keys.spans() {
         budget.charge(16)?;
-        if count + ranks.len() >= limit {
+        count += ranks.len();
+        if count >= limit {
+            return Ok(limit);
+        }
+        spans.push((part, ranks));
+    }
+    for (part, ranks) in spans {
+        if count >= limit {
             return Ok(limit);
         }
         budget.charge(ranks.len() / 8)?;
-        count += ranks.map(|it| part.postings(it).len()).sum::<usize>();
+        count += ranks.map(|it| part.postings(it).len() - 1).sum::<usize>();
     }
     Ok(count.min(limit))
 }
@@ -317,4 +371,21 @@ fn select_keys(
         }
         Ok(false)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A count that is too high would end a search early, and lower its recall.
+    #[test]
+    fn a_wide_range_counts_only_the_documents_that_pass() {
+        let mut column = Column::new();
+        (1..8).for_each(|it| column.set(it, &[it.into()]));
+        let wide = WideRange {
+            column: &column,
+            range: &(3..=5),
+        };
+        assert_eq!(wide.count_passing(&[6, 5, 0, 3, 2, 900, 4]), 3);
+    }
 }

@@ -7,6 +7,8 @@ use branches::prefetch_read_data;
 use multiversion::multiversion;
 use multiversion::target::match_target;
 
+use crate::paged::prefetch;
+
 /// All slices here are padded with zeros to a multiple of this many elements.
 pub(super) const PADDING: usize = 32;
 /// The vectors whose signs share a block.
@@ -39,12 +41,19 @@ pub(super) fn code_products(query: &[i16], codes: &[i8], products: &mut [i32]) {
     }
 }
 
-/// Returns each vector's sum of table entries. The caller rules out an overflow.
+/// Returns each vector's sum of table entries, and meanwhile loads a `later` block. The caller rules out an overflow.
 #[multiversion(targets("x86_64+avx2"))]
-pub(super) fn table_sums(tables: &[[Table; 2]], block: &[Signs]) -> [u16; BLOCK_ROWS] {
+pub(super) fn table_sums(
+    tables: &[[Table; 2]],
+    block: &[Signs],
+    later: &[Signs],
+) -> [u16; BLOCK_ROWS] {
     match_target! {
-        "x86_64+avx2" => avx2::table_sums(tables, block),
-        _ => plain::table_sums(tables, block),
+        "x86_64+avx2" => avx2::table_sums(tables, block, later),
+        _ => {
+            prefetch(later);
+            plain::table_sums(tables, block)
+        }
     }
 }
 
@@ -194,15 +203,21 @@ mod avx2 {
     /// enough", 2015).
     #[inline]
     #[target_feature(enable = "avx2")]
-    pub(super) fn table_sums(tables: &[[Table; 2]], block: &[Signs]) -> [u16; BLOCK_ROWS] {
+    pub(super) fn table_sums(
+        tables: &[[Table; 2]],
+        block: &[Signs],
+        later: &[Signs],
+    ) -> [u16; BLOCK_ROWS] {
         let nibble = _mm256_set1_epi8(15);
         let (mut first, mut last) = (_mm256_setzero_si256(), _mm256_setzero_si256());
-        for (tables, block) in tables
+        for ((tables, block), later) in tables
             .as_chunks::<4>()
             .0
             .iter()
             .zip(block.as_chunks::<4>().0)
+            .zip(later.as_chunks::<4>().0)
         {
+            super::prefetch(later);
             let mut bytes = _mm256_setzero_si256();
             for ([low, high], signs) in tables.iter().zip(block) {
                 let lows = _mm256_and_si256(cast(*signs), nibble);

@@ -25,6 +25,7 @@ use roaring::RoaringBitmap;
 
 use self::centroids::Training;
 pub use self::element::ElementType;
+pub(crate) use self::partitions::Filter;
 use self::partitions::{Effort, Partitions};
 pub use self::shape::{DIMENSION_MAX, Metric, Shape};
 use self::shortlist::Shortlist;
@@ -182,12 +183,25 @@ impl VectorField {
         originals: &mut Originals<'_>,
         budget: &mut Budget,
     ) -> Result<Vec<Neighbour>, Error> {
+        self.nearest_passing(probe, None, count, originals, budget)
+    }
+
+    /// Like [`VectorField::nearest`], but a `wide` filter can replace that of the probe.
+    /// More than [`VectorField::few_count`] documents must pass it.
+    pub(crate) fn nearest_passing(
+        &self,
+        probe: Probe<'_>,
+        wide: Option<&dyn Filter>,
+        count: usize,
+        originals: &mut Originals<'_>,
+        budget: &mut Budget,
+    ) -> Result<Vec<Neighbour>, Error> {
         let radius = if count == 0 {
             f64::NEG_INFINITY
         } else {
             f64::INFINITY
         };
-        self.search(probe, Some(count), radius, originals, budget)
+        self.search(probe, wide, Some(count), radius, originals, budget)
     }
 
     /// Returns the documents at a distance of at most `radius`, ordered by distance and number.
@@ -201,7 +215,7 @@ impl VectorField {
         originals: &mut Originals<'_>,
         budget: &mut Budget,
     ) -> Result<Vec<Neighbour>, Error> {
-        self.search(probe, None, radius, originals, budget)
+        self.search(probe, None, None, radius, originals, budget)
     }
 
     pub fn vector_count(&self) -> usize {
@@ -224,6 +238,16 @@ impl VectorField {
             Some(_) => "partitions",
             None => "exact",
         }
+    }
+
+    /// Returns the most documents of a filter that a query compares one by one, because the partitions would save little.
+    /// Returns `None` if it does so for any filter.
+    pub(crate) fn few_count(&self, effort: usize) -> Option<u64> {
+        let patience = Effort::new(effort, self.store.count()).patience as u64;
+        let count = self.store.count() as u64;
+        // The partitions would pass `patience * count / passing` vectors, each for a quarter of a code.
+        (self.partitions.is_some() && count > patience)
+            .then(|| patience.max((patience * count / 4).isqrt()))
     }
 
     fn needs_build(&self) -> bool {
@@ -277,6 +301,7 @@ impl VectorField {
     fn search(
         &self,
         probe: Probe<'_>,
+        wide: Option<&dyn Filter>,
         count: Option<usize>,
         radius: f64,
         originals: &mut Originals<'_>,
@@ -290,8 +315,16 @@ impl VectorField {
         shape.element_type.check(probe.blob, shape.dimension)?;
         let mut shortlist = Shortlist::new(shape, &self.store, probe.blob, count, radius);
         let effort = Effort::new(probe.effort, self.store.count());
+        let has_many = self
+            .few_count(probe.effort)
+            .is_some_and(|few| probe.filter.is_none_or(|it| it.len() > few));
+        assert!(
+            has_many || wide.is_none(),
+            "only partitions test a wide filter"
+        );
         match (&self.partitions, probe.filter) {
-            (Some(partitions), filter) if !self.has_few_candidates(filter, effort) => {
+            (Some(partitions), filter) if has_many => {
+                let filter = wide.or(filter.map(|it| it as &dyn Filter));
                 partitions.search(&mut shortlist, filter, effort, budget)?;
             }
             (_, Some(filter)) => shortlist.offer_documents(filter, budget)?,
@@ -300,16 +333,6 @@ impl VectorField {
         let found = shortlist.finish(originals, budget)?;
         budget.release_bytes(bytes);
         Ok(found)
-    }
-
-    /// Returns true if comparing all candidates costs little more than the partitions would.
-    fn has_few_candidates(&self, filter: Option<&RoaringBitmap>, effort: Effort) -> bool {
-        let (count, patience) = (self.store.count() as u64, effort.patience as u64);
-        // The partitions would pass `patience * count / passing` vectors, each for a quarter of a code.
-        count <= patience
-            || filter.map(RoaringBitmap::len).is_some_and(|passing| {
-                passing <= patience || passing.saturating_mul(passing) <= patience * count / 4
-            })
     }
 }
 

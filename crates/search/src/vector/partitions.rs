@@ -17,6 +17,7 @@ use super::kernels::{BLOCK_ROWS, Signs, TABLE_ENTRY_MAX, Table, product, signed_
 use super::shape::{Metric, Shape};
 use super::shortlist::{PREFETCH_COUNT, Ranked, Shortlist};
 use super::store::{Store, heap_bytes, resize};
+use crate::paged::prefetch;
 use crate::{Budget, Error};
 
 /// The sine of the angle between a rotated vector and its signs: the root of 1 - 2/π.
@@ -24,6 +25,9 @@ const SIGN_ERROR: f64 = 0.603;
 
 /// One in so many vectors of a partition is tested, to estimate how many pass a filter.
 const SAMPLE_STRIDE: usize = 8;
+
+/// A scan waits mostly for memory, so it loads this many blocks ahead.
+const PREFETCH_BLOCKS: usize = 2;
 
 /// The most bytes of a vector, beside its signs.
 pub(super) const ROW_BYTES: usize = size_of::<Block>() / BLOCK_ROWS + size_of::<Place>();
@@ -61,6 +65,21 @@ struct Block {
     factors: [f32; BLOCK_ROWS],
     slots: [u32; BLOCK_ROWS],
     documents: [u32; BLOCK_ROWS],
+}
+
+/// The documents that a query may find.
+pub(crate) trait Filter {
+    fn passes(&self, document: u32) -> bool;
+
+    fn count_passing(&self, documents: &[u32]) -> usize {
+        documents.iter().filter(|it| self.passes(**it)).count()
+    }
+}
+
+impl Filter for RoaringBitmap {
+    fn passes(&self, document: u32) -> bool {
+        self.contains(document)
+    }
 }
 
 /// The thoroughness of a query.
@@ -154,7 +173,7 @@ impl Partitions {
     pub(super) fn search(
         &self,
         shortlist: &mut Shortlist<'_>,
-        filter: Option<&RoaringBitmap>,
+        filter: Option<&dyn Filter>,
         effort: Effort,
         budget: &mut Budget,
     ) -> Result<(), Error> {
@@ -200,6 +219,9 @@ impl Partitions {
             let limit =
                 |shortlist: &Shortlist<'_>| (shortlist.limit() - aim.offset) * aim.gain - base;
             list.scan(
+                nearest
+                    .peek()
+                    .map_or(list, |it| &self.lists[it.0.1 as usize]),
                 &tables,
                 effort.deviations * deviation,
                 limit(shortlist),
@@ -303,24 +325,33 @@ impl Partitions {
 
 impl List {
     /// Replaces `hopes` with the slots that may score within `limit` of the centroid, best first.
-    /// `margin` is added to each product of the query and the signs.
+    /// `margin` is added to each product of the query and the signs. The query scans `next` afterwards.
     fn scan(
         &self,
+        next: &List,
         tables: &Tables,
         margin: f64,
         limit: f64,
-        filter: Option<&RoaringBitmap>,
+        filter: Option<&dyn Filter>,
         hopes: &mut Vec<Ranked>,
     ) {
         hopes.clear();
         // Extreme vectors can make the limit NaN. It then rules out nothing.
         let limit = (limit as f32).min(f32::INFINITY);
         let (step, least) = (tables.step as f32, (tables.least + margin) as f32);
-        for (index, (block, signs)) in (self.blocks.iter())
-            .zip(self.signs.chunks_exact(tables.pairs.len()))
-            .enumerate()
-        {
-            let sums = table_sums(&tables.pairs, signs);
+        let height = tables.pairs.len();
+        let mut ahead = self
+            .signed_blocks(height)
+            .chain(next.signed_blocks(height))
+            .skip(PREFETCH_BLOCKS);
+        for (index, (block, signs)) in self.signed_blocks(height).enumerate() {
+            let (later, later_signs) = ahead.next().unwrap_or((block, signs));
+            prefetch(&later.biases);
+            prefetch(&later.factors);
+            if filter.is_some() {
+                prefetch(&later.documents);
+            }
+            let sums = table_sums(&tables.pairs, signs, later_signs);
             let mut scores = [0.0; BLOCK_ROWS];
             let mut is_any_near = false;
             for lane in 0..BLOCK_ROWS {
@@ -336,7 +367,7 @@ impl List {
                 .enumerate()
                 .take(self.count - index * BLOCK_ROWS)
             {
-                if score <= limit && filter.is_none_or(|it| it.contains(block.documents[lane])) {
+                if score <= limit && filter.is_none_or(|it| it.passes(block.documents[lane])) {
                     hopes.push(Ranked(score.into(), block.slots[lane]));
                 }
             }
@@ -344,10 +375,14 @@ impl List {
         hopes.sort_unstable();
     }
 
-    fn estimate_passing(&self, filter: &RoaringBitmap) -> usize {
+    fn signed_blocks(&self, height: usize) -> impl Iterator<Item = (&Block, &[Signs])> {
+        self.blocks.iter().zip(self.signs.chunks_exact(height))
+    }
+
+    fn estimate_passing(&self, filter: &dyn Filter) -> usize {
         let document = |row: usize| self.blocks[row / BLOCK_ROWS].documents[row % BLOCK_ROWS];
         let sample = (SAMPLE_STRIDE / 2..self.count).step_by(SAMPLE_STRIDE);
-        sample.filter(|it| filter.contains(document(*it))).count() * SAMPLE_STRIDE
+        filter.count_passing(&Vec::from_iter(sample.map(document))) * SAMPLE_STRIDE
     }
 }
 

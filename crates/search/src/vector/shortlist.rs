@@ -37,7 +37,12 @@ pub(super) struct Ranked(pub(super) f64, pub(super) u32);
 
 impl Ord for Ranked {
     fn cmp(&self, other: &Ranked) -> Ordering {
-        self.0.total_cmp(&other.0).then(self.1.cmp(&other.1))
+        // This is the order of `total_cmp`, but one comparison of integers needs no branch.
+        let key = |it: &Ranked| {
+            let bits = it.0.to_bits() as i64;
+            i128::from(bits ^ (bits >> 63 & i64::MAX)) << 64 | i128::from(it.1)
+        };
+        key(self).cmp(&key(other))
     }
 }
 

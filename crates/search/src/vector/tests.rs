@@ -298,7 +298,7 @@ fn both_versions_of_the_kernels_agree() {
             .map(|_| std::array::from_fn(|_| random.below(256) as u8))
             .collect();
         assert_eq!(
-            kernels::table_sums(&tables, &block),
+            kernels::table_sums(&tables, &block, &block),
             plain::table_sums(&tables, &block)
         );
     }

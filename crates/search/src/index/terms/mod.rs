@@ -169,6 +169,10 @@ impl Terms {
         self.parts.iter().map(|it| it.segment.posting_count).sum()
     }
 
+    pub(super) fn hidden_count(&self) -> u64 {
+        self.parts.iter().map(|it| it.hidden.len()).sum()
+    }
+
     pub(super) fn bytes(&self) -> usize {
         let of_part = |it: &Part| it.segment.bytes + bitmap_bytes(&it.hidden);
         self.parts.iter().map(of_part).sum::<usize>()
