@@ -117,6 +117,8 @@ points! {
     SearchJobEndsEarly;
     /// `kv`: a turn moves one noted key into the queues of the search indexes.
     OneNotedKeyPerTurn;
+    /// `replica`: a step of upkeep uses up the turn's time.
+    UpkeepSlow;
 }
 
 #[cfg(test)]

@@ -296,6 +296,7 @@ impl Gateway {
     /// Closes the open batch, and proposes or forwards the unsent ones. `time_ms` is the log's time, if it is known.
     pub fn send_batches(&mut self, time_ms: Option<u64>, propose: impl FnMut(Bytes, u64) -> bool) {
         let now_us = self.now.mono_us;
+        // To keep it open while others are uncommitted saves no measurable processor time, and slows writes between zones.
         self.outbox.close_batch(now_us, self.timeout_us());
         self.outbox
             .withdraw_pops(|it| self.sessions.find(it).is_none());
@@ -371,11 +372,14 @@ impl Gateway {
         settings.filter(|it| group.store().configured_setting(it.setting) != Some(it.value))
     }
 
-    /// Does the periodic work of an LRU, LFU or LRM policy. CLIENT PAUSE stops the writes, which could evict.
-    pub(crate) fn tick_eviction(&mut self, group: &Group, may_write: bool) {
+    /// Does a tick's work for an LRU, LFU or LRM policy. CLIENT PAUSE stops the writes, which could evict.
+    /// Returns true if the open batch has a write.
+    #[doc(hidden)]
+    pub fn step_eviction(&mut self, group: &Group, is_busy: bool) -> bool {
         report_reads(group, &mut self.messages);
-        let may_write = may_write && self.pause_in_force().is_none();
+        let may_write = !is_busy && !self.is_stopping && self.pause_in_force().is_none();
         self.victim_writer.tick(group, &mut self.outbox, may_write);
+        self.outbox.gathering().bytes() > 0
     }
 
     /// Notes the bytes that wait to be sent to a peer.

@@ -211,7 +211,6 @@ impl Node<'_> {
         commands::note_master(self);
         self.write_configured_settings();
         self.write_memory_orders(room);
-        self.gateway.tick_eviction(self.group, may_write);
         self.recover_lanes();
         self.gateway.end_overdue_pause();
         self.gateway.sessions.wake_stalled();

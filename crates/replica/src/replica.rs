@@ -15,6 +15,7 @@ mod sources;
 mod stage;
 mod stop;
 mod turn;
+mod upkeep;
 
 use std::collections::VecDeque;
 
@@ -30,6 +31,7 @@ use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
 use crate::apply_position::ApplyPosition;
 
 use self::stage::Stage;
+use self::upkeep::Upkeep;
 
 /// One replica with its clients; see the [crate] documentation. The shell must follow five
 /// rules:
@@ -56,6 +58,7 @@ pub struct Replica {
     lookahead: Option<early_reads::Lookahead>,
     /// True from a tick until its turn looks for reads that wait for a commit. Busy turns then pay nothing for that.
     has_ticked: bool,
+    upkeep: Upkeep,
     apply_position: ApplyPosition,
     /// The time of the last search for idle clients.
     clients_checked_us: u64,
@@ -83,6 +86,7 @@ impl Replica {
             stage: Stage::Ready,
             lookahead: None,
             has_ticked: false,
+            upkeep: Upkeep::default(),
             apply_position: ApplyPosition::default(),
             clients_checked_us: now.mono_us,
             rejoin: None,
@@ -103,7 +107,7 @@ impl Replica {
         self.check_deadlines();
         self.tick_stop();
         let level_max = self.gateway.feature_level_limit(&self.group);
-        self.group.maintain(self.gateway.is_paused(), level_max);
+        self.charge_upkeep(|it| it.group.maintain(it.gateway.is_paused(), level_max));
         if self.node().tick_users() {
             // A node writes its commit index only with further entries. After this one, a node that restarts without a
             // quorum applies the change too. Only a leader's proposal is taken, and a new leader appends an entry anyway.
@@ -117,6 +121,7 @@ impl Replica {
                 .max(self.group.spill_wait_us()),
         );
         self.node().tick(is_busy, room);
+        self.upkeep.is_eviction_due = true;
         self.gateway.tick_defrag();
         let awaited = self.gateway.take_awaited_loans(self.group.store());
         self.group.report_awaited_keys(awaited);

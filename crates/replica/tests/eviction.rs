@@ -1,9 +1,10 @@
 //! The LRU, LFU and LRM policies in a cluster.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::common::{TICK_MS, World};
-use replica::{ClusterSetting, FeatureLevels};
+use replica::{ClusterSetting, FeatureLevels, Output, PeerMessage};
 
 /// The bytes that `maxmemory` counts for a key of these tests, without a time to live.
 const KEY_BYTES: usize = 46;
@@ -82,6 +83,30 @@ fn keys_that_are_read_through_a_follower_survive() {
         assert_eq!(count_existing(&mut world, HOT.end..300), 0, "{policy}");
         assert_eq!(world.replica(follower).metrics().keys_evicted, 500);
         assert_equal_states(&mut world);
+    }
+}
+
+#[test]
+fn eviction_waits_for_the_next_turn_if_other_upkeep_has_spent_the_time() {
+    let mut world = full("allkeys-lru", "SET # v");
+    let follower = world.follower();
+    for (reading_us, expected) in [(1, [true, false]), (1_000, [false, true])] {
+        world.run_ms(2_000);
+        for_keys(&mut world, follower, "GET #", HOT);
+        let (now, clock_us) = (world.local_now(follower), AtomicU64::new(0));
+        let (replica, mut output) = (world.replica(follower), Output::default());
+        (replica.timing()).set_stopwatch(move || clock_us.fetch_add(reading_us, Ordering::Relaxed));
+        replica.tick(now);
+        for reports in expected {
+            assert!(replica.has_work() || !reports);
+            replica.drain(now, &mut output);
+            let mut messages = output.messages.iter();
+            assert_eq!(
+                messages.any(|it| matches!(it.1, PeerMessage::ReadReport(_))),
+                reports
+            );
+        }
+        assert!(!replica.has_work());
     }
 }
 

@@ -1,7 +1,7 @@
 //! Measures the execution of commands for SLOWLOG, and the parts of a request's time for the status.
 //!
 //! [`Now`](group::Now) stands still within a turn, so the shell lends a stopwatch. Its readings go only into
-//! statistics. The simulator lends none, and nothing is measured there.
+//! statistics and the budget of upkeep. The simulator lends none, and nothing is measured there.
 //!
 //! A *slice* is one turn's work on a batch, or on the reads of one read index. The stopwatch is read at its
 //! ends, and in between only after [`LAP_STEPS`]. The budget bounds the time of a step, so a slow command
@@ -294,8 +294,10 @@ impl Timing {
         self.last_us
     }
 
+    /// Reads the stopwatch. Returns 0 without one.
+    #[doc(hidden)]
     #[inline]
-    pub(crate) fn read_us(&self) -> u64 {
+    pub fn read_us(&self) -> u64 {
         self.stopwatch.as_ref().map_or(0, |it| (it.0)())
     }
 

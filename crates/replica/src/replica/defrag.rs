@@ -14,7 +14,7 @@ impl Replica {
     /// Does a short step of compaction if one is due. Call it after each turn's replies are sent.
     #[inline]
     pub fn defrag(&mut self, now: Now) {
-        if self.next_defrag_us().is_some() {
+        if self.next_defrag_us().is_some() && self.upkeep.may_compact {
             self.gateway.step_defrag(now, |allocator, pass, work| {
                 self.group.defrag(allocator, pass, work)
             });

@@ -51,7 +51,8 @@ impl Replica {
             self.run_broadcast();
             let has_reported = self.node().report_subscribers();
             let has_relayed = self.node().run_relay();
-            let has_more = has_asked || has_reported || has_steps || has_relayed;
+            let has_victims = self.step_eviction();
+            let has_more = has_asked || has_reported || has_steps || has_relayed || has_victims;
             if !(self.node().needs_another_round() || has_more) {
                 break;
             }
@@ -61,7 +62,7 @@ impl Replica {
         if !self.is_busy() {
             self.gateway.send_invalidations();
         }
-        self.group.step_spilling();
+        self.end_upkeep();
         if self.is_busy() || !self.unapplied.is_empty() {
             self.group.release_unapplied();
         }
@@ -113,6 +114,7 @@ impl Replica {
             return self.gateway.has_work_besides_reads() || self.group.store().has_spill_work();
         }
         self.gateway.has_work()
+            || self.upkeep.is_eviction_due
             || match self.stage {
                 Stage::Ready => {
                     self.gateway.has_shard_work()
@@ -239,7 +241,8 @@ impl Replica {
     /// Applies one entry. The plan of an own batch adds the replies.
     fn apply(&mut self, entry: &mut Entry) {
         self.gateway.count_entry();
-        let Some((header, admission)) = self.group.begin_entry(entry, &mut self.gateway) else {
+        let begun = self.charge_upkeep(|it| it.group.begin_entry(entry, &mut it.gateway));
+        let Some((header, admission)) = begun else {
             if entry.kind == EntryKind::Membership {
                 self.node().change_applied(entry.id);
             }
