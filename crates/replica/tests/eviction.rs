@@ -97,16 +97,17 @@ fn eviction_waits_for_the_next_turn_if_other_upkeep_has_spent_the_time() {
         let (replica, mut output) = (world.replica(follower), Output::default());
         (replica.timing()).set_stopwatch(move || clock_us.fetch_add(reading_us, Ordering::Relaxed));
         replica.tick(now);
+        let mut has_reported = false;
         for reports in expected {
-            assert!(replica.has_work() || !reports);
             replica.drain(now, &mut output);
             let mut messages = output.messages.iter();
             assert_eq!(
                 messages.any(|it| matches!(it.1, PeerMessage::ReadReport(_))),
                 reports
             );
+            has_reported |= reports;
+            assert_eq!(replica.has_work(), !has_reported);
         }
-        assert!(!replica.has_work());
     }
 }
 

@@ -648,10 +648,12 @@ fn voters_write_their_snapshots_one_after_the_other() {
         config.snapshot_log_bytes_min = 100_000;
         config.snapshot_log_bytes_max = 100_000;
     });
-    world.run_ms(1_000);
     (world.nodes.iter_mut()).for_each(|node| node.snapshots_stalled = true);
     let client = world.client(1);
-    world.call(client, &["SET", "key", &"x".repeat(110_000)]);
+    for key in ["first", "second"] {
+        world.run_ms(1_000);
+        world.call(client, &["SET", key, &"x".repeat(55_000)]);
+    }
     for _ in 0..3 {
         world.run_ms(2_000);
         let mut writers = world.nodes.iter_mut().filter(|it| it.writing.is_some());

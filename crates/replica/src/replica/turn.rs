@@ -114,7 +114,7 @@ impl Replica {
             return self.gateway.has_work_besides_reads() || self.group.store().has_spill_work();
         }
         self.gateway.has_work()
-            || self.upkeep.is_eviction_due
+            || self.upkeep.has_put_off_eviction()
             || match self.stage {
                 Stage::Ready => {
                     self.gateway.has_shard_work()

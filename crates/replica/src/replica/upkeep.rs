@@ -35,6 +35,12 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
+    /// Returns true if eviction needs another turn. The other jobs ask for theirs.
+    #[inline]
+    pub(super) fn has_put_off_eviction(&self) -> bool {
+        self.waiting_since[Job::Eviction as usize].is_some()
+    }
+
     /// Returns true if a job may take a step now.
     fn admit(&mut self, job: Job) -> bool {
         let since = &mut self.waiting_since[job as usize];
