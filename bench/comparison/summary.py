@@ -12,7 +12,7 @@ PAGE = "docs/reference/benchmarks.md"
 # The rows of `bench/run zones`, and its columns: the system, with 0 for the leader and 1 for a follower.
 ZONE_ROWS = ["GET, 1 connection", "SET, 16 connections"]
 ZONE_COLUMNS = {"quorate 1": "Quorate", "leased 1": "with leases", "redis 0": "Redis", "waitaof 0": "Redis with WAITAOF", "etcd 1": "etcd"}
-TAIL_ROWS = ["steady", "lru", "snapshot", "expiry"]
+TAIL_ROWS = ["steady", "lru", "snapshot", "expiry", "three"]
 WORKS = ["set-1", "set-50", "set-50-p16", "get-50", "set-1-tmpfs"]
 
 
@@ -42,7 +42,8 @@ def tail(figures: Mapping[str, Any]) -> str:
     ours, theirs = ([figure(statistics.median(tails.p99s(rows[row][it], "SET"))) for row in TAIL_ROWS] for it in ("quorate", "redis"))
     return (
         f"**Tail.** One node's [p99 of SET]({PAGE}#tail-latency) is {ours[0]} ms under steady load, {ours[1]} in a full cache, {ours[2]} "
-        f"during a snapshot and {ours[3]} during mass expiry. Redis has {', '.join(theirs[:3])} and {theirs[3]}."
+        f"during a snapshot and {ours[3]} during mass expiry; three nodes have {ours[4]}. "
+        f"Redis has {', '.join(theirs[:4])} and {theirs[4]}."
     )
 
 
