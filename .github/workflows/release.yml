@@ -1,4 +1,4 @@
-# A tag such as v0.6.0 makes a draft release with tarballs and Debian packages, if CI passes on its commit.
+# A tag such as v0.7.0 makes a draft release with tarballs and Debian packages, if CI passes on its commit.
 # To publish the image too, set the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 

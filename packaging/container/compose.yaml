@@ -3,7 +3,7 @@
 name: quorate
 
 x-container: &container
-  image: ${QUORATE_IMAGE:-quorate:0.6.0}
+  image: ${QUORATE_IMAGE:-quorate:0.7.0}
   read_only: true
   cap_drop: [ALL]
 
