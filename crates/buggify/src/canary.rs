@@ -587,6 +587,10 @@ canaries! {
     NewEraKeepsTip = 102, hidden;
     /// The source of a move drops its keys before the standbys of the target have them.
     MoveFinishesEarly = 102, hidden;
+    /// An addition overflows. It wraps to the right result, so only an overflow check shows it.
+    AdditionOverflows = 103, hidden;
+    /// Raft counts one byte too many in its cache. Only its own invariants show that.
+    CacheMiscounted = 103, hidden;
 }
 
 impl Canary {

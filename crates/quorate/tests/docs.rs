@@ -28,7 +28,7 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ),
     ("tests/run", Test(CI, "tests/run --all")),
     (
-        "cargo run -p sim --release -- run",
+        "cargo run -p sim --profile sim -- run",
         Test(CI, "simulator run"),
     ),
     (
@@ -36,7 +36,7 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
         Test(LONG, "run canaries --quick"),
     ),
     (
-        "cargo run -p sim --release -- model",
+        "cargo run -p sim --profile sim -- model",
         Test(LONG, "run model"),
     ),
     ("bench/run", Test(LONG, "bench/run --smoke")),

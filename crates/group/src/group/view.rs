@@ -182,9 +182,10 @@ impl Group {
         }
     }
 
-    /// Asserts the invariants of the group and of its shard's state. Only tests call it.
+    /// Asserts the invariants of Raft, the group and its shard's state. Only tests call it.
     #[doc(hidden)]
     pub fn check_invariants(&self) {
+        self.raft.check_invariants();
         self.changes.check_invariants();
         self.store().shards().check_invariants();
     }

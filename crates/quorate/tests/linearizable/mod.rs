@@ -152,7 +152,7 @@ fn judge(history: &History, name: &str) {
     assert_eq!(
         checked,
         Checked::Passed,
-        "{said}\ncargo run -p sim --release -- check {}",
+        "{said}\ncargo run -p sim --profile sim -- check {}",
         path.display()
     );
     println!("{said}");

@@ -133,6 +133,9 @@ impl Focus {
             Canary::StandbyHoldsLease | Canary::DemotionEndsBound => {
                 Focus::new(10, &[Leases(true)])
             }
+            Canary::AdditionOverflows | Canary::CacheMiscounted => {
+                Focus::new(5, &[]).caught_by("panic")
+            }
             _ if canary.row() == 102 => Focus::new(10, &[]),
             _ if canary.row() == 101 => Focus::of_spilling(canary),
             _ if matches!(canary.row(), 98..=100) => Focus::of_distance(canary),

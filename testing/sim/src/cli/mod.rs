@@ -129,7 +129,7 @@ fn print_line(line: fmt::Arguments<'_>) {
 pub(crate) fn program(options: &RunOptions) -> &'static str {
     match options.canary {
         Some(_) => PATCHED_PROGRAM,
-        None => "cargo run -p sim --release --",
+        None => "cargo run -p sim --profile sim --",
     }
 }
 
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn the_command_to_replay_says_what_is_not_usual() {
         let mut options = RunOptions::new(7, Profile::Default);
-        let plain = "cargo run -p sim --release -- run --seed 7";
+        let plain = "cargo run -p sim --profile sim -- run --seed 7";
         assert_eq!(replay_command(&options), plain);
         options.profile = Profile::Ruin;
         options.duration_us = 2_500_000;
