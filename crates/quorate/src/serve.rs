@@ -91,12 +91,7 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
     // With mistakes in the settings, the ports and the directory may not be the intended ones.
     let errors = match lines.is_empty() {
-        true => {
-            let config = arguments.load_for_serving()?;
-            let mut errors = server::check(&config);
-            errors.extend(server::check_archive(&config).err());
-            errors
-        }
+        true => check_surroundings(arguments)?,
         false => server::check_certificate_files(&config),
     };
     lines.extend(errors.iter().map(ToString::to_string));
@@ -108,6 +103,23 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     }
     println!("the configuration is good");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the faults of the node's files and ports. A node serves while the archive's store is
+/// away, so that is only a warning: scripts start the node only if the check passes.
+fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<server::ServeError>, Failure> {
+    let config = arguments.load_for_serving()?;
+    let mut errors = server::check(&config);
+    if arguments.join.may_join() {
+        // The start finishes an interrupted join.
+        errors.retain(|error| !matches!(error, server::ServeError::NotJoined { .. }));
+    }
+    match server::check_archive(&config) {
+        Ok(()) => {}
+        Err(error) if arguments.require_archive => errors.push(error),
+        Err(error) => eprintln!("quorate: warning: {error}"),
+    }
+    Ok(errors)
 }
 
 /// Stops this process when standard input closes, which happens however the parent dies. Tries a

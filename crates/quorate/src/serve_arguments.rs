@@ -15,6 +15,8 @@ pub(crate) struct ServeArguments {
     pub(crate) print_config: bool,
     /// Checks the configuration instead of running.
     pub(crate) check: bool,
+    /// Makes a fault of the archive's store fail the check.
+    pub(crate) require_archive: bool,
     /// Stops the node when standard input ends.
     pub(crate) exit_with_parent: bool,
     /// Arguments for a node without data.
@@ -120,6 +122,15 @@ impl Args for ServeArguments {
                     .help("Check settings, certificates, ports, data and archive, and exit"),
             )
             .arg(
+                Arg::new("require-archive")
+                    .long("require-archive")
+                    .action(ArgAction::SetTrue)
+                    .requires("check")
+                    .help(
+                        "Make `serve --check` fail if the archive's store does, and not only warn",
+                    ),
+            )
+            .arg(
                 Arg::new("exit-with-parent")
                     .long("exit-with-parent")
                     .action(ArgAction::SetTrue)
@@ -169,6 +180,7 @@ impl FromArgMatches for ServeArguments {
         self.config = matches.get_one::<PathBuf>("config").cloned();
         self.print_config = matches.get_flag("print-config");
         self.check = matches.get_flag("check");
+        self.require_archive = matches.get_flag("require-archive");
         self.exit_with_parent = matches.get_flag("exit-with-parent");
         self.join = JoinArguments::from_arg_matches(matches)?;
         self.flags = Config::settings()

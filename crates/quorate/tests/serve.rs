@@ -105,6 +105,35 @@ fn a_check_names_a_mistake_and_starts_nothing() {
 }
 
 #[test]
+fn a_check_accepts_an_interrupted_join_that_the_start_would_finish() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let [peer, member] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    server::begin_charter(directory.path(), &peer).expect("written");
+    let flags = [
+        "--check",
+        "--data-dir=.",
+        "--peer-bind",
+        &peer,
+        "--join",
+        &member,
+    ];
+    let check = |flags| output(&mut serve(directory.path(), free_port(), flags));
+    let run = check(&flags[..]);
+    assert_eq!(run.code, 0, "{run:?}");
+    assert_eq!(check(&flags[..4]).code, 2);
+}
+
+#[test]
+fn a_check_accepts_an_audit_log_in_the_data_directory_that_the_start_would_create() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    for (log, code) in [("data/audit", 0), ("./data/audit", 0), ("other/audit", 2)] {
+        let flags = ["--check", "--data-dir=./data", "--audit-log", log];
+        let run = output(&mut serve(directory.path(), free_port(), &flags));
+        assert_eq!(run.code, code, "{log}: {run:?}");
+    }
+}
+
+#[test]
 fn a_check_names_all_mistakes_at_once() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let flags = "--check --tick 5s --max-clients 0 --max-batch-size 1gb --tls-cert no --tls-key no";

@@ -184,16 +184,23 @@ fn a_check_of_the_settings_tries_the_store() {
             .env("QUORATE_ARCHIVE", &store.address);
         output(command.current_dir(place.path()))
     };
-    assert_eq!(check(&[]).code, 0);
+    assert_eq!(check(&["--require-archive"]).code, 0);
     assert!(!store.directory().join("check/probe").exists());
     store.s3.set_full(true);
-    let refused = check(&[]);
+    let warned = check(&[]);
+    assert!(
+        warned.code == 0 && warned.stderr.contains(&store.address),
+        "{warned:?}"
+    );
+    let refused = check(&["--require-archive"]);
     assert!(
         refused.code == 2 && refused.stderr.contains(&store.address),
         "{refused:?}"
     );
-    assert_eq!(check(&["--archive="]).code, 0);
-    assert_eq!(check(&["--archive", "./new"]).code, 0);
+    assert_eq!(check(&["--require-archive", "--archive="]).code, 0);
+    assert_eq!(check(&["--require-archive", "--archive", "./new"]).code, 0);
     assert!(!place.path().join("new").exists());
-    assert_eq!(check(&["--archive", "/dev/null/archive"]).code, 2);
+    let absent = "--archive=/dev/null/archive";
+    assert_eq!(check(&[absent]).code, 0);
+    assert_eq!(check(&[absent, "--require-archive"]).code, 2);
 }

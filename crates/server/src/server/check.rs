@@ -1,7 +1,7 @@
 //! `quorate serve --check`: finds the reasons not to start, without starting.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, absolute};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -43,9 +43,12 @@ fn check_audit_log(config: &Config) -> Result<(), ServeError> {
         .as_deref()
         .filter(|it| !it.exists())
         .and_then(|it| it.parent());
-    let Some(folder) =
-        folder.filter(|it| !it.as_os_str().is_empty() && !config.data_dir.starts_with(it))
-    else {
+    // The node creates its data directory first.
+    let is_created = |folder: &Path| match (absolute(&config.data_dir), absolute(folder)) {
+        (Ok(data_dir), Ok(folder)) => data_dir.starts_with(folder),
+        _ => false,
+    };
+    let Some(folder) = folder.filter(|it| !it.as_os_str().is_empty() && !is_created(it)) else {
         return Ok(());
     };
     let with_path = |error| io::Error::other(format!("{}: {error}", folder.display()));
@@ -107,8 +110,9 @@ pub fn is_running(config: &Config) -> bool {
 
 fn check_data_dir(config: &Config) -> Result<(), ServeError> {
     ownership::check_ownership(&config.data_dir)?;
-    Identity::of(config, &vfs::StdVfs)?;
-    check_writable(&config.data_dir).map_err(ServeError::system("write into the data directory"))
+    check_writable(&config.data_dir)
+        .map_err(ServeError::system("write into the data directory"))?;
+    Identity::of(config, &vfs::StdVfs).map(drop)
 }
 
 /// Checks that this user may write into a directory, or create it.
