@@ -27,8 +27,7 @@ use super::{
     progress_line,
     selection::Selection,
     setup::{self, FeedGroups},
-    tally::FEED,
-    target::Target,
+    target::{Existing, Target},
 };
 use crate::{
     archived::{Archive, PointArguments, position_text},
@@ -62,7 +61,7 @@ pub(super) fn import(
     target: &mut Target,
 ) -> Result<Instant, Failure> {
     target.disconnect();
-    target.tally.expects_feeds = true;
+    target.tally.keeps_feeds = target.existing() == Existing::Keep;
     let (keys, survey) = survey(saved, point, selection).map_err(nothing_imported)?;
     mention_lone_shard(&survey);
     let mut counts = survey.key_counts();
@@ -257,8 +256,7 @@ fn export_archived(
     Ok(())
 }
 
-/// Sends the keys that come out of the pipe. A feed's stream gives only its groups, because an ordinary
-/// key of that name would keep the feed from being created.
+/// Sends the keys that come out of the pipe. The stream of a skipped feed gives only its groups.
 fn send_keys(
     pipe: PipeReader,
     survey: &Survey,
@@ -266,13 +264,14 @@ fn send_keys(
     target: &mut Target,
     started: Instant,
 ) -> Result<FeedGroups, Stopped> {
+    let skipped = setup::skipped_streams(target, survey).map_err(Stopped::Sent)?;
     let mut reader = Reader::new(BufReader::new(pipe), None)?;
     let (mut progress, mut groups) = (Progress::new(), FeedGroups::new());
     while let Some(item) = reader.next_item()? {
         let Item::Key(key) = item else { continue };
         if !target.selection.has_database(key.database) {
             skip_value(&mut reader, &key)?;
-        } else if survey.setup().feeds.contains_key(&key.name) && !target.selection.renames() {
+        } else if let Some(reason) = skipped.get(&key.name) {
             let names = groups.entry(key.name.clone()).or_default();
             reader
                 .value::<Stopped>(&key, &mut |element| {
@@ -282,7 +281,7 @@ fn send_keys(
                     Ok(())
                 })
                 .map(drop)?;
-            target.tally.skip_for(FEED);
+            target.tally.skip_for(reason);
         } else {
             import_key(&mut reader, &key, target)?;
         }

@@ -9,7 +9,8 @@ use kv::export::{SavedFeed, Setup, Survey};
 use rdb::SearchIndex;
 use resp::Value;
 
-use super::target::{Answer, Target};
+use super::tally::{FEED, FEED_IN_PLACE};
+use super::target::{Answer, Existing, Target};
 use super::{definitions, indexes};
 use crate::failure::Failure;
 
@@ -17,6 +18,25 @@ const OUT_OF_SCOPE: &str = "an import without --match and --prefix brings it";
 
 /// The names of each feed's consumer groups, by the key of its stream.
 pub(super) type FeedGroups = BTreeMap<Vec<u8>, Vec<Vec<u8>>>;
+
+/// Returns the feeds whose entries stay behind, each with the reason. An ordinary stream keeps a feed of
+/// its name from being created, so the entries arrive only if the user asks for them.
+pub(super) fn skipped_streams(
+    target: &mut Target,
+    survey: &Survey,
+) -> Result<BTreeMap<Vec<u8>, &'static str>, Failure> {
+    let mut skipped = BTreeMap::new();
+    for name in survey.setup().feeds.keys() {
+        if target.selection.renames() || (target.selection.picks(name) && !has_feed(target, name)?)
+        {
+            continue;
+        }
+        let is_named = target.selection.patterns().contains(name);
+        let is_loss = is_named && target.existing() != Existing::Keep;
+        skipped.insert(name.clone(), if is_loss { FEED_IN_PLACE } else { FEED });
+    }
+    Ok(skipped)
+}
 
 /// Sends or names all that a state has beside its keys. Call it after the keys.
 pub(super) fn send(
@@ -89,7 +109,11 @@ fn send_feed(
         return Ok(());
     }
     if (feed.is_limited && !exists) || !target.selection.takes_whole_databases() {
+        let is_stream = target.selection.picks(name) && !target.selection.renames();
         let reason = match feed.is_limited {
+            _ if is_stream => {
+                "its entries are an ordinary stream; rename or delete that before you create the feed"
+            }
             true => "it shows only one shard or some databases, so its reader must create it",
             false => OUT_OF_SCOPE,
         };
@@ -100,7 +124,10 @@ fn send_feed(
     let mut words: Vec<&[u8]> = vec![b"QUORATE", b"FEED", b"CREATE", name];
     words.extend(feed.options.iter().map(Vec::as_slice));
     if !exists && let Answer::Refused(reason) = target.define(&words)? {
-        target.tally.leave_out(format!("{what}: {reason}"));
+        match reason.starts_with("BUSYKEY") && target.existing() == Existing::Keep {
+            true => target.tally.leave_out(format!("{what}: {reason}")),
+            false => target.tally.omit(format!("{what}: {reason}")),
+        }
         return Ok(());
     }
     target.tally.feeds += u64::from(!exists);
@@ -110,7 +137,7 @@ fn send_feed(
                 let group = group.escape_ascii();
                 target
                     .tally
-                    .leave_out(format!("the group \"{group}\" of {what}: {reason}"));
+                    .omit(format!("the group \"{group}\" of {what}: {reason}"));
             }
             _ => {}
         }

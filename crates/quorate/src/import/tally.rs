@@ -16,7 +16,10 @@ const OMISSIONS_TOLD_MAX: usize = 100;
 /// Reasons to skip a key that lose nothing: the user keeps it, or it has expired or was deleted.
 pub(crate) const EXISTS: &str = "it exists, and is kept";
 pub(crate) const GONE: &str = "it was deleted before it could be read";
-pub(crate) const FEED: &str = "it is a change feed, which the cluster writes itself";
+pub(crate) const FEED: &str =
+    "it is a change feed, which the cluster writes itself; --prefix brings its entries";
+/// The reason to skip the entries of a feed that the user has asked for by its name.
+pub(crate) const FEED_IN_PLACE: &str = "a change feed of the cluster has its name, so add --prefix";
 /// The reason to skip a key that was overwritten.
 pub(crate) const CHANGED_TYPE: &str = "its type changed while it was read";
 
@@ -33,8 +36,8 @@ pub(crate) struct Tally {
     pub(crate) feeds: u64,
     /// True if nothing was written, and the counts say what an import would do.
     pub(crate) is_preview: bool,
-    /// True if the source is Quorate's own, so that a key with a feed's name is that feed's past.
-    pub(crate) expects_feeds: bool,
+    /// True if a feed of the cluster counts as an existing key that the user keeps.
+    pub(crate) keeps_feeds: bool,
     /// Skipped keys by unsupported type.
     by_type: BTreeMap<String, u64>,
     /// Skipped keys by other reason.
@@ -121,8 +124,8 @@ impl Tally {
 
     /// Counts a key that the cluster refused.
     pub(crate) fn fail(&mut self, key: &[u8], answer: String) {
-        if self.expects_feeds && answer.contains(kv::FEED_REFUSAL) {
-            return self.skip_for(FEED);
+        if self.keeps_feeds && answer.contains(kv::FEED_REFUSAL) {
+            return self.skip_for(EXISTS);
         }
         self.failed += 1;
         let is_room = self.failures.len() < FAILURES_TOLD_MAX;

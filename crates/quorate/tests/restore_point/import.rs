@@ -92,6 +92,47 @@ fn a_feed_shows_the_returning_keys_and_is_not_replaced() {
 }
 
 #[test]
+fn a_pattern_brings_the_entries_of_a_deleted_feed() {
+    let live = Archived::start();
+    let (node, archive) = (live.node(), live.path("archive"));
+    let (_, noon) = just_after(live.write("QUORATE FEED CREATE changes; SET a 1; SET b 2"));
+    let entries = node.ask(&["XRANGE", "changes", "-", "+"]);
+    live.write("QUORATE FEED DELETE changes");
+    for pattern in ["changes", "chan*"] {
+        let flags = [
+            path(&archive),
+            "--time",
+            &noon,
+            "--keep",
+            "--match",
+            pattern,
+        ];
+        let said = good(import(node, &flags)).stdout;
+        assert!(said.contains("an ordinary stream"), "{said}");
+        assert_eq!(node.ask(&["XRANGE", "changes", "-", "+"]), entries);
+        live.write("DEL changes");
+    }
+}
+
+#[test]
+fn an_import_fails_if_a_feed_and_other_data_need_the_same_name() {
+    let live = Archived::start();
+    let (node, archive) = (live.node(), live.path("archive"));
+    let (_, noon) = just_after(live.write("QUORATE FEED CREATE changes; SET log v"));
+    let check = |flags: &[&str], words: &str| {
+        let source = [path(&archive), "--time", &noon];
+        good(import(node, &[&source, flags, &["--keep"]].concat()));
+        let said = import(node, &[&source, flags, &["--replace"]].concat());
+        assert!(said.code == 1 && said.stdout.contains(words), "{said:?}");
+    };
+    live.write("DEL log; QUORATE FEED CREATE log");
+    check(&["--match", "changes"], "so add --prefix");
+    check(&[], "failed    1 key, such as \"log\"");
+    live.write("QUORATE FEED DELETE log; QUORATE FEED DELETE changes; SET changes v");
+    check(&[], "skipped   the change feed \"changes\": BUSYKEY");
+}
+
+#[test]
 fn an_undo_stays_within_its_database_and_prefix() {
     let live = Archived::start();
     let (node, archive) = (live.node(), live.path("archive"));
