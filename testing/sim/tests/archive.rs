@@ -1,5 +1,4 @@
 //! Runs with an archive: its rare paths are reached, and the judges find nothing wrong.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::{ArchiveCounts, FaultClass, RunOptions};

@@ -1,5 +1,4 @@
 //! Runs with JSON documents, under feeds and limits: clients change them, and nothing breaks.
-#![cfg(feature = "world")]
 
 use sim::history::{Outcome, Reply};
 use sim::profile::Profile;

@@ -1,5 +1,4 @@
 //! Runs with change feeds: followers read entries and fall behind the bound, and nothing breaks.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::{FeedCounts, RunOptions};

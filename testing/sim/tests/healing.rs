@@ -1,5 +1,4 @@
 //! Runs with damaged logs: some nodes heal, and the judges find that they have lost nothing.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::{FaultClass, RunOptions};

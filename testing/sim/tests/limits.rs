@@ -1,5 +1,4 @@
 //! Runs with small limits: clients meet each limit in each way, and nothing breaks.
-#![cfg(feature = "world")]
 
 use sim::history::Outcome;
 use sim::profile::Profile;

@@ -8,6 +8,7 @@ mod healing;
 mod limits;
 mod live_repair;
 mod members;
+mod planted;
 mod regions;
 mod searches;
 mod shards;

@@ -1,5 +1,4 @@
 //! Runs with membership changes: the changes happen, and each seed gives the same run every time.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::{FaultClass, FaultCounts, RunOptions};

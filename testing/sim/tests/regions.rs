@@ -1,5 +1,4 @@
 //! Switchovers lose nothing, and failovers lose only what the old region lists.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::RunOptions;

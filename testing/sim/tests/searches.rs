@@ -1,5 +1,4 @@
 //! Runs with searchers: queries find documents, the model agrees, and a seed repeats.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::{RunOptions, SearchCounts};

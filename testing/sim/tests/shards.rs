@@ -1,5 +1,4 @@
 //! Runs with shards: slots move, keys are lent, clients follow them, and nothing breaks.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::{RunOptions, ShardCounts};

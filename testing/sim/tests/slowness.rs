@@ -1,5 +1,4 @@
 //! Runs whose links stay narrow and whose disks stay slow make progress.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::RunOptions;

@@ -1,5 +1,4 @@
 //! Runs that spill: data reaches the disk and comes back, and a seed repeats.
-#![cfg(feature = "world")]
 
 use sim::profile::Profile;
 use sim::report::{FaultClass, RunOptions, SpillCounts};

@@ -11,16 +11,14 @@ use std::{
     time::Duration,
 };
 
-use harness::{Cluster, Link, Plan, quota::Quota};
-use recorder::{Command, RecordedClient, Recorder};
-use sim::{
+use checkers::{
     check::{Checked, check_file},
     history::{History, Outcome},
-    judges::{
-        linearizable::{Limits, Verdict, check},
-        list_append,
-    },
+    linearizable::{Limits, Verdict, check},
+    list_append,
 };
+use harness::{Cluster, Link, Plan, quota::Quota};
+use recorder::{Command, RecordedClient, Recorder};
 
 use crate::power::Disk;
 

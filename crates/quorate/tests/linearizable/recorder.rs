@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use harness::{Connection, encode, poll};
-use resp::Value;
-use sim::{
+use checkers::{
     history::replies::{command_outcome, exec_outcome},
     history::{History, Outcome},
 };
+use harness::{Connection, encode, poll};
+use resp::Value;
 
 /// A command, in words.
 pub(crate) type Command = Vec<String>;

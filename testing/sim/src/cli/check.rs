@@ -10,7 +10,7 @@ use sim::judges::linearizable::Limits;
 use crate::cli::{self, Exit, UsageError};
 
 /// Checks a client history from the simulator or from real processes. The file has JSON lines,
-/// as described in `testing/sim/src/history`.
+/// as described in `testing/checkers/src/history`.
 #[derive(Debug, Args)]
 #[command(after_help = cli::EXIT_CODES)]
 pub(crate) struct CheckArguments {
