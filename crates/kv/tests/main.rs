@@ -48,8 +48,9 @@ mod stream_groups;
 mod stream_producers;
 mod streams;
 mod strings;
-mod support;
 mod tree_memory;
 mod usage;
 mod versions;
 mod waits;
+
+use kv_testing::support;

@@ -7,9 +7,8 @@ use harness::{
     Cluster, Connection, Node, Plan, Shards, encode, output, poll, quorate, text, wait_until,
 };
 use kv::{CommandSpec, Handler};
+use kv_testing::syntax::{self, Part};
 use replica::COMMANDS;
-
-use crate::differential::redis_replicas::syntax::{self, Part};
 
 const MIB: i64 = 1 << 20;
 

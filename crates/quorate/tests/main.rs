@@ -54,9 +54,6 @@ mod slowness;
 mod snapshots;
 mod spilling;
 mod streams;
-#[path = "../../kv/tests/support/mod.rs"]
-#[allow(dead_code, reason = "the tests of `kv` use the rest")]
-mod support;
 mod tls;
 mod upgrade;
 mod waiting;

@@ -8,36 +8,16 @@
 //! [QUORATE_TEST_COMMANDS=sadd,json.set] target/release/quorate-work [SEED]
 //! ```
 
-#![allow(dead_code, reason = "it uses a part of the tests of `kv`")]
-
-#[path = "../../../../crates/kv/tests/budget/execution.rs"]
-mod execution;
-#[path = "../../../../crates/kv/tests/matrix/fixture.rs"]
-mod fixture;
-#[path = "../../../../crates/kv/tests/matrix/plan.rs"]
-mod plan;
-#[path = "../../../../crates/kv/tests/budget/requests.rs"]
-mod requests;
-#[path = "../../../../crates/kv/tests/matrix/steps.rs"]
-mod steps;
-#[path = "../../../../crates/kv/tests/support/mod.rs"]
-mod support;
-#[path = "../../../../crates/kv/tests/budget/syntax.rs"]
-mod syntax;
-#[path = "../../../../crates/kv/tests/matrix/values.rs"]
-mod values;
-#[path = "../../../../crates/kv/tests/budget/world.rs"]
-mod world;
-
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use execution::{Mode, execute_with};
-use fixture::Fixture;
-use plan::Plan;
-use requests::{Request, generate};
-use world::World;
+use kv_testing::execution::{Mode, execute_with};
+use kv_testing::fixture::Fixture;
+use kv_testing::plan::Plan;
+use kv_testing::requests::{Request, generate};
+use kv_testing::steps;
+use kv_testing::world::World;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -6,11 +6,10 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use kv::{Bound, CommandSpec, Group};
+use kv_testing::execution::{Execution, Mode, execute, execute_with};
+use kv_testing::requests::{Request, commands, generate};
+use kv_testing::world::World;
 use resp::Protocol;
-
-use super::execution::{Execution, Mode, execute, execute_with};
-use super::requests::{Request, commands, generate};
-use super::world::World;
 
 /// The number of elements in a long value or request. Its loops have several parts.
 const SIZE: usize = 320;

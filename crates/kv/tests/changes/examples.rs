@@ -2,8 +2,8 @@
 
 use kv::following::advance_args;
 use kv::{ChangesLost, WaitNote};
+use kv_testing::generator::{Command, Unit, words};
 
-use super::generator::{Command, Unit, words};
 use super::nodes::{Mirror, Source, args_of, picture_of, read, show};
 
 /// Returns a source whose replica has selected database 0.

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{Store, WaitNote, WriteOutcome};
+use kv_testing::generator::{DATABASES, Generator, Unit, words};
+use kv_testing::picture::differences;
 use resp::Value;
 
-use super::generator::{DATABASES, Generator, Unit, words};
 use super::nodes::{Mirror, Source, args_of, picture_of, read};
-use super::picture::differences;
 use crate::support::Replica;
 
 const ENTRY_COUNT: usize = 100;

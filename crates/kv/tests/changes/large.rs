@@ -1,8 +1,8 @@
 //! Large values, which a replica gets in pieces.
 
 use kv::ChangePart;
+use kv_testing::generator::{Unit, words};
 
-use super::generator::{Unit, words};
 use super::nodes::{Mirror, Source, picture_of, read};
 
 /// Writes that fill the keys, with `#` for a number and `$` for that number and 10,000 letters.

@@ -2,10 +2,6 @@
 
 mod examples;
 mod feeds;
-mod generator;
 mod large;
 pub(crate) mod nodes;
-pub(crate) mod picture;
 mod replay;
-
-use crate::budget::syntax;

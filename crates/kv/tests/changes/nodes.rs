@@ -4,10 +4,10 @@ use kv::{
     CommandFlags, CommandSpec, Effects, ReadEnv, ReadOutcome, Store, Verdict, WaitId, WaitNote,
     WriteOutcome,
 };
+use kv_testing::generator::{Command, Unit};
+use kv_testing::picture::{Details, Picture, picture};
 use resp::{Encoder, Protocol, ReplyParser, Value};
 
-use super::generator::{Command, Unit};
-use super::picture::{Details, Picture, picture};
 use crate::support::{Recorder, Replica, commands_in, spec_of};
 
 /// The node of all waiting clients.

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use kv::{Propagation, WaitNote, WriteOutcome};
+use kv_testing::generator::{Generator, Unit, words, writes};
+use kv_testing::picture::differences;
 
-use super::generator::{Generator, Unit, words, writes};
 use super::nodes::{Mirror, Source, args_of, picture_of, read, show};
-use super::picture::differences;
 use crate::support::spec_of;
 
 const ENTRY_COUNT: usize = 120;

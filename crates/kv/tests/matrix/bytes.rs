@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use kv::{CommandFlags, CommandSpec, Frozen, Group};
+use kv_testing::execution::{Execution, Mode, execute};
+use kv_testing::fixture::Fixture;
+use kv_testing::plan::Plan;
+use kv_testing::requests::Request;
 
-use super::execution::{Execution, Mode, execute};
-use super::fixture::Fixture;
-use super::plan::Plan;
-use super::requests::Request;
 use crate::allocations::Meter;
 use crate::support::spec_of;
 

@@ -1,14 +1,14 @@
 //! Gives a copy the changes that a store has recorded, and compares the two after each write.
 
 use harness::{Connection, Redis, encode, text};
+use kv_testing::execution::{Mode, execute};
+use kv_testing::fixture::Fixture;
+use kv_testing::picture::{Details, Picture, differences, picture};
+use kv_testing::plan::Plan;
+use kv_testing::requests::Request;
 use resp::Value;
 
-use super::execution::{Mode, execute};
-use super::fixture::Fixture;
-use super::plan::Plan;
-use super::requests::Request;
 use crate::changes::nodes::{Mirror, read};
-use crate::changes::picture::{Details, Picture, differences, picture};
 use crate::support::commands_in;
 
 /// A server that gets the changes.

@@ -9,18 +9,14 @@
 
 mod bytes;
 mod copies;
-pub(crate) mod fixture;
-pub(crate) mod plan;
 mod planted;
-mod steps;
-mod values;
 
 use kv::{CommandSpec, Group};
+use kv_testing::plan::Plan;
+use kv_testing::steps;
 
 use self::copies::Target;
-use self::plan::Plan;
 use crate::allocations::Meter;
-use crate::budget::{execution, requests, world};
 
 /// This build has assertions and few optimizations. A step takes about 350 instructions, but 3,000 in LCS.
 const STEP_LIMITS: steps::Limits = steps::Limits {

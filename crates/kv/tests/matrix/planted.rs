@@ -4,9 +4,8 @@ use std::hint::black_box;
 
 use kv::row::data_row;
 use kv::{CommandSpec, CommandTable, Handler, Propagation, ReadContext, WriteContext};
+use kv_testing::plan::Plan;
 use resp::Encoder;
-
-use super::plan::Plan;
 
 static TABLE: CommandTable = kv::DATA_COMMANDS.extended(&[&[
     data_row("", "lpush").writes(lpush_with_free_memory),

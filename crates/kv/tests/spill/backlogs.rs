@@ -1,12 +1,12 @@
 //! Changes baled lists and streams at random while they move to another shard. A store without bales is the model.
 
 use kv::{RangeCopy, SLOT_COUNT};
+use kv_testing::execution::Mode;
+use kv_testing::requests::below;
 use shards::SlotRange;
 
 use super::node::{Node, Pair, TURNS_MAX, numbered, request, text};
 use super::rows::may_stall;
-use crate::budget::execution::Mode;
-use crate::budget::requests::below;
 
 /// They fill three levels of a tree.
 const ELEMENTS: usize = 500;

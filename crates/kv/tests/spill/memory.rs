@@ -1,10 +1,10 @@
 //! Work on all data needs only a small part of it in memory.
 
 use kv::export::KeyReader;
+use kv_testing::execution::Mode;
 
 use super::node::{Node, export, numbered, request};
 use crate::allocations::Meter;
-use crate::budget::execution::Mode;
 
 const COUNT: usize = 2_400;
 const BYTES: usize = 8_000;

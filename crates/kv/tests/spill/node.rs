@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use kv::export::{Contents, Export, Survey, Target};
 use kv::{FileRange, Spill, SpillDisk, SpillHealth, SpillState, Store};
+use kv_testing::execution::{Execution, Mode, execute, execute_with};
+use kv_testing::requests::Request;
 
-use crate::budget::execution::{Execution, Mode, execute, execute_with};
-use crate::budget::requests::Request;
 use crate::support::Replica;
 
 /// Work that takes more turns makes no progress.

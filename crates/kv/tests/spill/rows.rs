@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use kv::Group;
+use kv_testing::execution::{Mode, execute};
+use kv_testing::fixture::Fixture;
+use kv_testing::plan::Plan;
+use kv_testing::requests::Request;
 
 use super::node::{Disk, idle_spill, outcome, request};
-use crate::budget::execution::{Mode, execute};
-use crate::budget::requests::Request;
-use crate::matrix::fixture::Fixture;
-use crate::matrix::plan::Plan;
 use crate::support::spec_of;
 
 /// Outside of scripts, these show the allocations of one node.

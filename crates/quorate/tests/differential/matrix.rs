@@ -2,33 +2,19 @@
 //!
 //! `matrix` in the tests of `kv` has the other checks, and describes the variables that select requests.
 
-#![allow(dead_code, reason = "it uses a part of the tests of `kv`")]
-
-#[path = "../../../kv/tests/budget/execution.rs"]
-mod execution;
-#[path = "../../../kv/tests/matrix/fixture.rs"]
-mod fixture;
-#[path = "../../../kv/tests/matrix/plan.rs"]
-mod plan;
-#[path = "../../../kv/tests/budget/requests.rs"]
-mod requests;
 mod small_node;
-#[path = "../../../kv/tests/matrix/values.rs"]
-mod values;
-#[path = "../../../kv/tests/budget/world.rs"]
-mod world;
 
 use std::path::Path;
 
 use harness::{Cluster, Connection, Node, encode, free_ports, output, quorate, text, wait_until};
+use kv_testing::execution::{Mode, execute};
+use kv_testing::fixture::{BYTES_MAX, Fixture};
+use kv_testing::picture::{Details, Picture, differences};
+use kv_testing::plan::Plan;
+use kv_testing::requests::Request;
+use kv_testing::support::{commands_in, spec_of};
 
-use self::execution::{Mode, execute};
-use self::fixture::{BYTES_MAX, Fixture};
-use self::plan::Plan;
-use self::requests::Request;
-use super::redis_replicas::picture::{Details, Picture, differences};
-use super::redis_replicas::{picture_of, syntax};
-use crate::support::{commands_in, spec_of};
+use super::redis_replicas::picture_of;
 
 /// The database that collects the results. No request names it.
 const RESULTS: &str = "2";

@@ -16,7 +16,7 @@ mod families;
 mod generator;
 mod matrix;
 mod pair;
-pub(crate) mod redis_replicas;
+mod redis_replicas;
 mod releases;
 mod replicas;
 mod sharded;

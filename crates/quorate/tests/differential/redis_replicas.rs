@@ -3,23 +3,15 @@
 //! `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_ROUNDS` search further. The replicas run
 //! the first `redis-server` in the PATH, which may be any version of Redis or Valkey.
 
-#[path = "../../../kv/tests/changes/generator.rs"]
-mod generator;
-#[path = "../../../kv/tests/changes/picture.rs"]
-pub(super) mod picture;
-#[path = "../../../kv/tests/budget/syntax.rs"]
-pub(crate) mod syntax;
-
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Instant;
 
 use harness::{Cluster, Connection, PATIENCE, Redis, encode, text, wait_until};
+use kv_testing::generator::{Generator, words};
+use kv_testing::picture::{Details, Picture, differences, picture};
 use resp::Value;
-
-use self::generator::{Generator, words};
-use self::picture::{Details, Picture, differences, picture};
 
 /// The default number of rounds. Each ends with a comparison, and every other one kills the leader.
 const ROUNDS: usize = 4;

@@ -9,8 +9,6 @@ mod indexes;
 mod requests;
 mod secrets;
 mod subjects;
-#[path = "../../../kv/tests/budget/syntax.rs"]
-mod syntax;
 mod upgrade;
 
 use kv::CommandSpec;

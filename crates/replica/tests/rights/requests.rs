@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use kv::{CommandSpec, CommandTable, Group, Handler};
+use kv_testing::syntax::{self, Part};
 
 use super::subjects::{Bare, Subject, Who};
-use super::syntax::{self, Part};
 use super::{Words, parse};
 use crate::common::show;
 

@@ -12,11 +12,11 @@ use std::{env, thread};
 
 use harness::{Cluster, Connection, Node, PATIENCE, encode, text, wait_until};
 use kv::{CommandFlags, CommandSpec, Group};
+use kv_testing::plan::group_of;
+use kv_testing::support::commands_in;
 use resp::Value;
 
 use self::loads::{Data, Load, Variant};
-use super::plan::group_of;
-use crate::support::commands_in;
 
 const MEMORY_BYTES: u64 = 192 << 20;
 

@@ -2,13 +2,13 @@
 
 use harness::encode;
 use kv::{CommandSpec, Group};
+use kv_testing::fixture::TIME_MS;
+use kv_testing::requests::{below, commands, generate};
+use kv_testing::support::Replica;
+use kv_testing::syntax::{self, Part};
+use kv_testing::world::{LIBRARY, SCRIPT, TEMPLATES, World, keys_of};
 
-use super::super::fixture::TIME_MS;
-use super::super::requests::{below, commands, generate};
-use super::super::syntax::{self, Part};
-use super::super::world::{LIBRARY, SCRIPT, TEMPLATES, World, keys_of};
 use super::MEMORY_BYTES;
-use crate::support::Replica;
 
 type Words = Vec<Vec<u8>>;
 

@@ -3,7 +3,7 @@
 use kv::{CommandFlags, ReadEnv, ReadOutcome, Verdict, WriteOutcome};
 use resp::Encoder;
 
-use super::requests::Request;
+use crate::requests::Request;
 use crate::support::{Replica, spec_of};
 
 /// A script that calls its arguments.
@@ -11,7 +11,7 @@ const CALLER: &[u8] = b"return redis.pcall(unpack(ARGV))";
 
 /// The unit in which a request runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     Alone,
     InTransaction,
     InScript,
@@ -19,7 +19,7 @@ pub(crate) enum Mode {
 
 impl Mode {
     /// Returns the modes in which a request can run.
-    pub(crate) fn all_of(request: &Request) -> Vec<Mode> {
+    pub fn all_of(request: &Request) -> Vec<Mode> {
         let spec = spec_of(&request.args());
         let mut modes = vec![Mode::Alone];
         modes.extend(spec.is_write().then_some(Mode::InTransaction));
@@ -29,20 +29,20 @@ impl Mode {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Execution {
-    pub(crate) reply: Vec<u8>,
+pub struct Execution {
+    pub reply: Vec<u8>,
     /// The error, if a limit has stopped the request.
-    pub(crate) stop: Option<String>,
-    pub(crate) steps: u64,
-    pub(crate) bytes: u64,
+    pub stop: Option<String>,
+    pub steps: u64,
+    pub bytes: u64,
 }
 
-pub(crate) fn execute(replica: &mut Replica, request: &Request, mode: Mode) -> Execution {
+pub fn execute(replica: &mut Replica, request: &Request, mode: Mode) -> Execution {
     execute_with(replica, request, mode, true, &mut |turn| turn())
 }
 
 /// Executes a request. `around` must call its argument, which runs one turn.
-pub(crate) fn execute_with(
+pub fn execute_with(
     replica: &mut Replica,
     request: &Request,
     mode: Mode,

@@ -2,13 +2,13 @@
 
 use kv::Group;
 
-use super::world::large;
+use crate::world::large;
 
 /// The length of an element that is stored in a tree's leaf, and that no snapshot shares.
 const WIDE_BYTES: usize = 400;
 
 /// Texts that a protocol, an encoding or a number's parser may change.
-pub(crate) const TEXTS: &[&[u8]] = &[
+pub const TEXTS: &[&[u8]] = &[
     b"",
     b"\0",
     b"\r\n+OK",
@@ -28,12 +28,12 @@ pub(crate) const TEXTS: &[&[u8]] = &[
 ];
 
 /// Numbers at the ends of their types. None names a database with templates.
-pub(crate) const NUMBERS: &str = "0 -1 -0 300000 4294967295 4294967296 -2147483649 \
+pub const NUMBERS: &str = "0 -1 -0 300000 4294967295 4294967296 -2147483649 \
     9223372036854775807 -9223372036854775807 -9223372036854775808 18446744073709551615 \
     1.7976931348623157e308 5e-324 inf -inf";
 
 /// Returns JSON paths with many matches, with repeated matches, and with costly filters.
-pub(crate) fn paths() -> Vec<String> {
+pub fn paths() -> Vec<String> {
     let class = String::from_iter(('\u{80}'..'\u{7fe}').step_by(4));
     let mut paths = Vec::from_iter(
         "$.* $.* $..* $..* $[*][*] $..a $..*..* $[0,0,-1,0] $[::2] $[?(@==$[0])] $[\"\"]"
@@ -45,7 +45,7 @@ pub(crate) fn paths() -> Vec<String> {
 }
 
 /// Returns JSON values that are wide, deep, or hard to print.
-pub(crate) fn documents() -> Vec<String> {
+pub fn documents() -> Vec<String> {
     vec![
         format!("\"{}\"", "w".repeat(WIDE_BYTES)),
         format!("{}{}", "[".repeat(20), "]".repeat(20)),
@@ -58,13 +58,13 @@ pub(crate) fn documents() -> Vec<String> {
 const ODD_JSON: &str = r#"{"":[-0.0,1e308,5e-324,9223372036854775807,18446744073709551615],"a":{"a":{"a":true}},"\"'\\.$[*]":"\u0000\n","é\ud83d\ude00":[null,[]]}"#;
 
 /// A key, and the commands that create its value.
-pub(crate) struct Value {
-    pub(crate) key: Vec<u8>,
-    pub(crate) commands: Vec<Vec<Vec<u8>>>,
+pub struct Value {
+    pub key: Vec<u8>,
+    pub commands: Vec<Vec<Vec<u8>>>,
 }
 
 /// Returns the values for the commands of a group. `size` is the number of elements in a long one.
-pub(crate) fn values_of(group: Group, size: usize) -> Vec<Value> {
+pub fn values_of(group: Group, size: usize) -> Vec<Value> {
     let mut values = match group {
         Group::String | Group::Bitmap | Group::Scripting => strings(size),
         Group::HyperLogLog => vec![Value::odd("log").with_each("PFADD @", texts(&[]))],

@@ -4,15 +4,15 @@ use std::fmt;
 
 use kv::{CommandSpec, Group, Handler};
 
-use super::execution::{Mode, execute};
-use super::syntax::{self, Part};
-use super::world::{LARGE_COUNT, LIBRARY, SCRIPT, World, keys_of, large};
+use crate::execution::{Mode, execute};
+use crate::syntax::{self, Part};
+use crate::world::{LARGE_COUNT, LIBRARY, SCRIPT, World, keys_of, large};
 
 /// The most requests that are generated to find one that the command accepts.
 const ATTEMPTS_MAX: u64 = 300;
 
 /// Returns the commands that work on the data.
-pub(crate) fn commands() -> impl Iterator<Item = &'static CommandSpec> {
+pub fn commands() -> impl Iterator<Item = &'static CommandSpec> {
     kv::DATA_COMMANDS
         .all()
         .flat_map(|spec| spec.subcommands.iter().chain([spec]))
@@ -26,12 +26,7 @@ pub(crate) fn commands() -> impl Iterator<Item = &'static CommandSpec> {
 }
 
 /// Returns `count` requests that the command accepts, and one that it refuses if there was one.
-pub(crate) fn generate(
-    spec: &CommandSpec,
-    world: &mut World,
-    seed: u64,
-    count: usize,
-) -> Vec<Request> {
+pub fn generate(spec: &CommandSpec, world: &mut World, seed: u64, count: usize) -> Vec<Request> {
     let (mut accepted, mut refused) = (Vec::<Request>::new(), None);
     let mut last_error = String::new();
     for attempt in 0..ATTEMPTS_MAX {
@@ -65,12 +60,12 @@ pub(crate) fn generate(
     accepted
 }
 
-pub(crate) struct Request {
-    pub(crate) words: Vec<Vec<u8>>,
+pub struct Request {
+    pub words: Vec<Vec<u8>>,
 }
 
 impl Request {
-    pub(crate) fn new(spec: &CommandSpec, world: &mut World, seed: u64) -> Request {
+    pub fn new(spec: &CommandSpec, world: &mut World, seed: u64) -> Request {
         let mut generator = Generator {
             spec,
             size: world.size,
@@ -86,11 +81,11 @@ impl Request {
         Request { words }
     }
 
-    pub(crate) fn args(&self) -> Vec<&[u8]> {
+    pub fn args(&self) -> Vec<&[u8]> {
         self.words.iter().map(Vec::as_slice).collect()
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.words.iter().map(|word| word.len() as u64 + 16).sum()
     }
 }
@@ -239,7 +234,7 @@ impl Generator<'_> {
 }
 
 /// Returns a number below `end`, by SplitMix64. The pinned charges depend on this sequence.
-pub(crate) fn below(state: &mut u64, end: usize) -> usize {
+pub fn below(state: &mut u64, end: usize) -> usize {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let bits = (*state ^ *state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);

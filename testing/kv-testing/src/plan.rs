@@ -6,29 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{CommandSpec, CommandTable, Group};
 
-use super::execution::{Mode, execute};
-use super::fixture::{Fixture, TIME_MS};
-use super::requests::{Request, commands, generate};
-use super::values::{NUMBERS, TEXTS, documents, paths};
+use crate::execution::{Mode, execute};
+use crate::fixture::{Fixture, TIME_MS};
+use crate::requests::{Request, commands, generate};
+use crate::values::{NUMBERS, TEXTS, documents, paths};
 
 /// The commands to check, and the amount of their data and requests.
-pub(crate) struct Plan {
-    pub(crate) commands: Vec<&'static CommandSpec>,
+pub struct Plan {
+    pub commands: Vec<&'static CommandSpec>,
     /// The number of elements in a long value or request.
-    pub(crate) size: usize,
+    pub size: usize,
     /// The number of generated requests of a command, and of its variants for each odd value.
-    pub(crate) rounds: usize,
-    pub(crate) first_seed: u64,
-    pub(crate) seed_count: u64,
+    pub rounds: usize,
+    pub first_seed: u64,
+    pub seed_count: u64,
     /// Commands on keys of any type get JSON documents and Bloom filters too.
-    pub(crate) has_modules: bool,
+    pub has_modules: bool,
     /// Replaces the table that executes the requests.
-    pub(crate) table: Option<&'static CommandTable>,
+    pub table: Option<&'static CommandTable>,
 }
 
 impl Plan {
     /// Returns a plan for the commands and the seeds that the environment selects.
-    pub(crate) fn new(size: usize, rounds: usize) -> Plan {
+    pub fn new(size: usize, rounds: usize) -> Plan {
         let variable = |name| std::env::var(name).ok();
         let mut selected = Vec::from_iter(commands());
         if let Some(names) = variable("QUORATE_TEST_COMMANDS") {
@@ -48,18 +48,18 @@ impl Plan {
         }
     }
 
-    pub(crate) fn only(mut self, is_kept: impl Fn(&CommandSpec) -> bool) -> Plan {
+    pub fn only(mut self, is_kept: impl Fn(&CommandSpec) -> bool) -> Plan {
         self.commands.retain(|spec| is_kept(spec));
         self
     }
 
-    pub(crate) fn without_modules(mut self) -> Plan {
+    pub fn without_modules(mut self) -> Plan {
         self.has_modules = false;
         self.only(|spec| !matches!(spec.group, Group::Json | Group::Bloom))
     }
 
     /// Returns the requests of each group, in the order of the commands. Some of them are refused.
-    pub(crate) fn requests(&self) -> impl Iterator<Item = (Group, Vec<Request>)> {
+    pub fn requests(&self) -> impl Iterator<Item = (Group, Vec<Request>)> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for spec in &self.commands {
             groups.entry(group_of(spec)).or_default().push(*spec);
@@ -100,7 +100,7 @@ impl Plan {
 }
 
 /// Returns the group on whose values a command runs.
-pub(crate) fn group_of(spec: &CommandSpec) -> Group {
+pub fn group_of(spec: &CommandSpec) -> Group {
     match spec.group {
         Group::PubSub | Group::Server | Group::Cluster => Group::Generic,
         group => group,
@@ -177,6 +177,6 @@ impl Variants<'_> {
     }
 
     fn below(&mut self, end: usize) -> usize {
-        super::requests::below(&mut self.state, end)
+        crate::requests::below(&mut self.state, end)
     }
 }

@@ -18,20 +18,20 @@ static TABLE: kv::CommandTable = kv::DATA_COMMANDS.extended(&[&[
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Published {
-    pub(crate) sharded: bool,
-    pub(crate) channel: Vec<u8>,
-    pub(crate) message: Vec<u8>,
+pub struct Published {
+    pub sharded: bool,
+    pub channel: Vec<u8>,
+    pub message: Vec<u8>,
 }
 
 /// Records messages and key events. Reports three receivers for each message.
 #[derive(Default)]
-pub(crate) struct Recorder {
-    pub(crate) published: Vec<Published>,
+pub struct Recorder {
+    pub published: Vec<Published>,
     /// Event, database and key, without the creation of keys.
-    pub(crate) events: Vec<(KeyEvent, u8, String)>,
+    pub events: Vec<(KeyEvent, u8, String)>,
     /// The keys that were created.
-    pub(crate) created: Vec<String>,
+    pub created: Vec<String>,
 }
 
 impl Effects for Recorder {
@@ -55,28 +55,34 @@ impl Effects for Recorder {
 }
 
 /// A data set, the index and time of the entries it applies, and a client's connection.
-pub(crate) struct Replica {
-    pub(crate) store: Store,
-    pub(crate) index: u64,
-    pub(crate) time_ms: u64,
-    pub(crate) wall_ms: u64,
-    pub(crate) database: u8,
-    pub(crate) protocol: Protocol,
-    pub(crate) effects: Recorder,
-    pub(crate) seed: u64,
+pub struct Replica {
+    pub store: Store,
+    pub index: u64,
+    pub time_ms: u64,
+    pub wall_ms: u64,
+    pub database: u8,
+    pub protocol: Protocol,
+    pub effects: Recorder,
+    pub seed: u64,
     /// The steps of a long command in a turn.
-    pub(crate) steps_per_turn: u64,
+    pub steps_per_turn: u64,
     /// The number of scripts that became killable.
-    pub(crate) verdicts: u64,
-    pub(crate) pause_count: u64,
+    pub verdicts: u64,
+    pub pause_count: u64,
+}
+
+impl Default for Replica {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Replica {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::with_secret(SECRET)
     }
 
-    pub(crate) fn with_secret(secret: [u8; 16]) -> Self {
+    pub fn with_secret(secret: [u8; 16]) -> Self {
         let mut store = Store::new().with_commands(&TABLE);
         store.bootstrap(secret);
         Replica {
@@ -95,7 +101,7 @@ impl Replica {
     }
 
     /// Returns a replica that starts from a snapshot of this one, which must have the default secret.
-    pub(crate) fn reloaded(&self) -> Self {
+    pub fn reloaded(&self) -> Self {
         let frozen = self.store.freeze();
         let mut loader = kv::SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms());
         for block in frozen.blocks() {
@@ -110,7 +116,7 @@ impl Replica {
     }
 
     /// Logs the free memory of the members.
-    pub(crate) fn set_room(&mut self, bytes: u64) {
+    pub fn set_room(&mut self, bytes: u64) {
         let data_bytes = self.store.data_bytes();
         let args = kv::MemoryRoom { bytes, data_bytes }.to_args();
         let spec = spec_of(&[b"QUORATE", b"SET"]);
@@ -119,20 +125,20 @@ impl Replica {
     }
 
     /// Begins an entry at the current time.
-    pub(crate) fn begin_entry(&mut self) {
+    pub fn begin_entry(&mut self) {
         self.index += 1;
         self.store.begin_entry(self.index, self.time_ms);
     }
 
     /// Advances log time with an empty entry.
-    pub(crate) fn advance(&mut self, time_ms: u64) {
+    pub fn advance(&mut self, time_ms: u64) {
         self.time_ms += time_ms;
         self.begin_entry();
     }
 
     /// Executes a command of space-separated words, with `""` for an empty word. A write gets its
     /// own entry. Returns the encoded reply, with `|` for each line break.
-    pub(crate) fn run(&mut self, line: &str) -> String {
+    pub fn run(&mut self, line: &str) -> String {
         let words: Vec<&[u8]> = line
             .split(' ')
             .map(|word| {
@@ -146,7 +152,7 @@ impl Replica {
         self.run_args(&words)
     }
 
-    pub(crate) fn run_args(&mut self, args: &[&[u8]]) -> String {
+    pub fn run_args(&mut self, args: &[&[u8]]) -> String {
         let spec = spec_of(args);
         if spec.is_write() {
             self.begin_entry();
@@ -155,14 +161,14 @@ impl Replica {
     }
 
     /// Executes a command within the current entry.
-    pub(crate) fn run_in_entry(&mut self, args: &[&[u8]]) -> String {
+    pub fn run_in_entry(&mut self, args: &[&[u8]]) -> String {
         let (reply, outcome) = self.execute(args);
         assert_eq!(outcome, ReadOutcome::Done, "{args:?}");
         reply
     }
 
     /// Applies a write that no client can send by its name, in an entry of its own.
-    pub(crate) fn write_as(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> String {
+    pub fn write_as(&mut self, spec: &CommandSpec, args: &[&[u8]]) -> String {
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, self.protocol);
         self.begin_entry();
@@ -171,7 +177,7 @@ impl Replica {
     }
 
     /// Executes a read and returns its outcome.
-    pub(crate) fn outcome(&mut self, line: &str) -> ReadOutcome {
+    pub fn outcome(&mut self, line: &str) -> ReadOutcome {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         self.execute(&words).1
     }
@@ -202,7 +208,7 @@ impl Replica {
         }
     }
 
-    pub(crate) fn execute_for_a_turn(&mut self, args: &[&[u8]]) -> (String, ReadOutcome) {
+    pub fn execute_for_a_turn(&mut self, args: &[&[u8]]) -> (String, ReadOutcome) {
         let spec = spec_of(args);
         let full_name = spec.full_name();
         assert!(
@@ -239,14 +245,14 @@ impl Replica {
     }
 
     /// Runs commands and compares each reply.
-    pub(crate) fn expect(&mut self, script: &[(&str, &str)]) {
+    pub fn expect(&mut self, script: &[(&str, &str)]) {
         for (line, reply) in script {
             assert_eq!(self.run(line), *reply, "reply of {line:?}");
         }
     }
 
     /// All keys of the database, by a SCAN from start to end.
-    pub(crate) fn scan_all(&mut self, count: usize) -> Vec<String> {
+    pub fn scan_all(&mut self, count: usize) -> Vec<String> {
         let mut keys = Vec::new();
         let mut cursor = "0".to_owned();
         loop {
@@ -260,7 +266,7 @@ impl Replica {
     }
 
     /// One page of a SCAN: the next cursor and the keys.
-    pub(crate) fn scan_page(&mut self, cursor: &str, count: usize) -> (String, Vec<String>) {
+    pub fn scan_page(&mut self, cursor: &str, count: usize) -> (String, Vec<String>) {
         let reply = self.run(&format!("SCAN {cursor} COUNT {count}"));
         let mut lines = reply.split('|').skip(1).map(str::to_owned);
         let next = lines.nth(1).expect("a cursor");
@@ -272,7 +278,7 @@ impl Replica {
 }
 
 /// Parses commands in RESP.
-pub(crate) fn commands_in(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
+pub fn commands_in(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
     let mut commands = Vec::new();
     while let Some((command, length)) = resp::ReplyParser::new().parse(bytes).expect("RESP") {
         let words = command.as_slice().expect("an array").iter();
@@ -284,6 +290,6 @@ pub(crate) fn commands_in(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
     commands
 }
 
-pub(crate) fn spec_of(args: &[&[u8]]) -> &'static CommandSpec {
+pub fn spec_of(args: &[&[u8]]) -> &'static CommandSpec {
     kv::lookup_request(args).unwrap_or_else(|| panic!("{args:?} is no command"))
 }

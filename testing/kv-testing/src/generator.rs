@@ -1,16 +1,15 @@
 //! Generates small writes of every kind from the syntax in the command table.
 //!
-//! There are few keys and elements, so that the writes interact. The differential test of crate
-//! `quorate` uses this file too.
+//! There are few keys and elements, so that the writes interact.
 
 use kv::{CommandFlags, CommandSpec, Group};
 
-use super::syntax::{self, Part};
+use crate::syntax::{self, Part};
 
-pub(crate) type Command = Vec<Vec<u8>>;
+pub type Command = Vec<Vec<u8>>;
 
 /// The databases that the writes use.
-pub(crate) const DATABASES: [&str; 2] = ["0", "1"];
+pub const DATABASES: [&str; 2] = ["0", "1"];
 
 /// A script that calls commands. Each is a count of words, followed by these words.
 const CALLER: &str = "local at = 1 \
@@ -24,7 +23,7 @@ const CALLER: &str = "local at = 1 \
 const PHASE_LENGTH: usize = 60;
 
 /// Returns the writes on keys, and the others that replicas get. Scripts only call these.
-pub(crate) fn writes() -> impl Iterator<Item = &'static CommandSpec> {
+pub fn writes() -> impl Iterator<Item = &'static CommandSpec> {
     const WITHOUT_KEYS: [&str; 5] = ["flushdb", "flushall", "swapdb", "publish", "function"];
     let all = kv::DATA_COMMANDS.all();
     let all = all.flat_map(|spec| spec.subcommands.iter().chain([spec]));
@@ -38,19 +37,19 @@ pub(crate) fn writes() -> impl Iterator<Item = &'static CommandSpec> {
         })
 }
 
-pub(crate) fn words(line: &str) -> Command {
+pub fn words(line: &str) -> Command {
     line.split(' ').map(Vec::from).collect()
 }
 
 /// Writes that take effect together.
 #[derive(Debug)]
-pub(crate) struct Unit {
-    pub(crate) database: &'static str,
+pub struct Unit {
+    pub database: &'static str,
     /// Several commands are a transaction.
-    pub(crate) commands: Vec<Command>,
+    pub commands: Vec<Command>,
 }
 
-pub(crate) struct Generator {
+pub struct Generator {
     state: u64,
     writes: Vec<&'static CommandSpec>,
     /// The group of most commands in this phase.
@@ -65,7 +64,7 @@ pub(crate) struct Generator {
 }
 
 impl Generator {
-    pub(crate) fn new(seed: u64) -> Generator {
+    pub fn new(seed: u64) -> Generator {
         Generator {
             state: seed,
             writes: writes().collect(),
@@ -78,14 +77,14 @@ impl Generator {
     }
 
     /// Returns a number below `end`, by SplitMix64.
-    pub(crate) fn below(&mut self, end: usize) -> usize {
+    pub fn below(&mut self, end: usize) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let bits = (self.state ^ self.state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((bits ^ bits >> 31) % end as u64) as usize
     }
 
-    pub(crate) fn unit(&mut self) -> Unit {
+    pub fn unit(&mut self) -> Unit {
         let count = *self.pick(&[1, 1, 1, 1, 1, 1, 1, 4]);
         let command = |_| match self.below(12) {
             0 => self.script(),
@@ -98,7 +97,7 @@ impl Generator {
     }
 
     /// Returns a request of one command.
-    pub(crate) fn write(&mut self, spec: &CommandSpec) -> Command {
+    pub fn write(&mut self, spec: &CommandSpec) -> Command {
         loop {
             let mut command = spec.full_name().split('|').map(Vec::from).collect();
             self.sequence(spec, &syntax::parse(spec.arguments), &mut command);
@@ -109,11 +108,11 @@ impl Generator {
     }
 
     /// Returns a DUMP, whose payload the caller gives to [`Generator::learn`].
-    pub(crate) fn dump(&mut self) -> Command {
+    pub fn dump(&mut self) -> Command {
         vec![b"DUMP".to_vec(), self.key(self.group).into()]
     }
 
-    pub(crate) fn learn(&mut self, payload: &[u8]) {
+    pub fn learn(&mut self, payload: &[u8]) {
         self.payloads.insert(0, payload.to_vec());
         self.payloads.truncate(8);
     }

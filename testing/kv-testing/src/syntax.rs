@@ -2,7 +2,7 @@
 
 /// A part of a command's syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub enum Part {
     /// A keyword, or the name of an argument.
     Word(&'static str),
     /// Exactly one of these sequences.
@@ -13,7 +13,7 @@ pub(crate) enum Part {
     Repeated(Vec<Vec<Part>>),
 }
 
-pub(crate) fn parse(syntax: &'static str) -> Vec<Part> {
+pub fn parse(syntax: &'static str) -> Vec<Part> {
     let mut rest = syntax;
     let (mut sequences, _) = alternatives(&mut rest);
     assert!(rest.is_empty() && sequences.len() == 1, "{syntax}");

@@ -9,10 +9,10 @@ use std::process::{Command, Stdio};
 
 use kv::Group;
 
-use super::execution::{Mode, execute_with};
-use super::fixture::Fixture;
-use super::plan::{Plan, group_of};
-use super::requests::Request;
+use crate::execution::{Mode, execute_with};
+use crate::fixture::Fixture;
+use crate::plan::{Plan, group_of};
+use crate::requests::Request;
 use crate::support::{commands_in, spec_of};
 
 /// Marks the process under Valgrind.
@@ -22,18 +22,18 @@ const COUNTED: &str = "QUORATE_TEST_IS_COUNTED";
 const STEPS: &str = "steps: ";
 
 /// The instructions that a request may take.
-pub(crate) struct Limits {
-    pub(crate) per_step: u64,
+pub struct Limits {
+    pub per_step: u64,
     /// Any request may take this many, for example to copy a node that it shares.
-    pub(crate) free: u64,
+    pub free: u64,
     /// No budget counts the compiling of EVAL's source, because a node may have done it before.
-    pub(crate) per_compiled_byte: u64,
+    pub per_compiled_byte: u64,
 }
 
 /// Returns the `count` requests of each command that cost the most for their steps.
 ///
 /// `cost` must call its argument, and return a measure of that call's work.
-pub(crate) fn worst(
+pub fn worst(
     plan: &Plan,
     limits: &Limits,
     count: usize,
@@ -63,7 +63,7 @@ pub(crate) fn worst(
 /// Returns a complaint for each request that takes too many instructions.
 ///
 /// With `arguments`, this program must call [`run_counted`] if [`is_counted`] returns true.
-pub(crate) fn check(requests: &[Request], limits: &Limits, arguments: &[&str]) -> Vec<String> {
+pub fn check(requests: &[Request], limits: &Limits, arguments: &[&str]) -> Vec<String> {
     let (steps, instructions) = count(requests, arguments);
     assert!(
         steps.len() == requests.len()
@@ -129,12 +129,12 @@ fn count(requests: &[Request], arguments: &[&str]) -> (Vec<u64>, Vec<u64>) {
     (steps, numbers(&counts, "\ntotals: "))
 }
 
-pub(crate) fn is_counted() -> bool {
+pub fn is_counted() -> bool {
     std::env::var_os(COUNTED).is_some()
 }
 
 /// Runs the requests of the standard input, each after `prepare`, and prints their steps.
-pub(crate) fn run_counted(plan: &Plan, prepare: fn(&mut Fixture, &Request)) {
+pub fn run_counted(plan: &Plan, prepare: fn(&mut Fixture, &Request)) {
     let mut input = Vec::new();
     let read = std::io::stdin().read_to_end(&mut input);
     read.expect("the requests");
@@ -154,7 +154,7 @@ pub(crate) fn run_counted(plan: &Plan, prepare: fn(&mut Fixture, &Request)) {
 /// Resets the data, and gives a third of the writes a feed and a replica.
 ///
 /// The length of a request chooses, so that it runs alike in every list of requests.
-pub(crate) fn prepare(fixture: &mut Fixture, request: &Request) {
+pub fn prepare(fixture: &mut Fixture, request: &Request) {
     fixture.reset_for(request);
     if spec_of(&request.args()).is_write() && request.bytes().is_multiple_of(3) {
         fixture.add_feed();

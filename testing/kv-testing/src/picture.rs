@@ -1,12 +1,10 @@
 //! Reads a server's data with plain commands, in a form that is equal for all implementations.
-//!
-//! The differential test of crate `quorate` uses this file too.
 
 use std::collections::BTreeMap;
 
 use resp::Value;
 
-use super::generator::DATABASES;
+use crate::generator::DATABASES;
 
 /// The fields of XINFO STREAM FULL that a replica must have.
 const STREAM_FIELDS: [&str; 10] = [
@@ -26,18 +24,18 @@ const STREAM_FIELDS: [&str; 10] = [
 const SHOWN_BYTES_MAX: usize = 200;
 
 /// The text of every key and of the function libraries.
-pub(crate) type Picture = BTreeMap<String, String>;
+pub type Picture = BTreeMap<String, String>;
 
 /// The details that a picture includes. Not every replica can keep them.
 #[derive(Clone, Copy)]
-pub(crate) struct Details {
-    pub(crate) has_field_times: bool,
-    pub(crate) has_delivery_times: bool,
-    pub(crate) has_entries_read: bool,
+pub struct Details {
+    pub has_field_times: bool,
+    pub has_delivery_times: bool,
+    pub has_entries_read: bool,
 }
 
 /// Takes a picture. `ask` executes a command in a database, and returns its reply in RESP2.
-pub(crate) fn picture(details: Details, mut ask: impl FnMut(&str, &[&[u8]]) -> Value) -> Picture {
+pub fn picture(details: Details, mut ask: impl FnMut(&str, &[&[u8]]) -> Value) -> Picture {
     let mut picture = Picture::new();
     for database in DATABASES {
         let mut ask = |words: &[&[u8]]| ask(database, words);
@@ -56,7 +54,7 @@ pub(crate) fn picture(details: Details, mut ask: impl FnMut(&str, &[&[u8]]) -> V
 }
 
 /// Returns a line for each key in which a replica differs from its source.
-pub(crate) fn differences(source: &Picture, replica: &Picture) -> Vec<String> {
+pub fn differences(source: &Picture, replica: &Picture) -> Vec<String> {
     let only_there = replica.keys().filter(|key| !source.contains_key(*key));
     let keys = source.keys().chain(only_there);
     keys.map(|key| {

@@ -3,31 +3,31 @@
 use kv::{Group, Store, WaitNote};
 use resp::{Encoder, Protocol};
 
-use super::plan::Plan;
-use super::requests::Request;
-use super::values::{Value, values_of};
-use super::world::{self, World, keys_of};
+use crate::plan::Plan;
+use crate::requests::Request;
 use crate::support::{Replica, spec_of};
+use crate::values::{Value, values_of};
+use crate::world::{self, World, keys_of};
 
 /// The database with the templates of the odd values.
 const TEMPLATES: u8 = 8;
 
 /// The log's time is in the year 2096, so that a real server lets nothing expire.
-pub(crate) const TIME_MS: u64 = 4_000_000_000_000;
+pub const TIME_MS: u64 = 4_000_000_000_000;
 
 /// A huge offset must not make a string that takes long to compare.
-pub(crate) const BYTES_MAX: &str = "4mb";
+pub const BYTES_MAX: &str = "4mb";
 
 /// Restoring more keys one by one takes longer than restoring all.
 const NAMED_KEYS_MAX: usize = 8;
 
 /// A [`World`] with odd values too. Each value shares its memory with its template.
-pub(crate) struct Fixture {
-    pub(crate) world: World,
-    pub(crate) values: Vec<Value>,
+pub struct Fixture {
+    pub world: World,
+    pub values: Vec<Value>,
     group: Group,
     /// The keys that the current request may change. `None` stands for all.
-    pub(crate) named_keys: Option<Vec<Vec<u8>>>,
+    pub named_keys: Option<Vec<Vec<u8>>>,
     /// The hash of the state, and the sizes of databases 0 and 1, before that request.
     clean: (u64, [usize; 2]),
     has_feed: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     /// Returns an empty store. [`Fixture::reset`] fills it.
-    pub(crate) fn new(group: Group, plan: &Plan) -> Fixture {
+    pub fn new(group: Group, plan: &Plan) -> Fixture {
         let mut replica = Replica::new();
         replica.time_ms = TIME_MS;
         if let Some(table) = plan.table {
@@ -55,7 +55,7 @@ impl Fixture {
     }
 
     /// Restores all values and settings.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         if self.store().key_count(TEMPLATES) == 0 {
             self.create_templates();
         }
@@ -70,7 +70,7 @@ impl Fixture {
     }
 
     /// Restores what the last request has changed, and notes the keys of the next one.
-    pub(crate) fn reset_for(&mut self, next: &Request) {
+    pub fn reset_for(&mut self, next: &Request) {
         // A waiting client would take elements from a later request.
         for (wait, _) in Vec::from_iter(self.store().waits_of(0)) {
             self.world.replica.begin_entry();
@@ -98,16 +98,16 @@ impl Fixture {
     }
 
     /// Adds a feed of all changes, with their values, until the next [`Fixture::reset_for`].
-    pub(crate) fn add_feed(&mut self) {
+    pub fn add_feed(&mut self) {
         self.world.run("QUORATE FEED CREATE feed VALUES 1mb");
         self.has_feed = true;
     }
 
-    pub(crate) fn set(&mut self, setting: &str, value: impl std::fmt::Display) {
+    pub fn set(&mut self, setting: &str, value: impl std::fmt::Display) {
         self.world.run(&format!("QUORATE SET {setting} {value}"));
     }
 
-    pub(crate) fn store(&mut self) -> &mut Store {
+    pub fn store(&mut self) -> &mut Store {
         &mut self.world.replica.store
     }
 

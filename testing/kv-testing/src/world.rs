@@ -11,22 +11,22 @@ use kv::Group;
 
 use crate::support::Replica;
 
-pub(crate) const TEMPLATES: u8 = 9;
+pub const TEMPLATES: u8 = 9;
 
 /// The number of elements in a value with large elements.
-pub(crate) const LARGE_COUNT: usize = 6;
+pub const LARGE_COUNT: usize = 6;
 
 /// A library with the functions `f` and `r`.
-pub(crate) const LIBRARY: &str = "#!lua name=lib\n\
+pub const LIBRARY: &str = "#!lua name=lib\n\
     redis.register_function('f', function(keys, args) return #args end)\n\
     redis.register_function{function_name = 'r', callback = function(keys) return keys end,\n\
     flags = {'no-writes'}}";
 
 /// A stored script, and its digest.
-pub(crate) const SCRIPT: (&str, &str) = ("return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
+pub const SCRIPT: (&str, &str) = ("return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
 
 /// Returns the keys that the commands of a group work on.
-pub(crate) fn keys_of(group: Group) -> &'static [&'static str] {
+pub fn keys_of(group: Group) -> &'static [&'static str] {
     match group {
         Group::String => &["text", "text-sparse", "text-digits", "text-short", "k1"],
         Group::Bitmap => &["text", "text-sparse", "text-short"],
@@ -56,29 +56,29 @@ pub(crate) fn keys_of(group: Group) -> &'static [&'static str] {
 }
 
 /// Returns a text of `size * 32` bytes that ends with `number`.
-pub(crate) fn large(size: usize, number: usize) -> String {
+pub fn large(size: usize, number: usize) -> String {
     format!("{}{number}", "a".repeat(size * 32))
 }
 
 /// A replica with the data for one group of commands.
-pub(crate) struct World {
-    pub(crate) replica: Replica,
+pub struct World {
+    pub replica: Replica,
     group: Group,
-    pub(crate) size: usize,
+    pub size: usize,
     /// The hash of the state after the last [`World::reset`].
     clean_hash: Option<u64>,
 }
 
 impl World {
     /// Creates the templates. `size` is the number of elements in a long value.
-    pub(crate) fn new(group: Group, size: usize) -> World {
+    pub fn new(group: Group, size: usize) -> World {
         let mut world = World::in_replica(Replica::new(), group, size);
         world.create_templates();
         world
     }
 
     /// Returns a world whose first [`World::reset`] creates the templates.
-    pub(crate) fn in_replica(replica: Replica, group: Group, size: usize) -> World {
+    pub fn in_replica(replica: Replica, group: Group, size: usize) -> World {
         World {
             replica,
             group,
@@ -88,7 +88,7 @@ impl World {
     }
 
     /// Returns the same as [`World::new`], but from a snapshot. That is much quicker.
-    pub(crate) fn loaded(group: Group, size: usize) -> World {
+    pub fn loaded(group: Group, size: usize) -> World {
         thread_local! {
             static CREATED: RefCell<BTreeMap<(Group, usize), World>> = RefCell::default();
         }
@@ -99,7 +99,7 @@ impl World {
     }
 
     /// Returns a world that starts from a snapshot of this one.
-    pub(crate) fn reloaded(&self) -> World {
+    pub fn reloaded(&self) -> World {
         World {
             replica: self.replica.reloaded(),
             ..*self
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Gives database 0 copies of the templates, unless nothing has changed since the last call.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         if self.clean_hash != Some(self.replica.store.rolling_hash()) {
             self.fill();
             self.clean_hash = Some(self.replica.store.rolling_hash());
@@ -115,7 +115,7 @@ impl World {
     }
 
     /// Deletes the templates, so that their copies share nothing.
-    pub(crate) fn drop_templates(&mut self) {
+    pub fn drop_templates(&mut self) {
         self.replica.database = TEMPLATES;
         self.run("FLUSHDB");
         self.replica.database = 0;
@@ -123,7 +123,7 @@ impl World {
     }
 
     /// Returns the steps of a request. Some would take minutes otherwise.
-    pub(crate) fn steps_max(&self) -> usize {
+    pub fn steps_max(&self) -> usize {
         40_000 + self.size * 40
     }
 
@@ -329,7 +329,7 @@ impl World {
         }
     }
 
-    pub(crate) fn run(&mut self, line: &str) {
+    pub fn run(&mut self, line: &str) {
         self.run_words(line.split(' ').map(String::from).collect());
     }
 
@@ -338,7 +338,7 @@ impl World {
         self.run_args(&args);
     }
 
-    pub(crate) fn run_args(&mut self, args: &[&[u8]]) {
+    pub fn run_args(&mut self, args: &[&[u8]]) {
         let reply = self.replica.run_args(args);
         let name = args[0].escape_ascii();
         assert!(!reply.starts_with('-'), "{name}: {reply}");
