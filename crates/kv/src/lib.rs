@@ -20,6 +20,7 @@
 //! | `data` | databases, the keyspace, [`tree`]s, and `values` | a data type |
 //! | `syntax` | numbers, patterns and other arguments; shared error replies | |
 //! | `work` | the meter, and loops that pause | |
+//! | `spill` | compressed blocks of data outside of memory, with their cache and files | |
 //!
 //! # Determinism
 //! Replicas that apply the same entries must produce identical states and replies. A write

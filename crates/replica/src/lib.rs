@@ -19,9 +19,16 @@
 //! | `replica/turn` | passes batches and reads to the group, and committed entries back |
 //! | `replica/stage` | pauses and resumes a long command |
 //! | `replica/early_reads` | finds the reads that may pass a paused command |
+//! | `replica/leased_reads` | finds the reads that this node's lease may answer |
+//! | `replica/upkeep` | shares a turn's spare time among eviction, spilling and compaction |
+//! | `replica/pressure` | samples the node's memory, and takes the steps against a shortage |
+//! | `replica/regions` | takes the steps of QUORATE REGION |
 //! | `replica/attached` | passes copies and changes to Redis replicas |
 //! | `replica/{archiving,clients,defrag,shards,snapshots,sources,stop}` | the shell's other calls |
+//! | `replica/deprecated` | calls that only older shells make |
 //! | `output`, `apply_position` | the shell's work, and its view of the entry that is being applied |
+//! | `failover` | the operator's side of a failover: survey, seal and fork |
+//! | `reopening` | the order in which the operator then enrols the closed shards |
 //! | [`inspect`] | decodes batches for tools and checkers |
 //!
 //! # Exactly once
