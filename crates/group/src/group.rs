@@ -28,10 +28,11 @@ mod verdicts;
 mod view;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use buggify::Point;
 use bytes::Bytes;
-use kv::CommandTable;
+use kv::{CommandTable, Spill};
 use raft::{
     Entry, EntryKind, Envelope, LogIndex, Message, NodeId, Raft, ReadEntries, ReadRequestId,
     ReadToken, Recovered, SendSnapshot, WriteId,
@@ -174,8 +175,28 @@ impl Group {
     pub fn new(
         config: Config,
         commands: &'static CommandTable,
+        recovered: Recovered,
+        snapshot: Option<LoadedSnapshot>,
+        now: Now,
+    ) -> Result<Self, StartError> {
+        Group::with_spill(
+            config,
+            commands,
+            recovered,
+            snapshot,
+            Spill::in_memory(),
+            now,
+        )
+    }
+
+    /// Like [`Group::new`], but an empty state gets `spill`. A snapshot keeps the spill of its loader.
+    #[doc(hidden)]
+    pub fn with_spill(
+        config: Config,
+        commands: &'static CommandTable,
         mut recovered: Recovered,
         snapshot: Option<LoadedSnapshot>,
+        spill: Arc<Spill>,
         now: Now,
     ) -> Result<Self, StartError> {
         if config.tick_ms == 0 || config.tick_ms > config.heartbeat_ms {
@@ -191,16 +212,13 @@ impl Group {
             Some(snapshot) => {
                 let level = snapshot.machine.feature_level();
                 config.feature_levels.check(level)?;
-                (
-                    snapshot.machine.with_commands(commands),
-                    Some((snapshot.meta, snapshot.bytes)),
-                )
+                (snapshot.machine, Some((snapshot.meta, snapshot.bytes)))
             }
-            None => (Machine::new(commands), None),
+            None => (Machine::new(kv::Store::with_spill(spill)), None),
         };
         let mut group = Group {
             now,
-            machine,
+            machine: machine.with_commands(commands),
             keys: Keys::Present,
             consensus: Consensus::of(&raft),
             changes: Changes::new(raft.status().conf_index),

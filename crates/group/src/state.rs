@@ -59,9 +59,9 @@ pub enum Admission {
 }
 
 impl Machine {
-    pub(crate) fn new(commands: &'static CommandTable) -> Self {
+    pub(crate) fn new(store: Store) -> Self {
         Machine {
-            store: Store::new().with_commands(commands),
+            store,
             gateways: BTreeMap::new(),
             bootstrap: None,
             roster: Roster::default(),
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn a_batch_is_admitted_by_its_number_and_what_was_applied_before() {
         for (last, batch, expected) in ADMISSIONS {
-            let mut machine = Machine::new(&kv::DATA_COMMANDS);
+            let mut machine = Machine::new(Store::new());
             if let Some((incarnation, sequence)) = last {
                 let last = LastBatch {
                     incarnation,
@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn copies_in_any_order_are_applied_once_and_in_order() {
         for order in 0..4_u64.pow(6) {
-            let mut machine = Machine::new(&kv::DATA_COMMANDS);
+            let mut machine = Machine::new(Store::new());
             let mut applied = Vec::new();
             let copies = (0..6).map(|place| order / 4_u64.pow(place) % 4 + 1);
             for sequence in copies.chain(1..=4) {

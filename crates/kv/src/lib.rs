@@ -105,8 +105,8 @@ pub use runtime::{ChangePart, Flush, LargeChange};
 pub use runtime::{error_text, routing, users};
 #[doc(hidden)]
 pub use spill::{
-    FILE_BYTES as SPILL_FILE_BYTES, Fetch, FileRange, Lent, Spill, SpillDisk, SpillFigures,
-    SpillHealth, SpillState,
+    FILE_BYTES as SPILL_FILE_BYTES, Fetch, FileRange, Spill, SpillDisk, SpillFigures, SpillHealth,
+    SpillState,
 };
 pub use store::{
     Allocations, BLOCK_BYTES_TARGET, Blocks, CoverNote, DecodedBlock, FeedFigures, Frozen,

@@ -44,6 +44,7 @@ mod serve;
 mod serve_arguments;
 mod shard_check;
 mod sharding;
+mod spill;
 mod status;
 mod target;
 mod url;
@@ -155,9 +156,6 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return refuse(&error),
     };
-    // A tool may load the snapshot of a cluster whose data exceeds the memory. A node has a directory of its own.
-    let spill = server::SpillDirectory::temporary();
-    let _lent = spill.lend();
     let outcome = match arguments.command {
         Command::Serve(arguments) => {
             server::set_allocator(allocator::prepare_for_serving());
@@ -192,6 +190,7 @@ fn main() -> ExitCode {
         Command::Wal(command) => wal_tools::run(&command),
         Command::Generate(command) => generate::run(&command, program(false)),
     };
+    spill::remove();
     match outcome {
         Ok(code) => code,
         Err(failure) => failure.report(),

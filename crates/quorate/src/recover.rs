@@ -218,7 +218,8 @@ fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<SurvivingData>, Failu
         .map(|it| &it.data_dir);
     let mut all: Vec<SurvivingData> = Vec::new();
     for path in arguments.data_dir.iter().chain(configured_path) {
-        let survivor = SurvivingData::of(path, name).map_err(Failure::usage)?;
+        let survivor = SurvivingData::with_spill(path, name, crate::spill::temporary())
+            .map_err(Failure::usage)?;
         if let Some(first) = all.first()
             && first.cluster() != survivor.cluster()
         {

@@ -16,6 +16,7 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `replica/startup` | starts a replica from its recovered data and its settings |
 //! | `replica/turn` | passes batches and reads to the group, and committed entries back |
 //! | `replica/stage` | pauses and resumes a long command |
 //! | `replica/early_reads` | finds the reads that may pass a paused command |
@@ -81,7 +82,7 @@ pub use kv::{
     compression, following, is_panic_caught,
 };
 #[doc(hidden)]
-pub use kv::{FileRange, Lent, SPILL_FILE_BYTES, Spill, SpillDisk, SpillHealth, SpillState};
+pub use kv::{FileRange, SPILL_FILE_BYTES, Spill, SpillDisk, SpillHealth, SpillState};
 
 pub use apply_position::ApplyPosition;
 pub use output::Output;
@@ -100,6 +101,7 @@ pub mod internal {
         Failover, FailoverError, Region, fail_over, parse_report, rehearse_failover,
     };
     pub use crate::reopening::{Enrolment, ShardReport};
+    pub use crate::replica::startup::Startup;
 }
 
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.

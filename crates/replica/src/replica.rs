@@ -13,6 +13,7 @@ mod shards;
 mod snapshots;
 mod sources;
 mod stage;
+pub(crate) mod startup;
 mod stop;
 mod turn;
 mod upkeep;
@@ -21,12 +22,10 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 use gateway::internal::{AllMetrics, Rejoin};
-use gateway::{COMMANDS, ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
+use gateway::{ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
 use group::internal::Received;
-use group::{
-    Config, Disconnect, Group, LoadedSnapshot, Now, PeerInfo, PeerMessage, Placement, StartError,
-};
-use raft::{Entry, NodeId, Raft, ReadRequestId, Recovered, WriteId};
+use group::{Config, Disconnect, Group, Now, PeerInfo, PeerMessage, Placement};
+use raft::{Entry, NodeId, Raft, ReadRequestId, WriteId};
 
 use crate::apply_position::ApplyPosition;
 
@@ -67,38 +66,6 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Starts a replica from the newest intact snapshot, if any, and the log after it.
-    ///
-    /// Fails if the configuration is inconsistent or the log does not continue the snapshot.
-    pub fn new(
-        config: Config,
-        recovered: Recovered,
-        snapshot: Option<LoadedSnapshot>,
-        now: Now,
-    ) -> Result<Self, StartError> {
-        let mut group = Group::new(config, &COMMANDS, recovered, snapshot, now)?;
-        let gateway = Gateway::new(&group, now);
-        group.check_own_numbers(gateway.next_sequence());
-        Ok(Replica {
-            gateway,
-            group,
-            unapplied: VecDeque::new(),
-            stage: Stage::Ready,
-            lookahead: None,
-            has_ticked: false,
-            upkeep: Upkeep::default(),
-            apply_position: ApplyPosition::default(),
-            clients_checked_us: now.mono_us,
-            rejoin: None,
-        })
-    }
-
-    /// Sets `feature-level-hold`.
-    #[doc(hidden)]
-    pub fn hold_feature_level(&mut self, holds: bool) {
-        self.gateway.hold_feature_level(holds);
-    }
-
     /// Advances timers. Call it every [`Config::tick_ms`].
     pub fn tick(&mut self, now: Now) {
         self.set_now(now);

@@ -24,7 +24,8 @@
 
 use std::path::PathBuf;
 
-use crate::{DamageKind, Directory, Found, Load, SnapshotError, Watch, load};
+use crate::load::load_with;
+use crate::{DamageKind, Directory, Found, Load, Meta, SnapshotError, Unloadable, Watch};
 
 /// An entry of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,12 +89,24 @@ impl Directory {
         watch: &mut Watch<'_>,
         is_wanted: impl Fn(Position) -> bool,
     ) -> Result<Choice<L::State>, SnapshotError> {
+        self.choose_with(L::begin, scope, watch, is_wanted)
+    }
+
+    /// Like [`Directory::choose_among`], but `begin` creates the loader of each file.
+    #[doc(hidden)]
+    pub fn choose_with<L: Load>(
+        &self,
+        begin: impl Fn(&Meta) -> Result<L, Unloadable>,
+        scope: (u64, u64),
+        watch: &mut Watch<'_>,
+        is_wanted: impl Fn(Position) -> bool,
+    ) -> Result<Choice<L::State>, SnapshotError> {
         let mut choice = Choice::default();
         for (index, term, path) in self.list()? {
             if !is_wanted(Position { term, index }) {
                 continue;
             }
-            let loaded = load::<L>(self.vfs().as_ref(), &path, scope, watch);
+            let loaded = load_with(&begin, self.vfs().as_ref(), &path, scope, watch);
             let loaded = loaded.and_then(|(state, report)| {
                 match (report.meta.index, report.meta.term) == (index, term) {
                     true => Ok((state, report)),

@@ -35,6 +35,16 @@ pub struct Unloadable {
 pub fn load<L: Load>(
     vfs: &dyn Vfs,
     path: &Path,
+    scope: (u64, u64),
+    watch: &mut Watch<'_>,
+) -> Result<(L::State, Report), SnapshotError> {
+    load_with(L::begin, vfs, path, scope, watch)
+}
+
+pub(crate) fn load_with<L: Load>(
+    begin: impl FnOnce(&Meta) -> Result<L, Unloadable>,
+    vfs: &dyn Vfs,
+    path: &Path,
     (cluster, group): (u64, u64),
     watch: &mut Watch<'_>,
 ) -> Result<(L::State, Report), SnapshotError> {
@@ -48,19 +58,30 @@ pub fn load<L: Load>(
             found_group: meta.group,
         });
     }
-    reader.load::<L>(meta, watch)
+    reader.load_with(begin, meta, watch)
 }
 
 impl Reader {
     /// Like [`load`], for a reader that stands before its first block.
     pub fn load<L: Load>(
+        self,
+        meta: Meta,
+        watch: &mut Watch<'_>,
+    ) -> Result<(L::State, Report), SnapshotError> {
+        self.load_with(L::begin, meta, watch)
+    }
+
+    /// Like [`Reader::load`], for a loader that needs more arguments than [`Load::begin`] has.
+    #[doc(hidden)]
+    pub fn load_with<L: Load>(
         mut self,
+        begin: impl FnOnce(&Meta) -> Result<L, Unloadable>,
         meta: Meta,
         watch: &mut Watch<'_>,
     ) -> Result<(L::State, Report), SnapshotError> {
         let path = self.path().to_owned();
         let of_state = |unloadable: Unloadable| SnapshotError::unloadable(&path, unloadable);
-        let mut loader = L::begin(&meta).map_err(of_state)?;
+        let mut loader = begin(&meta).map_err(of_state)?;
         while let Some(block) = self.next_block()? {
             loader.block(block).map_err(of_state)?;
             if !watch(self.offset(), self.file_bytes()) {

@@ -8,9 +8,11 @@ use vfs::{File, Vfs};
 
 use crate::error::failed;
 use crate::format::{RECEIVING_SUFFIX, receiving_name};
+use crate::load::load_with;
 use crate::writer::publish;
 use crate::{
-    DamageKind, Directory, FileId, Found, Load, Reader, Report, SnapshotError, Watch, load, verify,
+    DamageKind, Directory, FileId, Found, Load, Meta, Reader, Report, SnapshotError, Unloadable,
+    Watch, verify,
 };
 
 /// Bytes received between syncs. This is more than the writer uses, because no commit waits for the
@@ -216,8 +218,18 @@ impl Received {
     /// A file that fails to load is deleted, so that the next transfer starts over. It stays if
     /// `watch` cancels.
     pub fn load<L: Load>(self, watch: &mut Watch<'_>) -> Result<(L::State, Found), ReceiveError> {
+        self.load_with(L::begin, watch)
+    }
+
+    /// Like [`Received::load`], but `begin` creates the loader.
+    #[doc(hidden)]
+    pub fn load_with<L: Load>(
+        self,
+        begin: impl FnOnce(&Meta) -> Result<L, Unloadable>,
+        watch: &mut Watch<'_>,
+    ) -> Result<(L::State, Found), ReceiveError> {
         let scope = (self.id.cluster, self.id.group);
-        let loaded = load::<L>(self.vfs().as_ref(), &self.path, scope, watch);
+        let loaded = load_with(begin, self.vfs().as_ref(), &self.path, scope, watch);
         let loaded = loaded.and_then(|(state, report)| match report.id() == self.id {
             true => Ok((state, report)),
             false => Err(SnapshotError::damaged(&self.path, 0, DamageKind::Other)),

@@ -36,7 +36,10 @@ pub struct Fixture {
 impl Fixture {
     /// Returns an empty store. [`Fixture::reset`] fills it.
     pub fn new(group: Group, plan: &Plan) -> Fixture {
-        let mut replica = Replica::new();
+        Fixture::in_replica(Replica::new(), group, plan)
+    }
+
+    pub fn in_replica(mut replica: Replica, group: Group, plan: &Plan) -> Fixture {
         replica.time_ms = TIME_MS;
         if let Some(table) = plan.table {
             replica.store = replica.store.with_commands(table);

@@ -1,7 +1,11 @@
 //! A test replica without a log. It applies each command as a separate entry.
 
+use std::sync::Arc;
+
 use kv::row::{command, flag};
-use kv::{CommandSpec, Effects, Handler, KeyEvent, ReadEnv, ReadOutcome, Store, WriteOutcome};
+use kv::{
+    CommandSpec, Effects, Handler, KeyEvent, ReadEnv, ReadOutcome, Spill, Store, WriteOutcome,
+};
 use resp::{Encoder, Protocol};
 
 /// The data commands, and the session commands that the scripts of these tests call.
@@ -83,7 +87,15 @@ impl Replica {
     }
 
     pub fn with_secret(secret: [u8; 16]) -> Self {
-        let mut store = Store::new().with_commands(&TABLE);
+        Self::of(Store::new(), secret)
+    }
+
+    pub fn with_spill(spill: Arc<Spill>) -> Self {
+        Self::of(Store::with_spill(spill), SECRET)
+    }
+
+    fn of(store: Store, secret: [u8; 16]) -> Self {
+        let mut store = store.with_commands(&TABLE);
         store.bootstrap(secret);
         Replica {
             store,
@@ -102,8 +114,13 @@ impl Replica {
 
     /// Returns a replica that starts from a snapshot of this one, which must have the default secret.
     pub fn reloaded(&self) -> Self {
+        self.reloaded_with(Spill::in_memory())
+    }
+
+    pub fn reloaded_with(&self, spill: Arc<Spill>) -> Self {
         let frozen = self.store.freeze();
-        let mut loader = kv::SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms());
+        let mut loader =
+            kv::SnapshotLoader::with_spill(SECRET, frozen.applied(), frozen.time_ms(), spill);
         for block in frozen.blocks() {
             loader.block(&block).expect("our own block");
         }

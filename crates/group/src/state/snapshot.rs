@@ -1,8 +1,10 @@
 //! Snapshots of the replicated state, for writing and loading.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kv::export::{CutError, LentValues};
-use kv::{DecodedBlock, Frozen, LoadError};
+use kv::{DecodedBlock, Frozen, LoadError, Spill};
 use raft::SnapshotMeta;
 use snapshot::Unloadable;
 
@@ -37,16 +39,7 @@ impl snapshot::Load for SnapshotLoader {
     type State = LoadedSnapshot;
 
     fn begin(meta: &snapshot::Meta) -> Result<Self, Unloadable> {
-        let loader = SnapshotLoader::new(&meta.head)?;
-        let last = loader.meta().last;
-        if (last.index.0, last.term.0) == (meta.index, meta.term) {
-            return Ok(loader);
-        }
-        let reason = format!(
-            "its head names entry {} of term {}, but its header names entry {} of term {}",
-            last.index, last.term, meta.index, meta.term
-        );
-        Err(SnapshotError::new(reason).into())
+        SnapshotLoader::begin_with(meta, &Spill::in_memory())
     }
 
     fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {
@@ -181,8 +174,29 @@ impl LoadedSnapshot {
 }
 
 impl SnapshotLoader {
-    /// Starts loading. Fails if the head is malformed or too new.
+    /// Starts loading into memory. Fails if the head is malformed or too new.
     pub fn new(head: &[u8]) -> Result<Self, SnapshotError> {
+        SnapshotLoader::with_spill(head, Spill::in_memory())
+    }
+
+    /// Like [`snapshot::Load::begin`], for a state that can move data to `spill`.
+    #[doc(hidden)]
+    pub fn begin_with(meta: &snapshot::Meta, spill: &Arc<Spill>) -> Result<Self, Unloadable> {
+        let loader = SnapshotLoader::with_spill(&meta.head, Arc::clone(spill))?;
+        let last = loader.meta().last;
+        if (last.index.0, last.term.0) == (meta.index, meta.term) {
+            return Ok(loader);
+        }
+        let reason = format!(
+            "its head names entry {} of term {}, but its header names entry {} of term {}",
+            last.index, last.term, meta.index, meta.term
+        );
+        Err(SnapshotError::new(reason).into())
+    }
+
+    /// Like [`SnapshotLoader::new`], for a state that can move data to `spill`.
+    #[doc(hidden)]
+    pub fn with_spill(head: &[u8], spill: Arc<Spill>) -> Result<Self, SnapshotError> {
         let bytes = head.len() as u64;
         let head = Head::decode(head)?;
         if head.meta.conf.is_empty() {
@@ -190,10 +204,11 @@ impl SnapshotLoader {
                 "the snapshot names no members".to_owned(),
             ));
         }
-        let keys = kv::SnapshotLoader::new(
+        let keys = kv::SnapshotLoader::with_spill(
             head.bootstrap.secret,
             head.meta.last.index.0,
             head.meta.time_ms,
+            spill,
         );
         Ok(SnapshotLoader { head, keys, bytes })
     }

@@ -16,7 +16,7 @@ mod disk;
 mod fetch;
 mod pages;
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -41,7 +41,6 @@ pub(crate) const READ_BYTES_PER_STEP: usize = 4;
 const WRITE_BYTES_MAX: usize = 4 << 20;
 
 thread_local! {
-    static LENT: RefCell<Option<Arc<Spill>>> = const { RefCell::new(None) };
     static UNCHARGED_STEPS: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -90,14 +89,14 @@ pub struct SpillFigures {
     pub written_bytes: u64,
 }
 
-/// Ends a [`Spill::lend`] when it is dropped.
-#[derive(Debug)]
-#[must_use]
-pub struct Lent(Option<Arc<Spill>>);
-
 impl Spill {
     pub fn new(disk: Arc<dyn SpillDisk>) -> Arc<Spill> {
         Spill::with_ends(Some(disk), END_BYTES)
+    }
+
+    /// Returns a spill without a disk, whose bales stay in memory.
+    pub fn in_memory() -> Arc<Spill> {
+        Spill::with_ends(None, END_BYTES)
     }
 
     /// Returns a spill for tests with little data. At 0, it bales all that it can, and caches nothing.
@@ -120,17 +119,6 @@ impl Spill {
             wait_count: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
         })
-    }
-
-    /// Gives this spill to the stores that this thread creates or loads. The released constructors cannot take it.
-    pub fn lend(self: &Arc<Self>) -> Lent {
-        Lent(LENT.replace(Some(Arc::clone(self))))
-    }
-
-    /// Returns the spill that is lent to this thread, or a new one without a disk.
-    pub fn current() -> Arc<Spill> {
-        let lent = LENT.with_borrow(Option::clone);
-        lent.unwrap_or_else(|| Spill::with_ends(None, END_BYTES))
     }
 
     /// Does one read that [`SpillDisk::wake_reader`] has announced. Returns false if there was none.
@@ -268,12 +256,6 @@ impl Spill {
 
     fn disk(&self) -> &dyn SpillDisk {
         self.disk.as_deref().expect("a disk has taken the bale")
-    }
-}
-
-impl Drop for Lent {
-    fn drop(&mut self) {
-        LENT.set(self.0.take());
     }
 }
 

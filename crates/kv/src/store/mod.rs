@@ -99,9 +99,15 @@ pub struct Store {
 }
 
 impl Store {
-    /// Creates an empty data set, before the first entry.
+    /// Creates an empty data set, before the first entry. All its data stays in memory.
     pub fn new() -> Self {
-        Store::from_parts(empty_databases([0; 16]), [0; 16], (0, 0), Spill::current())
+        Store::with_spill(Spill::in_memory())
+    }
+
+    /// Creates an empty data set that can move data to `spill`.
+    #[doc(hidden)]
+    pub fn with_spill(spill: Arc<Spill>) -> Self {
+        Store::from_parts(empty_databases([0; 16]), [0; 16], (0, 0), spill)
     }
 
     fn from_parts(

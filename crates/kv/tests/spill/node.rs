@@ -186,8 +186,7 @@ impl Node {
     }
 
     pub(super) fn reload(&mut self) {
-        let _lent = self.spill.lend();
-        self.replica = self.replica.reloaded();
+        self.replica = self.replica.reloaded_with(Arc::clone(&self.spill));
     }
 
     pub(super) fn store(&self) -> &Store {
@@ -256,8 +255,7 @@ pub(super) fn idle_spill() -> Arc<Spill> {
 }
 
 fn replica_with(spill: &Arc<Spill>) -> Replica {
-    let _lent = spill.lend();
-    let mut replica = Replica::new();
+    let mut replica = Replica::with_spill(Arc::clone(spill));
     replica.expect(&[("QUORATE SET spill yes", "+OK|")]);
     replica
 }

@@ -7,6 +7,7 @@ use kv_testing::execution::{Mode, execute};
 use kv_testing::fixture::Fixture;
 use kv_testing::plan::Plan;
 use kv_testing::requests::Request;
+use kv_testing::support::Replica;
 
 use super::node::{Disk, idle_spill, outcome, request};
 use crate::support::spec_of;
@@ -32,8 +33,7 @@ fn check(plan: &Plan) {
     for (group, requests) in plan.requests() {
         let (disk, spill) = Disk::with_spill(0);
         let mut fixtures = [spill, idle_spill()].map(|spill| {
-            let _lent = spill.lend();
-            let mut fixture = Fixture::new(group, plan);
+            let mut fixture = Fixture::in_replica(Replica::with_spill(spill), group, plan);
             fixture.set("spill", "yes");
             fixture
         });

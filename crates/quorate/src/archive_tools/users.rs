@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use archive::{Object, Position, Timeline};
 use raft::LogIndex;
 use replica::inspect::{DecoderLoader, LogDecoder};
+use snapshot::Load;
 
 use crate::archived::{Archive, Unreadable};
 use crate::progress::Progress;
@@ -52,7 +53,7 @@ impl<'a> Users<'a> {
         let start = snapshot.name.last;
         let is_behind = |(_, reached): &(LogDecoder, Position)| reached.index() < start.index();
         if self.known_name(id).is_none() && self.decoder.as_ref().is_none_or(is_behind) {
-            let decoder = self.archive.load_as::<DecoderLoader>(snapshot)?;
+            let decoder = self.archive.load_with(DecoderLoader::begin, snapshot)?;
             self.decoder = Some((decoder, start));
         }
         let Some((decoder, reached)) = &mut self.decoder else {

@@ -14,8 +14,7 @@ use archive::{Object, Segment, SegmentError};
 use bucket::ErrorKind;
 use bytes::Bytes;
 use replica::LoadedSnapshot;
-use server::ParallelLoader;
-use snapshot::{Load, Meta, Reader, Report, SnapshotError};
+use snapshot::{Load, Meta, Reader, Report, SnapshotError, Unloadable};
 
 use super::Archive;
 use crate::progress::reading;
@@ -77,13 +76,17 @@ impl Archive {
 
     /// Loads a snapshot into memory, and shows the progress.
     pub(crate) fn load(&self, snapshot: &Object) -> Result<LoadedSnapshot, Unreadable> {
-        self.load_as::<ParallelLoader>(snapshot)
+        self.load_with(crate::spill::loader, snapshot)
     }
 
     /// Like [`Archive::load`], with a loader that may keep only a part.
-    pub(crate) fn load_as<L: Load>(&self, snapshot: &Object) -> Result<L::State, Unreadable> {
+    pub(crate) fn load_with<L: Load>(
+        &self,
+        begin: impl FnOnce(&Meta) -> Result<L, Unloadable>,
+        snapshot: &Object,
+    ) -> Result<L::State, Unreadable> {
         let (meta, reader) = self.open_snapshot(snapshot)?;
-        let (state, report) = reader.load::<L>(meta, &mut reading("loading"))?;
+        let (state, report) = reader.load_with(begin, meta, &mut reading("loading"))?;
         self.check_name(snapshot, &report).map(|()| state)
     }
 

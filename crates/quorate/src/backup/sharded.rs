@@ -169,7 +169,10 @@ fn store_one(
         !shared.has_failed.load(Relaxed)
     };
     let name_of = |_: &snapshot::Meta| Some(Part::file_name(share.number));
-    let mut tally = Tally::default();
+    let mut tally = Tally {
+        reader: KeyReader::with_spill(crate::spill::temporary()),
+        ..Tally::default()
+    };
     let look = &mut |block: &[u8]| tally.add(block, share.has_departed_keys);
     let (_, report) = upload::upload(connection, offer, bucket, name_of, look, watch)?;
     let part = Part::new(&share, &report, tally.key_count);

@@ -196,12 +196,8 @@ fn send(
     let pipe = std::io::pipe();
     let (output, input) =
         pipe.map_err(|error| Failure::running(format!("cannot create a pipe: {error}")))?;
-    let spill = kv::Spill::current();
     let (sent, exported) = thread::scope(|scope| {
-        let exporter = scope.spawn(|| {
-            let _lent = spill.lend();
-            export(keys, survey, input)
-        });
+        let exporter = scope.spawn(|| export(keys, survey, input));
         let sent = send_keys(output, survey, key_count, target, started);
         (sent, exporter.join().expect("a panic ends the process"))
     });

@@ -7,7 +7,6 @@ use std::path::Path;
 use archive::{Point, TimelineId};
 use kv::Frozen;
 use replica::{CheckCounts, LoadedSnapshot, inspect::DecoderLoader};
-use server::ParallelLoader;
 use snapshot::{Meta, Report, Writer};
 
 use super::{latest, lent};
@@ -111,7 +110,7 @@ impl State {
             false => Blocks::Unread(backup),
             true => {
                 let (found, reader) = backup.open()?;
-                let loaded = reader.load::<ParallelLoader>(found, &mut reading("loading"));
+                let loaded = reader.load_with(crate::spill::loader, found, &mut reading("loading"));
                 let (mut state, _) = loaded.map_err(Failure::running)?;
                 if lent::add_from_backup(set, &mut state)? {
                     // A node that is restored from the file alone differs, and must be refused.

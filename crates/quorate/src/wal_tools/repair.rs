@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use serde_json::json;
-use server::{GROUP, ParallelLoader};
+use server::GROUP;
 use snapshot::{Directory, Found, Position, ReceiveError, Receiver, SnapshotError, Source};
 use vfs::StdVfs;
 use wal::{DataDir, LockedToRead, NeededSnapshot, OpenError};
@@ -108,7 +108,7 @@ fn cover(
     }
     receiver
         .complete()?
-        .load::<ParallelLoader>(&mut |_, _| true)?;
+        .load_with(crate::spill::loader, &mut |_, _| true)?;
     Ok(Cover::Copied(found.meta.index))
 }
 
@@ -119,7 +119,7 @@ fn sufficient(node: &LockedToRead, needed: NeededSnapshot) -> Result<Option<Foun
     };
     let scope = (node.identity().cluster, GROUP.0);
     let is_wanted = |last: Position| needed.is_met_by(last.term, last.index);
-    let choice = directory.choose_among::<ParallelLoader>(scope, &mut |_, _| true, is_wanted)?;
+    let choice = directory.choose_with(crate::spill::loader, scope, &mut |_, _| true, is_wanted)?;
     Ok(choice.found)
 }
 

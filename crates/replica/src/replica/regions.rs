@@ -5,14 +5,6 @@ use gateway::internal::{RegionStep, Rejoin};
 use super::Replica;
 
 impl Replica {
-    /// Sets this node's region, or an empty name. `memberships` comes from [`crate::storage::memberships`].
-    /// Call it before any input, even without a region.
-    #[doc(hidden)]
-    pub fn recover_regions(&mut self, region: &str, memberships: &[wal::Record]) {
-        self.group.set_region(region);
-        self.group.recover_regions(memberships);
-    }
-
     /// Returns the member that this node must become, without its data. It must stop after this turn.
     #[doc(hidden)]
     #[inline]

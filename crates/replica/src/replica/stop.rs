@@ -9,7 +9,7 @@ use super::Replica;
 use super::stage::Stage;
 
 impl Replica {
-    /// Sets the times for which the node drains before it stops or is removed. Without this call, it does not drain.
+    /// Changes the times for which the node drains before it stops or is removed.
     #[doc(hidden)]
     pub fn set_drain_times(&mut self, times: DrainTimes) {
         self.gateway.set_drain_times(times);

@@ -9,11 +9,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, NodeId, SendSnapshot, SnapshotMeta};
+use replica::internal::{DrainTimes, Startup};
 use replica::{
-    ClientId, ClientInfo, Config, Disconnect, FeatureLevels, LoadedSnapshot, Now, Output, PeerInfo,
-    PeerMessage, Replica, Snapshot, SnapshotLoader, StartError, Witness, Write, storage,
+    ClientId, ClientInfo, Config, Disconnect, FeatureLevels, LoadedSnapshot, Now, Output,
+    OutputLimits, PeerInfo, PeerMessage, Placement, Replica, Snapshot, SnapshotLoader, Spill,
+    StartError, Witness, Write, storage,
 };
 use resp::{ReplyBuffer, Value};
+use shards::Protection;
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 use wal::{Options, Wal};
@@ -82,13 +85,44 @@ impl Stored {
     }
 
     pub fn load(&self) -> LoadedSnapshot {
-        let mut loader = SnapshotLoader::new(&self.head).expect("a head");
+        self.load_with(Spill::in_memory())
+    }
+
+    fn load_with(&self, spill: Arc<Spill>) -> LoadedSnapshot {
+        let mut loader = SnapshotLoader::with_spill(&self.head, spill).expect("a head");
         assert_eq!(*loader.meta(), self.meta);
         for block in &self.blocks {
             loader.block(block).expect("a block");
         }
         loader.finish().expect("a whole snapshot")
     }
+}
+
+/// Starts a replica as the server does.
+fn open(
+    config: Config,
+    log: Option<&wal::GroupLog>,
+    stored: Option<&Stored>,
+    now: Now,
+) -> Result<Replica, StartError> {
+    let spill = Spill::in_memory();
+    Replica::open(Startup {
+        output_limits: OutputLimits::new(config.output_bytes_max),
+        config,
+        now,
+        snapshot: stored.map(|it| it.load_with(Arc::clone(&spill))),
+        spill,
+        recovered: storage::recovered(log).expect("readable"),
+        memberships: &storage::memberships(log),
+        places: log.map_or(&[], |log| &log.places),
+        cluster_settings: Vec::new(),
+        parameters: &[],
+        placement: Placement::default(),
+        region: "",
+        drain_times: DrainTimes::default(),
+        holds_feature_level: false,
+        protection: Protection::None,
+    })
 }
 
 /// Decides the fate of a message: from, to, what.
@@ -289,7 +323,6 @@ impl World {
         };
         let (log, recovery) = dir.open_wal(options).expect("an intact log");
         node.incarnation = dir.incarnation();
-        let recovered = storage::recovered(recovery.groups.get(&GROUP)).expect("readable");
         node.log = Some((dir, log));
         let members = (1..=first)
             .chain([id])
@@ -315,16 +348,18 @@ impl World {
             )
         };
         change(&mut config);
-        let snapshot = node.stored.as_ref().map(Stored::load);
-        let mut replica = match Replica::new(config, recovered, snapshot, now) {
+        let mut replica = match open(
+            config,
+            recovery.groups.get(&GROUP),
+            node.stored.as_ref(),
+            now,
+        ) {
             Ok(replica) => replica,
             Err(error) => {
                 node.log = None;
                 return Err(error);
             }
         };
-        let places = recovery.groups.get(&GROUP).map(|log| log.places.clone());
-        replica.log_recovered(&places.unwrap_or_default());
         if let Some(receipt) = &node.receipt {
             replica.receipt_recovered(receipt);
         }

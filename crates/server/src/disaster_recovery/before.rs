@@ -81,8 +81,8 @@ impl SurvivingData {
         };
         let is_wanted = |last: Position| last.index < index && self.continues(last);
         let scope = (self.identity.cluster, GROUP.0);
-        let choice =
-            directory.choose_among::<SnapshotLoader>(scope, &mut |_, _| true, is_wanted)?;
+        let begin = |meta: &_| SnapshotLoader::begin_with(meta, &self.spill);
+        let choice = directory.choose_with(begin, scope, &mut |_, _| true, is_wanted)?;
         Ok(choice.found)
     }
 

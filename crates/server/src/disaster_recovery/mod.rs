@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft::{EntryId, EntryKind, HardState, LogIndex, NodeId, Term};
-use replica::{SnapshotLoader, storage};
+use replica::{SnapshotLoader, Spill, storage};
 use snapshot::{Choice, Directory, Found, LogMismatch, Position, Reader, SnapshotError, Writer};
 use thiserror::Error;
 use vfs::{StdVfs, Vfs};
@@ -109,6 +109,8 @@ pub struct SurvivingData {
     wal: ReadOnlyLog,
     log: GroupLog,
     snapshots: Option<Directory>,
+    /// Takes the data that exceeds the memory while a snapshot is checked.
+    spill: Arc<Spill>,
     /// The newest good snapshot.
     snapshot: Option<Found>,
     hard_state: HardState,
@@ -152,6 +154,16 @@ impl std::fmt::Debug for SurvivingData {
 impl SurvivingData {
     /// Locks and reads a data directory. Fails if it is empty, in use or damaged.
     pub fn of(path: &Path, cluster_name: &str) -> Result<SurvivingData, RecoverError> {
+        SurvivingData::with_spill(path, cluster_name, Spill::in_memory())
+    }
+
+    /// Like [`SurvivingData::of`], for data that may exceed the memory.
+    #[doc(hidden)]
+    pub fn with_spill(
+        path: &Path,
+        cluster_name: &str,
+        spill: Arc<Spill>,
+    ) -> Result<SurvivingData, RecoverError> {
         let vfs: Arc<dyn Vfs> = Arc::new(StdVfs::new());
         let empty = || RecoverError::Empty {
             path: path.to_path_buf(),
@@ -165,8 +177,9 @@ impl SurvivingData {
         };
         let snapshots = Directory::existing(Arc::clone(&vfs), &data_dir.snapshots_path())?;
         let scope = (identity.cluster, GROUP.0);
+        let begin = |meta: &_| SnapshotLoader::begin_with(meta, &spill);
         let choice = match &snapshots {
-            Some(directory) => directory.choose::<SnapshotLoader>(scope, &mut |_, _| true)?,
+            Some(directory) => directory.choose_with(begin, scope, &mut |_, _| true, |_| true)?,
             None => Choice::default(),
         };
         let (wal, recovery) = ReadOnlyLog::open_with(
@@ -198,6 +211,7 @@ impl SurvivingData {
             wal,
             log,
             snapshots,
+            spill,
             snapshot: choice.found,
             hard_state: recovered.hard_state,
             _data_dir: data_dir,

@@ -22,6 +22,7 @@ use bucket::Bucket;
 use mio::{Interest, Poll, Waker};
 use raft::{ClusterId, ConfState, EntryId, NodeId};
 use replica::founding::{LISTEN_US, must_listen};
+use replica::internal::Startup;
 use replica::{ClientPort, NodeInfo, OutputLimits, Replica};
 use snapshot::Directory;
 use tracing::{error, info, warn};
@@ -225,7 +226,6 @@ impl Server {
         let admin_addrs = addresses(&bound.admin)?;
 
         let (mut run, storage) = Run::open(config, options.vfs.take(), &bound, &figures)?;
-        let _lent = run.spill.lend();
         let restored = run.restore(config, storage, &bound)?;
         let crash_marker = run.has_real_files.then(|| {
             let replica = &restored.replica;
@@ -279,7 +279,6 @@ impl Server {
     /// # Errors
     /// If the node cannot continue. With [`OnFailure::Exit`], a disk that fails ends the process instead.
     pub fn run(mut self) -> Result<(), ServeError> {
-        let _lent = self.spill.lend();
         self.spill.serve(self.stopper.waker());
         let result = self.reactor.run();
         if let Err(ServeError::Rejoins(rejoin)) = &result {
@@ -355,7 +354,6 @@ impl Run {
             has_real_files,
             listens: false,
         };
-        let _lent = run.spill.lend();
         let opened = open_storage(config, &vfs, &mut run, bound, &figures.published);
         let mut storage = mark_if_final(&mut run.data_dir, opened)?;
         let identity = &run.identity;
@@ -400,15 +398,23 @@ impl Run {
         let hello = hello(config, self, &replica_config);
         let state = storage.snapshots.choice.state;
         let loaded = state.as_ref().map(|state| (state.meta.last, state.bytes));
-        let mut replica = Replica::new(replica_config, storage.recovered, state, clock.now())?;
-        replica.configure_cluster(config.cluster_settings());
-        replica.configure_node(output_limits(config), config.parameters.checked());
-        replica.set_placement(config.placement());
-        replica.recover_regions(config.region_name(), &storage.memberships);
-        replica.set_drain_times(config.drain_times());
-        replica.hold_feature_level(config.feature_level_hold);
-        replica.set_protection(config.protection());
-        replica.log_recovered(&storage.places);
+        let mut replica = Replica::open(Startup {
+            config: replica_config,
+            now: clock.now(),
+            spill: Arc::clone(self.spill.spill()),
+            snapshot: state,
+            recovered: storage.recovered,
+            memberships: &storage.memberships,
+            places: &storage.places,
+            cluster_settings: config.cluster_settings(),
+            output_limits: output_limits(config),
+            parameters: config.parameters.checked(),
+            placement: config.placement(),
+            region: config.region_name(),
+            drain_times: config.drain_times(),
+            holds_feature_level: config.feature_level_hold,
+            protection: config.protection(),
+        })?;
         let receipts = match self.has_real_files {
             true => Receipts::open(&config.data_dir, self.directory_id, &mut replica),
             false => Receipts::default(),
@@ -450,9 +456,16 @@ impl Restored {
         )
         .map_err(ServeError::system("start the disk thread"))?;
         let (settings, syncs) = (snapshot_settings(config, self.peers.scope), disk.syncs());
-        let snapshots =
-            Snapshots::start(settings, self.snapshots, self.loaded, syncs, waker.clone())
-                .map_err(ServeError::system("start the thread for snapshots"))?;
+        let spill = Arc::clone(self.replica.group().store().spill());
+        let snapshots = Snapshots::start(
+            settings,
+            self.snapshots,
+            spill,
+            self.loaded,
+            syncs,
+            waker.clone(),
+        )
+        .map_err(ServeError::system("start the thread for snapshots"))?;
         let io_threads = IoThreads::start(config.io_thread_count(), waker.clone())
             .map_err(ServeError::system("start the threads of io-threads"))?;
         let signals = options.has_signals.then(|| install_signals(&poll));

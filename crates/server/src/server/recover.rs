@@ -75,7 +75,8 @@ pub(super) fn open_storage(
         ..wal::Options::default()
     };
     let open_log = || run.data_dir.open_wal(options.clone());
-    let (mut snapshots, mut opened) = load_beside_log(directory, scope, published, open_log)?;
+    let (mut snapshots, mut opened) =
+        load_beside_log(directory, scope, run.spill.spill(), published, open_log)?;
     if opened.is_err() && snapshots.last().is_some() {
         info!("the log is damaged; reading it again to see if the snapshot holds all that is lost");
         opened = open_with_snapshot(run, &options, &snapshots);
@@ -168,6 +169,7 @@ fn lost_entries(error: &ServeError) -> Option<String> {
 fn load_beside_log(
     directory: Directory,
     scope: Scope,
+    spill: &Arc<replica::Spill>,
     published: &Published,
     open_log: impl FnOnce() -> OpenedLog + Send,
 ) -> Result<(snapshots::Start, OpenedLog), ServeError> {
@@ -187,7 +189,7 @@ fn load_beside_log(
             }
         });
         let log = log.map_err(ServeError::system("start the thread that reads the log"))?;
-        let snapshots = snapshots::load(directory, scope, &mut |done, total| {
+        let snapshots = snapshots::load(directory, scope, spill, &mut |done, total| {
             progress.loading_snapshot(done, total);
             !has_log_failed.load(Ordering::Relaxed)
         });

@@ -175,7 +175,8 @@ impl Repair<'_> {
             FetchStage::Receiving => progress.receiving_snapshot(node.0, done, total),
             FetchStage::Loading => progress.loading_snapshot(done, total),
         };
-        let (state, found) = fetch(&supplier, self.needed, self.directory, report)?;
+        let spill = self.run.spill.spill();
+        let (state, found) = fetch(&supplier, self.needed, self.directory, spill, report)?;
         info!(
             peer = node.0,
             index = found.meta.index,

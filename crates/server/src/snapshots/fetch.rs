@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use replica::LoadedSnapshot;
+use replica::{LoadedSnapshot, Spill};
 use snapshot::{Directory, Found, Receiver};
 use wal::NeededSnapshot;
 
@@ -51,6 +51,7 @@ pub(crate) fn fetch(
     supplier: &Supplier<'_>,
     needed: NeededSnapshot,
     directory: &Directory,
+    spill: &Arc<Spill>,
     mut on_progress: impl FnMut(FetchStage, u64, u64),
 ) -> Result<(LoadedSnapshot, Found), FetchError> {
     let (ours, stop) = (&supplier.hello, Stop::default());
@@ -94,7 +95,8 @@ pub(crate) fn fetch(
 
     // The whole file is here, so a broken connection no longer matters.
     let mut telling = ProgressReporter::new(&mut channel, &stop);
-    let loaded = received.load::<ParallelLoader>(&mut |done, total| {
+    let begin = |meta: &_| ParallelLoader::begin_with(meta, spill);
+    let loaded = received.load_with(begin, &mut |done, total| {
         telling.hear(done, total);
         on_progress(FetchStage::Loading, done, total);
         true

@@ -4,10 +4,11 @@
 //! blocks. The calling thread reads and checks the file, and adds the decoded keys in order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-use replica::{DecodedBlock, LoadedSnapshot, SnapshotError, SnapshotLoader};
+use replica::{DecodedBlock, LoadedSnapshot, SnapshotError, SnapshotLoader, Spill};
 use snapshot::{Load, Meta, Unloadable};
 
 /// More workers would only wait for the calling thread.
@@ -51,6 +52,20 @@ pub struct ParallelLoader {
 }
 
 impl ParallelLoader {
+    /// Like [`Load::begin`], for a state that can move data to `spill`.
+    #[doc(hidden)]
+    pub fn begin_with(meta: &Meta, spill: &Arc<Spill>) -> Result<Self, Unloadable> {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        Ok(ParallelLoader {
+            loader: SnapshotLoader::begin_with(meta, spill)?,
+            workers: (0..cores.min(WORKERS_MAX))
+                .map(|_| start_worker())
+                .collect(),
+            blocks: Vec::new(),
+            pending: VecDeque::new(),
+        })
+    }
+
     fn submit(&mut self) {
         let (result, pending) = channel();
         self.pending.push_back((pending, self.job_bytes()));
@@ -84,15 +99,7 @@ impl Load for ParallelLoader {
     type State = LoadedSnapshot;
 
     fn begin(meta: &Meta) -> Result<Self, Unloadable> {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        Ok(ParallelLoader {
-            loader: SnapshotLoader::begin(meta)?,
-            workers: (0..cores.min(WORKERS_MAX))
-                .map(|_| start_worker())
-                .collect(),
-            blocks: Vec::new(),
-            pending: VecDeque::new(),
-        })
+        ParallelLoader::begin_with(meta, &Spill::in_memory())
     }
 
     fn block(&mut self, block: Vec<u8>) -> Result<(), Unloadable> {

@@ -53,7 +53,9 @@ use std::time::{Duration, Instant};
 
 use mio::Waker;
 use raft::{EntryId, LogIndex, NodeId, SnapshotMeta, Term};
-use replica::{BackupAnswer, BackupRequest, ClientId, LoadedSnapshot, OldKeys, Retired, Snapshot};
+use replica::{
+    BackupAnswer, BackupRequest, ClientId, LoadedSnapshot, OldKeys, Retired, Snapshot, Spill,
+};
 use snapshot::{CheckedFiles, Directory, Found};
 use tracing::error;
 
@@ -207,6 +209,8 @@ impl Outbox {
 pub(crate) struct Snapshots {
     settings: SnapshotSettings,
     directory: Directory,
+    /// Takes the data of a received snapshot that exceeds the memory.
+    spill: Arc<Spill>,
     outbox: Arc<Outbox>,
     stop: Stop,
     urgency: Arc<Urgency>,
@@ -258,6 +262,7 @@ impl Snapshots {
     pub(crate) fn start(
         settings: SnapshotSettings,
         directory: Directory,
+        spill: Arc<Spill>,
         loaded: Option<(EntryId, u64)>,
         log_syncs: Arc<AtomicU64>,
         waker: Arc<Waker>,
@@ -295,6 +300,7 @@ impl Snapshots {
         Ok(Snapshots {
             settings,
             directory,
+            spill,
             outbox,
             stop: stop.clone(),
             urgency,
@@ -549,19 +555,16 @@ impl Snapshots {
     fn start_receiver(&mut self) -> io::Result<Sender<Arrival>> {
         let (arrivals, queue): (Sender<Arrival>, Receiver<Arrival>) = channel();
         let receiving = Receiving {
+            spill: Arc::clone(&self.spill),
             directory: self.directory.clone(),
             scope: self.settings.scope,
             outbox: Arc::clone(&self.outbox),
             received_bytes: Arc::clone(&self.received_bytes),
             working_interval: receive::WORKING_INTERVAL,
         };
-        let spill = replica::Spill::current();
         let thread = thread::Builder::new()
             .name("snapshot-from".into())
-            .spawn(move || {
-                let _lent = spill.lend();
-                queue.iter().for_each(|arrival| receiving.serve(arrival));
-            })?;
+            .spawn(move || queue.iter().for_each(|arrival| receiving.serve(arrival)))?;
         self.receiver = Some(thread);
         Ok(arrivals)
     }

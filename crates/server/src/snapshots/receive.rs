@@ -13,7 +13,7 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use raft::{LogIndex, NodeId};
-use replica::SnapshotLoader;
+use replica::{SnapshotLoader, Spill};
 use snapshot::{Answer, Directory, FileId, ReceiveError, Received, Receiver, SnapshotError};
 use tracing::{info, warn};
 
@@ -42,6 +42,7 @@ pub(super) struct Arrival {
 /// The state of the receiving thread.
 pub(super) struct Receiving {
     pub(super) directory: Directory,
+    pub(super) spill: Arc<Spill>,
     pub(super) scope: Scope,
     pub(super) outbox: Arc<Outbox>,
     /// All bytes of snapshots that this node has received.
@@ -242,7 +243,8 @@ impl Receiving {
             received.discard();
             return Ok(());
         }
-        let loaded = match received.load::<SnapshotLoader>(&mut goes_on) {
+        let begin = |meta: &_| SnapshotLoader::begin_with(meta, &self.spill);
+        let loaded = match received.load_with(begin, &mut goes_on) {
             Ok((loaded, _)) => Box::new(loaded),
             Err(ReceiveError::File(SnapshotError::Stopped)) => return Err(TransferError::Stopped),
             Err(error) => return Err(receive_error(error)),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use raft::EntryId;
-use replica::LoadedSnapshot;
+use replica::{LoadedSnapshot, Spill};
 use snapshot::{Choice, Directory, Found, LogMismatch, Position, SnapshotError, Watch};
 use thiserror::Error;
 use tracing::{error, info, warn};
@@ -76,10 +76,12 @@ pub(crate) fn open(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Directory, Snapshot
 pub(crate) fn load(
     directory: Directory,
     scope: Scope,
+    spill: &Arc<Spill>,
     watch: &mut Watch<'_>,
 ) -> Result<Start, SnapshotStartError> {
     let started = Instant::now();
-    let choice = directory.choose::<ParallelLoader>((scope.cluster.0, scope.group.0), watch);
+    let begin = |meta: &_| ParallelLoader::begin_with(meta, spill);
+    let choice = directory.choose_with(begin, (scope.cluster.0, scope.group.0), watch, |_| true);
     let choice = choice.map_err(|error| match error {
         SnapshotError::Io { .. } => SnapshotStartError::CannotRead(error),
         error => SnapshotStartError::File(error),

@@ -61,7 +61,14 @@ pub(super) fn snapshots_in(directory: Directory, scrub_bytes_per_second: u64) ->
     };
     let poll = Poll::new().expect("a poll");
     let waker = Waker::new(poll.registry(), Token(0)).expect("a waker");
-    let snapshots = Snapshots::start(settings, directory, None, Arc::default(), Arc::new(waker));
+    let snapshots = Snapshots::start(
+        settings,
+        directory,
+        replica::Spill::in_memory(),
+        None,
+        Arc::default(),
+        Arc::new(waker),
+    );
     (snapshots.expect("a thread"), poll)
 }
 
@@ -154,6 +161,7 @@ fn place(working_interval: Duration) -> Place {
     let outbox = Outbox::new(Arc::new(waker));
     Place {
         receiving: Receiving {
+            spill: replica::Spill::in_memory(),
             directory: directory(),
             scope: SCOPE,
             outbox: Arc::new(outbox),
@@ -614,5 +622,10 @@ fn open_and_load(
     vfs: Arc<dyn vfs::Vfs>,
     path: &std::path::Path,
 ) -> Result<super::Start, super::SnapshotStartError> {
-    super::load(super::open(vfs, path)?, SCOPE, &mut |_, _| true)
+    super::load(
+        super::open(vfs, path)?,
+        SCOPE,
+        &replica::Spill::in_memory(),
+        &mut |_, _| true,
+    )
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use std::{env, fmt, fs, io, process, thread};
 
 use mio::Waker;
-use replica::{Lent, Spill};
+use replica::Spill;
 use vfs::{Lock, StdVfs, Vfs};
 
 use self::files::Files;
@@ -98,9 +98,8 @@ impl SpillDirectory {
         }
     }
 
-    /// See [`Spill::lend`].
-    pub fn lend(&self) -> Lent {
-        self.spill.lend()
+    pub fn spill(&self) -> &Arc<Spill> {
+        &self.spill
     }
 
     /// Names this thread as the reactor, which wakes after the reads that it waits for.

@@ -4,21 +4,15 @@
 //! on and off, and change their length, under load.
 
 use raft::{EntryId, LogIndex};
-use replica::{ClusterSetting, Replica};
+use replica::ClusterSetting;
 
 use crate::judges::Violation;
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::World;
 use crate::world::swarm::Swarm;
 
-/// Gives a new process its placement, and returns its value of `read-lease`.
-pub(super) fn configure(
-    replica: &mut Replica,
-    swarm: &Swarm,
-    tape: &mut Tape,
-) -> Option<ClusterSetting> {
-    let id = replica.config().node.0;
-    replica.set_placement(swarm.placement(replica.config().node));
+/// Draws a new process's value of `read-lease`.
+pub(super) fn draw(id: u64, swarm: &Swarm, tape: &mut Tape) -> Option<ClusterSetting> {
     if swarm.lease_ms == 0 {
         return None;
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId, ReadEntries, Role, Term};
 use replica::founding::{Founding, LISTEN_US, must_listen};
+use replica::internal::{DrainTimes, Startup};
 use replica::{ClientId, ClusterSetting, Config, Membership, Now, Output, Replica, Write, storage};
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
@@ -319,16 +320,32 @@ impl Node {
         let vfs: Arc<dyn vfs::Vfs> = Arc::new(self.vfs.clone());
         let (base, log_last) = group.map_or(((0, 0), 0), |group| (group.base, group.last.1));
         let spilling = Spilling::draw(self.id.0 as usize - 1, swarm, tape);
-        let _lent = spilling.as_ref().map(Spilling::lend);
-        let Opened { snapshots, loaded } = Snapshots::open(vfs, self.is_damaged, base, log_last)?;
+        let spill = Spilling::spill_of(spilling.as_ref());
+        let Opened { snapshots, loaded } =
+            Snapshots::open(vfs, &spill, self.is_damaged, base, log_last)?;
         let snapshot = loaded.as_ref().map(|loaded| loaded.meta.last);
-        let mut replica = Replica::new(config, recovered, loaded, now).map_err(refused)?;
-        let lease = super::leases::configure(&mut replica, swarm, tape);
-        if (replica.config().node.0 + replica.config().incarnation).is_multiple_of(2) {
-            replica.set_drain_times(super::process::DRAIN_TIMES);
-        }
-        replica.recover_regions(swarm.region(id), &storage::memberships(group));
-        replica.log_recovered(group.map_or(&[], |group| &group.places));
+        let lease = super::leases::draw(config.node.0, swarm, tape);
+        let startup = Startup {
+            now,
+            spill,
+            snapshot: loaded,
+            recovered,
+            memberships: &storage::memberships(group),
+            places: group.map_or(&[], |group| &group.places),
+            cluster_settings: super::spill::cluster_settings(swarm, lease.as_ref()),
+            output_limits: replica::OutputLimits::new(config.output_bytes_max),
+            parameters: &[],
+            placement: swarm.placement(config.node),
+            region: swarm.region(id),
+            drain_times: match (config.node.0 + config.incarnation).is_multiple_of(2) {
+                true => super::process::DRAIN_TIMES,
+                false => DrainTimes::default(),
+            },
+            holds_feature_level: false,
+            protection: shards::Protection::None,
+            config,
+        };
+        let mut replica = Replica::open(startup).map_err(refused)?;
         self.receipt
             .take_if(|(directory, _)| *directory != run.directory);
         if let Some((_, receipt)) = &self.receipt {
@@ -338,7 +355,7 @@ impl Node {
         replica.disk_space(now, disk_is_low);
         let is_listening = must_listen(replica.raft().conf(), id, true);
         let state = snapshot.map(|last| (last.index, replica.state_hash()));
-        let process = self.process.insert(Process {
+        self.process = Some(Process {
             replica,
             output: Output::default(),
             membership,
@@ -372,7 +389,6 @@ impl Node {
             stops_at_us: None,
             knows_time: false,
         });
-        process.configure_cluster(swarm);
         Ok(Found {
             records,
             snapshot,

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use raft::{EntryId, SnapshotMeta};
-use replica::{LoadedSnapshot, Snapshot, SnapshotLoader};
+use replica::{LoadedSnapshot, Snapshot, SnapshotLoader, Spill};
 use snapshot::{CheckedFiles, Directory, Found, Meta, Position, SnapshotError, Writer};
 use vfs::Vfs;
 
@@ -52,13 +52,15 @@ impl Snapshots {
     /// (term and index) and ends at `log_last`. No snapshot is skipped on an undamaged disk.
     pub(super) fn open(
         vfs: std::sync::Arc<dyn Vfs>,
+        spill: &std::sync::Arc<Spill>,
         is_damaged: bool,
         (term, index): (u64, u64),
         log_last: u64,
     ) -> Result<Opened, StartFailure> {
         let directory = Directory::open(vfs, &Path::new(DATA_DIR).join("snapshots"))?;
         directory.remove_temporary()?;
-        let choice = directory.choose::<SnapshotLoader>((CLUSTER, GROUP), &mut |_, _| true)?;
+        let begin = |meta: &_| SnapshotLoader::begin_with(meta, spill);
+        let choice = directory.choose_with(begin, (CLUSTER, GROUP), &mut |_, _| true, |_| true)?;
         if let Some(refused) = choice.passed_over.first().filter(|_| !is_damaged) {
             return Err(StartFailure::Refused(refused.error.to_string()));
         }

@@ -343,9 +343,9 @@ impl World {
     /// The file is loaded, and gets its name.
     fn load_received(&mut self, transfer: &Transfer, received: Received) -> Result<Stage, String> {
         self.arm_crash_in_snapshot(transfer.to);
-        let lent = self.spilling(transfer.to).map(Spilling::lend);
-        let loaded = received.load::<SnapshotLoader>(&mut |_, _| true);
-        drop(lent);
+        let spill = Spilling::spill_of(self.spilling(transfer.to));
+        let begin = |meta: &_| SnapshotLoader::begin_with(meta, &spill);
+        let loaded = received.load_with(begin, &mut |_, _| true);
         let (loaded, found) = loaded.map_err(|error| error.to_string())?;
         self.snapshot_is_durable(transfer.to, last_of(&found.id()), true);
         Ok(Stage::Loaded(Box::new(loaded)))

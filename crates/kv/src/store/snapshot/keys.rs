@@ -1,5 +1,7 @@
 //! Reads the keys of a snapshot without building a store, for tools that have little memory.
 
+use std::sync::Arc;
+
 use super::block::{DecodedBlock, HEADER_BYTES, OpenEntry};
 use super::loader::LoadError;
 use crate::data::{Entry, EntryRef, Pool};
@@ -7,9 +9,10 @@ use crate::spill::Spill;
 use crate::system::TRANSIT_DATABASE;
 
 /// Decodes the blocks of a snapshot in order, and keeps only a value that continues in the next.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct KeyReader {
     open: Option<OpenEntry>,
+    spill: Arc<Spill>,
 }
 
 /// The keys that end in one block.
@@ -19,7 +22,20 @@ pub struct BlockKeys {
     entries: Vec<Entry>,
 }
 
+impl Default for KeyReader {
+    /// Creates a reader that keeps each value in memory.
+    fn default() -> Self {
+        KeyReader::with_spill(Spill::in_memory())
+    }
+}
+
 impl KeyReader {
+    /// Creates a reader that can move the middle of a long list or stream to `spill`.
+    #[doc(hidden)]
+    pub fn with_spill(spill: Arc<Spill>) -> Self {
+        KeyReader { open: None, spill }
+    }
+
     /// Returns the database of a block and the number of keys that begin in it, without decoding it. A reader may
     /// skip all blocks of a database.
     pub fn peek(block: &[u8]) -> Option<(u8, u32)> {
@@ -38,7 +54,7 @@ impl KeyReader {
             (None, None) => self.open = block.open,
             (Some(open), Some(pieces)) => {
                 let mut pool = Pool::default();
-                pool.spill = block.spills.then(Spill::current);
+                pool.spill = block.spills.then(|| Arc::clone(&self.spill));
                 if let Some(spill) = pool.spill.as_ref().filter(|it| it.is_memory_short()) {
                     spill.write_all();
                 }

@@ -101,8 +101,14 @@ pub struct SnapshotLoader {
 
 impl SnapshotLoader {
     /// Creates a loader for the state at log index `applied` and log time `time_ms`. See
-    /// [`Store::bootstrap`] for `secret`.
+    /// [`Store::bootstrap`] for `secret`. All data stays in memory.
     pub fn new(secret: [u8; 16], applied: u64, time_ms: u64) -> Self {
+        Self::with_spill(secret, applied, time_ms, Spill::in_memory())
+    }
+
+    /// Like [`SnapshotLoader::new`], but the loader and its store can move data to `spill`.
+    #[doc(hidden)]
+    pub fn with_spill(secret: [u8; 16], applied: u64, time_ms: u64, spill: Arc<Spill>) -> Self {
         let placement = Placement::new(secret);
         SnapshotLoader {
             applied,
@@ -114,7 +120,7 @@ impl SnapshotLoader {
             open: None,
             key_count: 0,
             pool: Pool::open(secret),
-            spill: Spill::current(),
+            spill,
             unmeasured_bytes: 0,
             swept: (0, Position::FIRST),
             placement,

@@ -9,7 +9,7 @@ mod disk;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use replica::{ClusterSetting, Lent, Spill, SpillDisk, SpillState};
+use replica::{ClusterSetting, Spill, SpillDisk, SpillState};
 use vfs::Crash;
 
 use self::disk::Disk;
@@ -112,17 +112,26 @@ impl Spilling {
         })
     }
 
-    pub(super) fn lend(&self) -> Lent {
-        self.spill.lend()
+    /// Returns the spill of a process. It has no disk unless the run spills.
+    pub(super) fn spill_of(spilling: Option<&Spilling>) -> Arc<Spill> {
+        spilling.map_or_else(Spill::in_memory, |it| Arc::clone(&it.spill))
     }
+}
+
+/// Returns the settings of the cluster in the configuration of a process.
+pub(super) fn cluster_settings(
+    swarm: &Swarm,
+    lease: Option<&ClusterSetting>,
+) -> Vec<ClusterSetting> {
+    let word = swarm.spill.map(|it| if it.is_on { "yes" } else { "no" });
+    let spill = word.map(|it| ClusterSetting::parse("spill", it).expect("a choice"));
+    lease.cloned().into_iter().chain(spill).collect()
 }
 
 impl Process {
     /// Gives the replica its configured settings of the cluster.
     pub(super) fn configure_cluster(&mut self, swarm: &Swarm) {
-        let word = swarm.spill.map(|it| if it.is_on { "yes" } else { "no" });
-        let spill = word.map(|it| ClusterSetting::parse("spill", it).expect("a choice"));
-        (self.replica).configure_cluster(self.lease.iter().cloned().chain(spill).collect());
+        (self.replica).configure_cluster(cluster_settings(swarm, self.lease.as_ref()));
     }
 }
 
