@@ -300,7 +300,10 @@ impl AttachedReplicas {
             copies.push(FullCopy {
                 client,
                 address: replica.address.clone(),
-                origin: cut.map_or_else(|| Origin::Own(store.freeze()), Origin::Shards),
+                origin: match cut {
+                    Some(cut) => Origin::Shards(cut, store.spill().clone()),
+                    None => Origin::Own(store.freeze()),
+                },
                 contents: replica.handshake.contents(),
                 format,
                 end_mark: replica.handshake.has_eof.then(|| stream::new_id(random)),

@@ -67,7 +67,7 @@ impl FullCopy {
         let (client, readers) = (self.address, target.readers());
         let index = match &self.origin {
             Origin::Own(frozen) => Some(frozen.applied()),
-            Origin::Shards(_) => None,
+            Origin::Shards(..) => None,
         };
         let keys =
             write_file(&survey, target, self.origin, sink, fetch).unwrap_or_else(|reason| {

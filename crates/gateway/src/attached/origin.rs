@@ -1,9 +1,10 @@
 //! The keys of a copy: this node's frozen state, or the states of all shards.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use kv::Frozen;
 use kv::export::{BlockKeys, Contents, Export, KeyReader, Survey};
+use kv::{Frozen, Spill};
 
 use crate::all_shards::{BLOCK_HEAD_BYTES, Cut};
 
@@ -13,20 +14,21 @@ pub(super) type Fetch<'a> = &'a mut dyn FnMut() -> Result<Vec<u8>, String>;
 #[derive(Clone, Debug)]
 pub(super) enum Origin {
     Own(Frozen),
-    Shards(Cut),
+    /// The spill is this node's. It takes a shard's list or stream that exceeds the memory.
+    Shards(Cut, Arc<Spill>),
 }
 
 impl Origin {
     /// Makes the first pass.
     pub(super) fn survey(&self, contents: Contents, fetch: Fetch<'_>) -> Result<Survey, String> {
-        let cut = match self {
+        let (cut, spill) = match self {
             Origin::Own(frozen) => return Ok(Survey::of(contents, frozen)),
-            Origin::Shards(cut) => cut,
+            Origin::Shards(cut, spill) => (cut, spill),
         };
         let mut survey = Survey::new(contents, cut.time_ms);
         for has_departed_keys in &cut.parts {
             survey.begin_part(Some(*has_departed_keys));
-            let _ = each_block(fetch, |keys| {
+            let _ = each_block(fetch, spill, |keys| {
                 survey.add_block(keys);
                 ControlFlow::Continue(())
             })?;
@@ -41,13 +43,13 @@ impl Origin {
         export: &mut Export<'_>,
         fetch: Fetch<'_>,
     ) -> Result<ControlFlow<()>, String> {
-        let cut = match self {
+        let (cut, spill) = match self {
             Origin::Own(frozen) => return Ok(export.add_frozen(frozen)),
-            Origin::Shards(cut) => cut,
+            Origin::Shards(cut, spill) => (cut, spill),
         };
         for _ in cut.parts {
             export.begin_part();
-            if each_block(fetch, |keys| export.add_block(keys))?.is_break() {
+            if each_block(fetch, &spill, |keys| export.add_block(keys))?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
         }
@@ -58,10 +60,11 @@ impl Origin {
 /// Passes the keys of the next shard to `take`, until that breaks. No piece has bytes of two shards.
 fn each_block(
     fetch: Fetch<'_>,
+    spill: &Arc<Spill>,
     mut take: impl FnMut(&BlockKeys) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, String> {
     let unreadable = |error| format!("a shard has sent unreadable data ({error})");
-    let (mut bytes, mut reader) = (Vec::new(), KeyReader::default());
+    let (mut bytes, mut reader) = (Vec::new(), KeyReader::with_spill(Arc::clone(spill)));
     loop {
         bytes.extend(fetch()?);
         let mut rest = &bytes[..];
@@ -81,5 +84,34 @@ fn each_block(
             rest = after;
         }
         bytes.drain(..bytes.len() - rest.len());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_testing::support::Replica;
+
+    use super::*;
+
+    #[test]
+    fn the_long_list_of_another_shard_goes_into_the_spill() {
+        let mut shard = Replica::new();
+        shard.expect(&[("QUORATE SET spill yes", "+OK|")]);
+        for number in 0..1_000 {
+            shard.run(&format!("RPUSH jobs {number:01000}"));
+        }
+        let frozen = shard.store.freeze();
+        let mut blocks = frozen.blocks();
+        let mut fetch = || {
+            let block = blocks.next().unwrap_or_default();
+            Ok([&(block.len() as u64).to_le_bytes()[..], &block].concat())
+        };
+        let (spill, mut has_bales) = (Spill::with_ends(None, 0), false);
+        let end = each_block(&mut fetch, &spill, |_| {
+            has_bales |= spill.figures().memory_bytes > 0;
+            ControlFlow::Continue(())
+        });
+        assert_eq!(end, Ok(ControlFlow::Continue(())));
+        assert!(has_bales);
     }
 }
