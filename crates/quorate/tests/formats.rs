@@ -22,6 +22,10 @@
 //! feed of some databases. Their shards have skipped level 6. Each has lent keys to the other, both before and
 //! after its snapshot, and only the borrower has the new values.
 //!
+//! Release 0.6.0 (01d3099d) wrote those with an 8. Their one state spills, so its snapshots have encoding 3. It has
+//! two backlogs, rules for databases, and a move in a full store. Their shards spill too, and have lent keys to each
+//! other. Those with `regions` have version 3 of the members, after two switchovers and a failover from node 1 to node 2.
+//!
 //! `fixtures/data-1` is in the format of release 0.1.0. It holds an identity, a snapshot, and a log
 //! that continues after it. Never rewrite it. When a disk format changes, add a new directory.
 //! `QUORATE_WRITE_FIXTURES=1` creates a missing one.
@@ -325,6 +329,69 @@ fn a_backup_and_an_archive_of_level_7_give_their_state() {
     restore_each("backup-7.snapshot", "archive-7", check_level_7);
 }
 
+fn check_level_8(data: &Path) {
+    check_level("8", data, include_str!("fixtures/data-8.txt"), "3248556");
+}
+
+#[test]
+fn a_data_directory_of_level_8_gives_its_state() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    copy(&fixture().with_file_name("data-8"), directory.path());
+    check_level_8(directory.path());
+}
+
+#[test]
+fn a_backup_and_an_archive_of_level_8_give_their_state() {
+    restore_each("backup-8.snapshot", "archive-8", check_level_8);
+}
+
+/// The nodes get new ports here, so each one knows of the failover from its own files alone.
+#[test]
+fn regions_of_level_8_remember_their_failover() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let [east, west] = [(1, "east"), (2, "west")].map(|(id, region)| {
+        start_stored(
+            "data-8-regions",
+            id,
+            directory.path(),
+            plan().set("region", region),
+        )
+    });
+    wait_until("the west serves", || west.is_ready());
+    check_failover(&west);
+    let refusal = poll("the east answers", || {
+        Connection::open(east.port)
+            .and_then(|mut it| it.ask(&["GET", "before"]))
+            .ok()
+    });
+    assert!(text(&refusal).contains("superseded"), "{refusal:?}");
+    let lost = output(
+        quorate()
+            .args(["wal", "dump", "--lost"])
+            .arg(east.data_dir()),
+    );
+    assert!(
+        lost.stdout.lines().count() == 1 && lost.stdout.ends_with("SET abandoned 3\n"),
+        "{lost:?}"
+    );
+}
+
+#[test]
+fn a_backup_and_an_archive_of_regions_of_level_8_give_the_new_era() {
+    restore_each("backup-8-regions.snapshot", "archive-8-regions", |data| {
+        check_failover(start_on(data, &plan()).node(1));
+    });
+}
+
+fn check_failover(node: &Node) {
+    for (key, value) in [("before", "1"), ("behind", "2"), ("after", "4")] {
+        assert_eq!(text(&node.ask(&["GET", key])), value);
+    }
+    assert!(node.ask(&["GET", "abandoned"]).is_null());
+    // Those three writes, and the event `lost`.
+    assert_eq!(node.ask(&["XLEN", "changes"]), Value::Integer(4));
+}
+
 /// The stored shards hold `key:0` to `key:49`.
 const SHARDED_KEY_COUNT: usize = 50;
 
@@ -376,10 +443,22 @@ fn shards_of_level_6_return_their_lent_keys_and_keep_their_index_and_feed() {
 
 #[test]
 fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
+    check_loans(
+        "data-7-shards",
+        [("read-lease", "200ms"), ("split-commands", "outside-multi")],
+    );
+}
+
+#[test]
+fn shards_of_level_8_return_the_keys_that_they_have_lent_each_other() {
+    check_loans("data-8-shards", [("spill", "yes"), ("redis-mode", "plain")]);
+}
+
+fn check_loans(name: &str, settings: [(&str, &str); 2]) {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let first = start_shard("data-7-shards", 1, directory.path(), plan());
+    let first = start_shard(name, 1, directory.path(), plan());
     let plan = plan().set("shard-of", first.peer_address());
-    let second = start_shard("data-7-shards", 2, directory.path(), plan);
+    let second = start_shard(name, 2, directory.path(), plan);
     let mut homes =
         [&first, &second].map(|it| Connection::open(it.direct_port()).expect("a direct port"));
     wait_until("each key is at home, with its new value", || {
@@ -396,7 +475,7 @@ fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
         connection.call(&["DBSIZE"]),
         Value::Integer(SHARDED_KEY_COUNT as i64)
     );
-    for (name, value) in [("read-lease", "200ms"), ("split-commands", "outside-multi")] {
+    for (name, value) in settings {
         let setting = connection.call(&["CONFIG", "GET", name]);
         assert_eq!(text(&setting.as_slice().expect("a pair")[1]), value);
     }
@@ -404,9 +483,16 @@ fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
 
 /// Starts the only node of a stored shard, on new ports.
 fn start_shard(name: &str, shard: usize, directory: &Path, plan: Plan) -> Node {
-    let data = directory.join(shard.to_string());
+    let node = start_stored(name, shard, directory, plan);
+    poll("the shard has a leader", || node.info()?.leader);
+    node
+}
+
+/// Starts a node on a copy of a fixture's numbered folder, on new ports.
+fn start_stored(name: &str, number: usize, directory: &Path, plan: Plan) -> Node {
+    let data = directory.join(number.to_string());
     copy(
-        &fixture().with_file_name(name).join(shard.to_string()),
+        &fixture().with_file_name(name).join(number.to_string()),
         &data,
     );
     let ports = free_ports(3);
@@ -417,7 +503,6 @@ fn start_shard(name: &str, shard: usize, directory: &Path, plan: Plan) -> Node {
     let mut node = Node::new(1, ports[0], directory, plan.settings);
     node.set_data_dir(&data);
     node.start();
-    poll("the shard has a leader", || node.info()?.leader);
     node
 }
 
@@ -436,6 +521,12 @@ fn a_backup_and_an_archive_of_shards_of_level_6_give_their_lent_keys() {
 fn a_backup_and_an_archive_of_shards_of_level_7_give_their_lent_keys() {
     check_import("backup-7-shards");
     check_import("archive-7-shards");
+}
+
+#[test]
+fn a_backup_and_an_archive_of_shards_of_level_8_give_their_lent_keys() {
+    check_import("backup-8-shards");
+    check_import("archive-8-shards");
 }
 
 fn check_import(name: &str) {
