@@ -46,7 +46,9 @@ class Failed(Exception):
 
 class Client(redis.Redis):  # type: ignore[misc]
     def __init__(self, node: Node) -> None:
-        super().__init__("127.0.0.1", node.port, socket_timeout=SILENCE_SECONDS_MAX, retry=Retry(NoBackoff(), 0), protocol=2)
+        username, password = node.login or (None, None)
+        super().__init__("127.0.0.1", node.port, username=username, password=password, socket_timeout=SILENCE_SECONDS_MAX,
+                         retry=Retry(NoBackoff(), 0), protocol=2)
         self.node = node
 
     def execute_command(self, *words: Any, **options: Any) -> Any:

@@ -1,21 +1,31 @@
-"""The faults, and the harm that each may do."""
+"""The faults, the loads and the operator's acts, and the harm that each may do."""
 
 import dataclasses
 import math
 import os
+import random
 from collections.abc import Callable
 
 from bed import Disk
 from clients import Client
 from jobs import Queues
 from nodes import Failure, request, wait_until
-from pressure import Pressure, save_all
-from standbys import switch_over_and_back
-from zones import MEMORY_BYTES, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
+from pressure import Pressure, save, save_all
+from standbys import add_lasting_standbys, switch_over_and_back
+from zones import MEMORY_BYTES, MIB, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
 # A node stops when its spill disk has hung for this long.
 SPILL_PATIENCE_SECONDS = 3 * REQUEST_TIMEOUT_SECONDS
+# The settings that an operator changes by a command, and by a restart.
+LIVE_SETTINGS = {
+    "notify-keyspace-events": ["KEA", ""], "lfu-log-factor": ["1", "10"], "pipeline-order": ["full", "wakes"],
+    "read-lease": ["100ms", "400ms", "off"], "maxmemory-policy": ["volatile-lru", "volatile-lfu", "volatile-lrm", "volatile-ttl"],
+}  # fmt: skip
+START_SETTINGS = {
+    "io-threads": ["1", "3"], "snapshot-compression": ["yes", "no"], "peer-compression": ["yes", "no"],
+    "snapshot-bytes-per-second": ["16MiB", "256MiB"], "max-batch-size": ["256KiB", "2MiB"],
+}  # fmt: skip
 
 
 @dataclasses.dataclass
@@ -38,13 +48,20 @@ class Harm:
     seconds_max: float = math.inf
     # A word that a problem of the status must contain.
     cause: str = ""
+    # These nodes may serve, lag or stop, so the health signals may say either.
+    unsteady: list[Node] = dataclasses.field(default_factory=list)
+    # Writes may get OOM.
+    may_refuse: bool = False
+    # The data that a load adds to a shard, and deletes again.
+    added_bytes: float = 0
 
 
 class Scene:
     """One fault in one shard. Each method notes its harm before it acts."""
 
-    def __init__(self, zones: Zones, members: list[Node], queues: Queues) -> None:
-        self.zones, self.members, self.queues, self.harm = zones, members, queues, Harm()
+    def __init__(self, zones: Zones, queues: Queues, source: random.Random) -> None:
+        members = source.sample(source.choice(zones.shards), 3)
+        self.zones, self.members, self.queues, self.source, self.harm = zones, members, queues, source, Harm()
         self.leader = leader_among(members)
         self.followers = [node for node in members if node != self.leader]
         self.leaders = [leader_among(shard) for shard in zones.shards]
@@ -72,7 +89,10 @@ class Scene:
             self.harm.seconds_max = SPILL_PATIENCE_SECONDS - REQUEST_TIMEOUT_SECONDS
 
     def hang_spill_disk(self) -> None:
-        self.lose([node := self.mortal_leader()])
+        # Evictions, or a larger machine after a failed start, can leave a node without a need for that disk.
+        if int((node := self.mortal_leader()).info("memory").get("used_memory", 0)) < node.memory_limit:
+            return
+        self.lose([node])
         self.harm.closes_connections, self.harm.timeout_seconds = True, SPILL_PATIENCE_SECONDS
         self.zones.bed.set_reads(node.machine, ".spill", "hung")
         process = node.process
@@ -81,6 +101,56 @@ class Scene:
         node.kill()
         if "spill has not answered" not in process.log.read_text(errors="replace")[-2000:]:
             raise Failure(f"{node} has not named its spill disk: {process.last_words()}")
+
+    def unsettle(self) -> Node:
+        """Chooses a node that may stop."""
+        self.harm.unsteady.append(node := next(it for it in self.members if not it.is_spared))
+        if node == self.leader:
+            self.harm.electing.add(node.shard)
+        return node
+
+    def fail_spill_disk(self) -> None:
+        self.harm.may_refuse = True
+        self.unsettle().set_spill_writable(False)
+
+    def take_snapshots(self) -> None:
+        for node in self.members:
+            if (reply := request(node.port, "BGSAVE", seconds=30)).startswith("-") and "in progress" not in reply:
+                raise Failure(f"BGSAVE at {node} got {reply}")
+
+    def change_setting(self) -> None:
+        allowed = {"read-lease": self.zones.plan.leases, "maxmemory-policy": self.zones.plan.evicts}
+        name = self.source.choice([it for it in LIVE_SETTINGS if allowed.get(it, True)])
+        self.zones.configure(name, self.source.choice(LIVE_SETTINGS[name]))
+
+    def stop(self) -> Node:
+        """Stops a node as planned. It starts when the cluster is healed."""
+        node = self.unsettle()
+        assert node.process
+        node.process.terminate()
+        wait_until(f"{node} to stop", node.has_ended, seconds=30)
+        if node.process.returncode == 0:
+            node.kill()
+        return node
+
+    def restart_with_setting(self) -> None:
+        name = self.source.choice(list(START_SETTINGS))
+        self.stop().settings[name] = self.source.choice(START_SETTINGS[name])
+
+    def restart_with_less_memory(self) -> None:
+        """Takes a smaller machine, which still suffices by the manual."""
+        plan = self.zones.plan
+        self.stop().memory_limit = plan.memory_mib * MIB if self.zones.spills else (MEMORY_BYTES + 2 * plan.bulk_bytes) * 7 // 8
+
+    def turn_spilling_on(self) -> None:
+        self.zones.configure("spill", "yes")
+        self.zones.spills = True
+        for node in self.zones.nodes:
+            node.settings["spill"] = "yes"
+
+    def finish_upgrade(self) -> None:
+        self.members[0].succeed("finish-upgrade")
+        add_lasting_standbys(self.zones)
 
     def cut_off(self, nodes: list[Node]) -> None:
         self.lose(nodes)
@@ -121,7 +191,7 @@ class Scene:
 
     def send_large_value(self) -> None:
         client, value = Client(self.leader), os.urandom(LARGE_BYTES)
-        before = self.carried_bytes()
+        before, self.harm.added_bytes = self.carried_bytes(), LARGE_BYTES
         self.zones.link_zones(round_trip_ms=20, mbit=25)
         client.set(key := self.own_key(), value)
         if client.getdel(key) != value:
@@ -132,7 +202,8 @@ class Scene:
     def carried_bytes(self) -> int:
         return sum(self.zones.bed.carried_bytes(self.leader.proxy, node.proxy) for node in self.followers)
 
-    def strain(self, load: Callable[[Pressure], None]) -> None:
+    def strain(self, load: Callable[[Pressure], None], added_mib: float) -> None:
+        self.harm.added_bytes = added_mib * MIB
         pressure = Pressure(self.zones, self.members[0])
         with pressure.without_maxmemory():
             load(pressure)
@@ -140,7 +211,8 @@ class Scene:
     def build_up_backlog(self) -> None:
         # A node holds the queue, the parts that a snapshot still needs, and a copy that travels. One that spills gets no more memory.
         for node in [] if self.zones.spills else self.zones.nodes:
-            self.zones.bed.limit_memory(node.machine, MEMORY_BYTES + 4 * self.queues.backlog_bytes)
+            self.zones.bed.limit_memory(node.machine, node.memory_limit + 4 * self.queues.backlog_bytes)
+        self.harm.added_bytes = self.queues.backlog_bytes
         pressure = Pressure(self.zones, self.members[0])
         with pressure.without_maxmemory():
             self.queues.fill(self.members[0])
@@ -156,9 +228,12 @@ class Scene:
     def flip_while_running(self) -> None:
         # A node stops at its fourth repair in an hour.
         node = min(self.members, key=lambda it: (it.is_spared, it.flip_count))
+        # Two snapshots drop the log of the jobs, which the node would take minutes to check.
+        for _ in range(2 if self.zones.ballast_bytes else 0):
+            save(node)
         damaged = flip(node, self.write_marker(node))
         # The repair may need two snapshots, which then have the ballast.
-        seconds = 90 if node.spills else 30
+        seconds = 90 if self.zones.ballast_bytes else 30
         wait_until(f"{node} to replace its damaged log", lambda: not node.find_in_log(damaged), seconds=seconds, pause_seconds=1)
 
     def flip_while_stopped(self) -> None:
@@ -199,6 +274,7 @@ FAULTS: dict[str, Callable[[Scene], None]] = {
     "frozen-leader": lambda it: it.stop_disks([it.leader], "frozen"),
     "frozen-follower": lambda it: it.stop_disks(it.followers[:1], "frozen"),
     "hung-spill-disk": Scene.hang_spill_disk,
+    "failing-spill-disk": Scene.fail_spill_disk,
     "far-zones": lambda it: it.zones.link_zones(round_trip_ms=70),
     "switchover": Scene.switch_over,
     "large-value": Scene.send_large_value,
@@ -208,10 +284,16 @@ FAULTS: dict[str, Callable[[Scene], None]] = {
     "vanished-leader": Scene.vanish,
     "flip-running": Scene.flip_while_running,
     "flip-stopped": Scene.flip_while_stopped,
-    "growing-values": lambda it: it.strain(Pressure.grow_values),
-    "mass-deletion": lambda it: it.strain(Pressure.delete_most),
-    "full-cache": lambda it: it.strain(Pressure.overfill_cache),
-    "large-filter": lambda it: it.strain(Pressure.reserve_large_filter),
-    "abandoned-cursors": lambda it: it.strain(Pressure.abandon_cursors),
+    "growing-values": lambda it: it.strain(Pressure.grow_values, added_mib=115),
+    "mass-deletion": lambda it: it.strain(Pressure.delete_most, added_mib=100),
+    "full-cache": lambda it: it.strain(Pressure.overfill_cache, added_mib=math.inf),
+    "large-filter": lambda it: it.strain(Pressure.reserve_large_filter, added_mib=0),
+    "abandoned-cursors": lambda it: it.strain(Pressure.abandon_cursors, added_mib=3),
     "backlog": Scene.build_up_backlog,
+    "snapshot": Scene.take_snapshots,
+    "changed-setting": Scene.change_setting,
+    "restart": Scene.restart_with_setting,
+    "less-memory": Scene.restart_with_less_memory,
+    "spill-on": Scene.turn_spilling_on,
+    "finish-upgrade": Scene.finish_upgrade,
 }

@@ -4,7 +4,7 @@ import dataclasses
 import statistics
 from collections.abc import Callable, Iterator
 
-from zones import DATA_BYTES, MIB, SEGMENT_BYTES, Node
+from zones import DATA_BYTES, MIB, SEGMENT_BYTES, Node, Zones
 
 # Two snapshots and one that is being written; the log since the older, its tail, and spare segments.
 DISK_BYTES_MAX = 3 * DATA_BYTES + 8 * SEGMENT_BYTES
@@ -26,14 +26,15 @@ class Sample:
     disk: int
 
     @classmethod
-    def of(cls, node: Node, ballast_bytes: int) -> "Sample":
-        """Omits the ballast that is in memory, which varies. Raises KeyError if INFO lacks a field."""
+    def of(cls, node: Node, zones: Zones) -> "Sample":
+        """Omits the ballast in memory and its room on disk, whose use varies. Raises KeyError if INFO lacks a field."""
         info = node.info("memory") | node.info("stats")
         accounts = {name: int(info[f"mem_{name}"]) for name in ACCOUNTS}
         command_count, live = int(info["total_commands_processed"]), int(info["allocator_allocated"])
-        ballast = ballast_bytes - node.saved_bytes(info)
+        ballast = (int(info["used_memory"]) - DATA_BYTES if zones.ballast_bytes else 0) - node.saved_bytes(info)
         accounts["data"] -= ballast
-        return cls(command_count, node.memory_bytes() - ballast, live - ballast, accounts, node.disk_bytes())
+        disk = max(node.disk_bytes() - zones.bulk_disk_bytes, 0)
+        return cls(command_count, node.memory_bytes() - ballast, live - ballast, accounts, disk)
 
     def uncounted(self) -> int:
         return self.live - sum(self.accounts.values())

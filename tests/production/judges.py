@@ -6,20 +6,20 @@ from collections.abc import Iterator
 
 from clients import Call
 from faults import Harm
+from loader import UNAVAILABLE
 from zones import Node
-
-UNAVAILABLE = {"NOQUORUM", "UNCERTAIN", "LOADING", "CLUSTERDOWN", "TRYAGAIN"}
 
 
 def calls(seen: list[Call], harm: Harm) -> Iterator[str]:
     """Each error needs a fault that permits it. Even a node that is down must answer."""
     wrong = collections.defaultdict(list)
     for call in seen:
-        is_hit = harm.is_outage or call.node in harm.down
+        is_hit = harm.is_outage or call.node in harm.down + harm.unsteady
         code = call.error.partition(" ")[0]
         # A node that stays unready ends its waits, so that those clients move.
         may_close = harm.closes_connections and call.node in harm.down or is_hit and call.command == "BRPOP"
-        if code and not (is_hit and code in UNAVAILABLE or may_close and code == "CLOSED"):
+        may_close |= call.node in harm.unsteady
+        if code and not (is_hit and code in UNAVAILABLE or may_close and code == "CLOSED" or harm.may_refuse and "OOM" in call.error):
             wrong[f"error: {code}"].append(call)
         elif call.seconds > harm.pause_seconds + harm.timeout_seconds * is_hit:
             wrong["pause: a late reply"].append(call)

@@ -15,7 +15,7 @@ EACH = "for n = 1, ARGV[1] do if n % ARGV[2] ~= 0 then redis.call({}) end end"
 WRITE = "local value = string.rep('x', ARGV[3]) " + EACH.format("'SET', KEYS[1] .. n, value, 'EX', 3600")
 DELETE = EACH.format("'DEL', KEYS[1] .. n")
 BLOCKS_PER_SHARD = 160
-# The free memory of a node that a load squeezes. Its reserve takes 64 MiB of that.
+# The free memory of a node that a load squeezes. Its reserve takes up to 64 MiB of that.
 FREE_BYTES = 160 * MIB
 # The memory that a node may take beyond 1.25 times the new data, and the time in which it must return the rest.
 WASTE_MIB_MAX, RETURN_SECONDS = 32, 60
@@ -30,13 +30,13 @@ class Pressure:
 
     @contextlib.contextmanager
     def without_maxmemory(self) -> Iterator[None]:
-        self.client.config_set("maxmemory", 0)
+        self.zones.configure("maxmemory", 0)
         try:
             yield
         finally:
             self.for_blocks(DELETE, self.key_count)
             self.zones.level_ballast()
-            self.client.config_set("maxmemory", self.zones.maxmemory())
+            self.zones.configure("maxmemory", self.zones.maxmemory())
             # The next fault relies on the owners of slots.
             if len(self.zones.shards) > 1:
                 self.node.tool("status", "--wait", "balanced")
@@ -57,7 +57,8 @@ class Pressure:
         self.squeeze()
         self.for_blocks(WRITE, 80, 12_000)
         self.for_blocks(WRITE, 80, 20_000, spared=2)
-        if (kept := figure(self.node, "used_memory") - self.zones.ballast_bytes) < FREE_BYTES // 8:
+        lasting_bytes = 0 if self.zones.plan.expiring else self.zones.ballast_bytes
+        if (kept := figure(self.node, "used_memory") - lasting_bytes) < FREE_BYTES // 8:
             raise Failure(f"the cache has kept only {kept // MIB} MiB, although {FREE_BYTES // MIB} were free")
 
     def reserve_large_filter(self) -> None:
@@ -83,7 +84,7 @@ class Pressure:
         """Takes memory from one node of each shard."""
         nodes = [it for it in self.zones.nodes if it.zone == self.node.zone]
         for node in nodes:
-            self.zones.bed.limit_memory(node.machine, min(node.memory_bytes() + FREE_BYTES, self.zones.memory_bytes))
+            self.zones.bed.limit_memory(node.machine, min(node.memory_bytes() + FREE_BYTES, node.memory_limit))
         wait_until("the room to follow the memory", lambda: [figure(it, "memory_room") for it in nodes],
                    lambda rooms: max(rooms) < FREE_BYTES // 2, seconds=30, pause_seconds=0.5)
 
@@ -114,10 +115,10 @@ def figure(node: Node, name: str) -> int:
 
 def save_all(zones: Zones) -> None:
     # A paced snapshot of the ballast takes long, so those run side by side.
-    with concurrent.futures.ThreadPoolExecutor(len(zones.nodes) if zones.spills else 1) as pool:
+    with concurrent.futures.ThreadPoolExecutor(len(zones.nodes) if zones.ballast_bytes else 1) as pool:
         list(pool.map(save, zones.nodes))
 
 
 def save(node: Node) -> None:
-    seconds = 180 if node.spills else 30
+    seconds = 180
     wait_until(f"a snapshot of {node}", lambda: request(node.port, "SAVE", seconds=seconds) == "+OK", seconds=2 * seconds, pause_seconds=1)

@@ -1,21 +1,24 @@
-"""A second region that exists for one switchover and the way back."""
+"""A second region with one lasting standby for each shard, or none. It has three for a switchover and the way back."""
 
 import os
 import shutil
 import time
 
 from nodes import wait_until
-from zones import SYNC_MS, Node, Zones, at
+from zones import Node, Zones, at
 
-FAR_MS = 80
 # The time for which the applications use the far region.
 AWAY_SECONDS = 5
 
 
+def add_lasting_standbys(zones: Zones) -> None:
+    for node in zones.standbys[::3] if zones.plan.standbys else []:
+        join(zones, node)
+
+
 def switch_over_and_back(zones: Zones) -> None:
-    home, west = zones.nodes[0], zones.standbys
+    home, west = zones.nodes[0], [it for it in zones.standbys if not it.process]
     try:
-        zones.bed.link([it.proxy for it in zones.nodes], [it.proxy for it in west], round_trip_ms=FAR_MS)
         for node in west:
             join(zones, node)
         for region in "west", "east":
@@ -32,9 +35,8 @@ def switch_over_and_back(zones: Zones) -> None:
 
 
 def join(zones: Zones, node: Node) -> None:
-    zones.bed.set_disk(node.machine, SYNC_MS)
-    zones.bed.limit_memory(node.machine, zones.memory_bytes)
-    node.command = ["setsid", *node.machine.launcher, os.environ["QUORATE"], "serve", "--bind", at(node.port), "--data-dir", node.data]
-    node.command += ["--join", at(zones.shards[node.shard - 1][0].port), *zones.flags_of(node, "west")]
-    node.start()
-    wait_until(f"{node} to catch up", lambda: node.readiness() == 200, seconds=120, pause_seconds=0.2)
+    node.serve = [os.environ["QUORATE"], "serve", "--bind", at(node.port), "--data-dir", node.data]
+    node.settings = zones.settings_of(node, "west") | {"join": at(zones.shards[node.shard - 1][0].port)}
+    zones.heal_node(node)
+    wait_until(f"{node} to catch up", lambda: node.has_ended() or node.readiness() == 200, seconds=120, pause_seconds=0.2)
+    node.check()

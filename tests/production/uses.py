@@ -14,11 +14,11 @@ from django_redis.cache import RedisCache
 from huey import RedisHuey
 from jobs import Ledger
 from mix import Mix
-from nodes import Failure
+from nodes import Failure, wait_until
 from redis.commands.search.field import NumericField, TagField, TextField
 from redis.commands.search.index_definition import IndexDefinition
 from redis.commands.search.query import Query
-from zones import DATA_BYTES, Node
+from zones import DATA_BYTES, Node, Zones
 
 Steps = list[Callable[[Node], None]]
 
@@ -57,12 +57,13 @@ class Versions:
 
 
 class Cache:
-    """Django's cache, with more pages than fit. A page may be missing, but never old or damaged."""
+    """Django's cache, with more pages than fit if it is full. A page may be missing, but never old or damaged."""
 
     PAGE_BYTES, HOT_COUNT = 8000, 10
 
-    def __init__(self, nodes: list[Node]) -> None:
+    def __init__(self, nodes: list[Node], is_full: bool) -> None:
         settings.configure()
+        self.is_full = is_full
         self.nodes, self.versions, self.hit_count = nodes, Versions(), 0
         self.clients = {node: Client(node) for node in nodes}
         self.cache = RedisCache(f"redis://127.0.0.1:{nodes[0].port}", {"TIMEOUT": 86400}).client
@@ -82,7 +83,7 @@ class Cache:
         return random.Random(f"{key} {version}").randbytes(self.PAGE_BYTES)
 
     def choose(self, owner: Node) -> str:
-        return f"{owner}:{random.randrange(random.choice([self.HOT_COUNT, 10 * self.page_count]))}"
+        return f"{owner}:{random.randrange(random.choice([self.HOT_COUNT, self.page_count * (10 if self.is_full else 1)]))}"
 
     def write(self, node: Node) -> None:
         key = self.choose(node)
@@ -102,7 +103,7 @@ class Cache:
         for owner in self.nodes:
             for page in range(self.HOT_COUNT):
                 self.read(node, f"{owner}:{page}")
-        if not self.hit_count or not any(int(it.info("stats").get("evicted_keys", 0)) for it in self.nodes):
+        if not self.hit_count or self.is_full and not any(int(it.info("stats").get("evicted_keys", 0)) for it in self.nodes):
             raise Failure("the cache had no hit, or evicted nothing")
         return f"{self.hit_count} hits in the cache"
 
@@ -225,5 +226,41 @@ class Catalogue:
         return f"{self.query_count} searches"
 
 
-def prepare(nodes: list[Node]) -> list[Application]:
-    return [Jobs(nodes, "bulk", backlog=2000), Jobs(nodes, "urgent", backlog=0), Locks(nodes), Catalogue(nodes), Mix(nodes), Cache(nodes)]
+class Orders:
+    """A change feed, which must have each acknowledged write once. A second feed follows the bulk data, and has no reader."""
+
+    def __init__(self, zones: Zones) -> None:
+        self.clients = {node: Client(node) for node in zones.nodes}
+        self.ledger, self.last_id = Ledger(), b"0"
+        self.entries: dict[bytes, int] = {}
+        self.steps: Steps = [self.write_and_read]
+        for name in "order", "ballast":
+            zones.order("QUORATE", "FEED", "CREATE", f"feed:{name}", "MATCH", f"{name}:*", "VALUES", "2kb", "MAXBYTES", "512kb")
+
+    def write_and_read(self, node: Node) -> None:
+        with self.ledger.pushing() as (number,):
+            self.clients[node].set(f"order:{number}", "paid", ex=5)
+        self.read(node)
+
+    def read(self, node: Node) -> set[int]:
+        """Returns the acknowledged writes that no reader has seen yet."""
+        for entry_id, entry in self.clients[node].xrange("feed:order", b"(" + self.last_id):
+            if entry[b"event"] == b"set":
+                self.entries[entry_id] = int(entry[b"key"].partition(b":")[2])
+            self.last_id = entry_id
+        return self.ledger.accepted - set(self.entries.values())
+
+    def verify(self, node: Node) -> str:
+        wait_until("the feed to have all orders", lambda: self.read(node), lambda missing: not missing, seconds=10, pause_seconds=0.5)
+        self.ledger.done = list(self.entries.values())
+        return self.ledger.verify("feed", [])
+
+
+def prepare(zones: Zones) -> Iterator[Application]:
+    nodes, plan = zones.nodes, zones.plan
+    yield from (Jobs(nodes, "bulk", backlog=2000), Jobs(nodes, "urgent", backlog=0), Locks(nodes), Mix(nodes))
+    if plan.indexes:
+        yield Catalogue(nodes)
+    if plan.feeds:
+        yield Orders(zones)
+    yield Cache(nodes, is_full=plan.maxmemory and plan.evicts)

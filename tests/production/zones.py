@@ -12,24 +12,23 @@ from typing import Any
 
 import nodes
 from bed import Bed
-from nodes import OPENER, Failure, await_leader, request, serve_command
+from nodes import OPENER, Failure, await_leader, request, serve_command, wait_until
+from plan import Plan
 
 MIB = 1 << 20
-ROUND_TRIP_MS, SYNC_MS = 1.5, 2
+ROUND_TRIP_MS, FAR_MS, SYNC_MS = 1.5, 80, 2
 MEMORY_BYTES, DATA_BYTES, SEGMENT_BYTES = 512 * MIB, 12 * MIB, 8 * MIB
 # All timeouts have their defaults. The sizes are small, so that a light load causes evictions and snapshots.
 REQUEST_TIMEOUT_SECONDS = 5
 SETTINGS = {
-    "maxmemory": DATA_BYTES, "maxmemory-policy": "volatile-lru", "max-entry-size": "5MiB", "wal-segment-size": SEGMENT_BYTES,
-    "snapshot-log-size-min": "4MiB", "log-tail-size": "2MiB", "scrub-bytes-per-second": "4MiB",
+    "max-entry-size": "5MiB", "wal-segment-size": SEGMENT_BYTES, "snapshot-log-size-min": "4MiB", "log-tail-size": "2MiB",
+    "scrub-bytes-per-second": "4MiB",
 }  # fmt: skip
-# With spilling, the memory of a node, the contents of a shard's ballast, and the added time of a read.
-SPILL_MEMORY_BYTES, BALLAST_BYTES, READ_MS = 288 * MIB, 320 * MIB, 1
-# The ballast sets `maxmemory` once its size is known. The log grows no more between two snapshots than without it.
-SPILL_SETTINGS = {
-    "spill": "yes", "maxmemory": 0, "snapshot-log-percent": 100 * DATA_BYTES // (DATA_BYTES + BALLAST_BYTES),
-    "snapshot-bytes-per-second": "256MiB",
-}  # fmt: skip
+# The added time of a read in a spill file.
+READ_MS = 1
+# The last level without spilling and standbys.
+HELD_LEVEL = 7
+LOGIN = "shop", "secret"
 
 
 def at(port: int) -> str:
@@ -39,13 +38,26 @@ def at(port: int) -> str:
 class Node(nodes.Node):
     """A member of a shard. Its id is the number of its zone."""
 
-    def __init__(self, bed: Bed, folder: Path, shard: int, zone: int, spills: bool) -> None:
-        self.shard, self.zone, self.spills = shard, zone, spills
-        self.data = folder / f"node-{shard}-{zone}"
+    def __init__(self, bed: Bed, folder: Path, shard: int, zone: int, plan: Plan) -> None:
+        self.shard, self.zone = shard, zone
+        self.disk = folder / f"node-{shard}-{zone}"
+        self.data = self.disk / "data"
+        self.spill = self.disk.with_suffix(".ssd") if plan.spill_dir else self.data / "spill"
+        self.login = LOGIN if plan.users else None
+        self.memory_limit = plan.memory_mib * MIB if plan.spills_at_start else MEMORY_BYTES + 2 * plan.bulk_bytes
         port, self.peer_port, self.admin_port, self.direct_port = (bed.free_port() for _ in range(4))
         self.proxy, self.machine = bed.proxy(self.peer_port), bed.machine(self.data)
         # Linux shares the processors among sessions. In one session, the nodes would starve together beside other work.
-        super().__init__(f"node {shard}-{zone}", ["setsid", *self.machine.launcher], self.data.with_suffix(".log"), port, seconds=3)
+        self.launcher = ["setsid", *self.machine.launcher]
+        if plan.spill != "no" and os.geteuid() == 0:
+            # Root could write to a spill disk that `set_spill_writable` has closed.
+            self.launcher[:0] = "setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"
+        super().__init__(f"node {shard}-{zone}", [], self.disk.with_suffix(".log"), port, seconds=3)
+        # The command line and the settings of its next start.
+        self.serve: list[object] = []
+        self.settings: dict[str, object] = {}
+        # True if it has been ready since its start.
+        self.has_served = False
         # The bits that were flipped since its start.
         self.flip_count = 0
         self.was_damaged = False
@@ -53,8 +65,20 @@ class Node(nodes.Node):
         self.is_spared = False
 
     def start(self) -> None:
+        self.command = [*self.launcher, *self.serve, *(f"--{name}={value}" for name, value in self.settings.items())]
         super().start()
-        self.flip_count = 0
+        self.flip_count, self.has_served = 0, False
+
+    def has_ended(self) -> bool:
+        return self.process is not None and self.process.poll() is not None
+
+    def set_spill_writable(self, is_writable: bool) -> None:
+        """Makes the spill disk read-only, as a kernel does after an error, or reverts that."""
+        with contextlib.suppress(FileNotFoundError):
+            self.spill.chmod(0o700 if is_writable else 0o500)
+        for path in self.spill.glob("*.spill"):
+            with contextlib.suppress(FileNotFoundError):
+                path.chmod(0o600 if is_writable else 0o400)
 
     def tool(self, *words: str) -> subprocess.CompletedProcess[str]:
         try:
@@ -73,6 +97,7 @@ class Node(nodes.Node):
         """Returns the code of /readyz, or None without an answer."""
         try:
             with OPENER.open(f"http://{at(self.admin_port)}/readyz", timeout=3) as reply:
+                self.has_served = True
                 return int(reply.status)
         except urllib.error.HTTPError as error:
             return error.code
@@ -85,25 +110,15 @@ class Node(nodes.Node):
         return (resident - shared) * os.sysconf("SC_PAGE_SIZE")
 
     def disk_bytes(self) -> int:
-        """Returns the size of the data directory, without the spill files and the ballast of up to three snapshots."""
-        sizes = self.file_sizes()
-        snapshots = sorted(size for path, size in sizes.items() if self.spills and path.parent.name == "snapshots")
-        total = sum(size for path, size in sizes.items() if not (self.spills and path.suffix == ".spill"))
-        return total - sum(min(size, BALLAST_BYTES) for size in snapshots[-3:])
+        """Returns the size of the data directory, without the spill files."""
+        return sum(size for path, size in file_sizes(self.data).items() if path.suffix != ".spill")
 
     def spill_bytes(self) -> int:
-        return sum(size for path, size in self.file_sizes().items() if path.suffix == ".spill")
+        return sum(file_sizes(self.spill).values())
 
     def saved_bytes(self, info: dict[str, str]) -> int:
         """Returns the part of `used_memory` that takes no memory, because it is compressed or on disk."""
-        return int(info["spill_data_bytes"]) - int(info["spill_memory_bytes"]) if self.spills else 0
-
-    def file_sizes(self) -> dict[Path, int]:
-        sizes = {}
-        for path in self.data.rglob("*"):
-            with contextlib.suppress(FileNotFoundError):
-                sizes[path] = path.stat().st_blocks * 512
-        return sizes
+        return int(info.get("spill_data_bytes", 0)) - int(info.get("spill_memory_bytes", 0))
 
     def find_in_log(self, wanted: bytes) -> tuple[Path, int] | None:
         for path in sorted(self.data.glob("wal/*.wal"), reverse=True):
@@ -114,50 +129,99 @@ class Node(nodes.Node):
 
 
 class Zones:
-    def __init__(self, folder: Path, shard_count: int, spills: bool) -> None:
-        self.spills, self.memory_bytes = spills, SPILL_MEMORY_BYTES if spills else MEMORY_BYTES
+    def __init__(self, folder: Path, plan: Plan) -> None:
+        self.plan, self.spills, self.archive = plan, plan.spills_at_start, folder / "archive"
+        # The default reserve would leave a small node no room.
+        self.reserve_bytes = (24 if plan.spill != "no" and plan.memory_mib < 256 else 64) * MIB
+        # The manual asks for six times the data.
+        self.bulk_disk_bytes = 6 * plan.bulk_bytes
         # The ballast's part of `used_memory` in each shard, and the action that restores it after slots have moved.
         self.ballast_bytes = 0
         self.level_ballast: Callable[[], None] = lambda: None
         self.bed = Bed()
-        self.shards = [[Node(self.bed, folder, shard + 1, zone, spills) for zone in (1, 2, 3)] for shard in range(shard_count)]
+        self.shards = [[Node(self.bed, folder, shard + 1, zone, plan) for zone in (1, 2, 3)] for shard in range(plan.shards)]
         self.nodes = [node for shard in self.shards for node in shard]
-        # They run only for a switchover.
-        self.standbys = [Node(self.bed, folder, node.shard, node.zone + 3, spills) for node in self.nodes]
+        # One for each shard runs if the plan has standbys, and all run for a switchover.
+        self.standbys = [Node(self.bed, folder, node.shard, node.zone + 3, plan) for node in self.nodes]
         for node in self.nodes:
             peers = [peer.proxy.port for peer in self.shards[node.shard - 1]]
-            flags = self.flags_of(node, "east")
-            node.command += serve_command(os.environ["QUORATE"], node.zone, node.port, peers, node.data, *flags)
+            node.serve = serve_command(os.environ["QUORATE"], node.zone, node.port, peers, node.data)
+            node.settings = self.settings_of(node, "east")
 
-    def flags_of(self, node: Node, region: str) -> list[str]:
+    def settings_of(self, node: Node, region: str) -> dict[str, object]:
+        plan = self.plan
         settings = SETTINGS | {"peer-bind": at(node.peer_port), "advertise-peer": at(node.proxy.port)}
-        settings |= {"admin-bind": at(node.admin_port), "region": region}
+        settings |= {"admin-bind": at(node.admin_port), "region": region, "memory-reserve": self.reserve_bytes}
+        # The ballast sets `maxmemory` once its size is known.
+        settings |= {"maxmemory": 0 if plan.bulk_bytes else self.maxmemory(), "maxmemory-policy": plan.policy}
         if self.spills:
-            settings |= SPILL_SETTINGS
+            settings["spill"] = "yes"
+        if plan.spill_dir:
+            settings["spill-dir"] = node.spill
+        if plan.leases:
+            settings["read-lease"] = "200ms"
+        if plan.archive:
+            settings |= {"archive": self.archive, "archive-keep": "2m"}
         if len(self.shards) > 1:
             settings["direct-bind"] = at(node.direct_port)
         if node.shard > 1:
             settings["shard-of"] = at(self.nodes[0].proxy.port)
-        return [f"--{name}={value}" for name, value in settings.items()]
+        return settings
 
-    def start(self) -> None:
+    def start(self, disk_bytes: int) -> None:
+        for node in self.nodes:
+            node.disk.mkdir()
+            if self.plan.bounded_disk:
+                subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={disk_bytes}", "disk", node.disk], check=True)
+        if self.plan.held:
+            # A new cluster would take the newest level, so it begins as one of an older release.
+            self.start_with({"feature-level-max": HELD_LEVEL})
+        self.start_with({"feature-level-max": 0, "feature-level-hold": "yes"} if self.plan.held else {})
+        for shard in self.shards[1:]:
+            self.nodes[0].succeed("add-shard", at(shard[0].proxy.port), "--force")
+        if self.plan.users:
+            self.order("ACL", "SETUSER", LOGIN[0], "on", f">{LOGIN[1]}", "~*", "&*", "+@all", "-@admin")
+
+    def start_with(self, settings: dict[str, object]) -> None:
+        for node in self.nodes:
+            node.kill()
+            node.settings |= settings
         self.heal()
-        steps = [(shard[0], ["status", "--wait", "caught-up"]) for shard in self.shards]
-        steps += [(self.nodes[0], ["add-shard", at(shard[0].proxy.port), "--force"]) for shard in self.shards[1:]]
-        for node, words in steps:
-            node.succeed(*words)
+        for shard in self.shards:
+            shard[0].succeed("status", "--wait", "caught-up")
+        wait_until("all nodes to be ready", lambda: all(it.readiness() == 200 for it in self.nodes), pause_seconds=0.2)
+        if self.plan.held:
+            wait_until(f"level {HELD_LEVEL}", lambda: {it.status().get("feature_level") for it in self.nodes},
+                       lambda levels: levels == {HELD_LEVEL}, seconds=20, pause_seconds=0.2)
+
+    def order(self, *words: object) -> None:
+        """Sends a command as the operator."""
+        if (reply := request(self.nodes[0].port, *map(str, words), seconds=30)) != "+OK":
+            raise Failure(f"{' '.join(map(str, words))} got {reply}")
+
+    def configure(self, name: str, value: object) -> None:
+        self.order("CONFIG", "SET", name, value)
+
+    def resize_disks(self, size: int) -> None:
+        for node in self.nodes:
+            subprocess.run(["mount", "--options-mode=ignore", "-o", f"remount,size={size}", node.disk], check=True)
 
     def heal(self) -> None:
         """Gives all links and disks their usual speed and all machines their memory, and starts the nodes that were killed."""
         for one, other in itertools.combinations(self.nodes, 2):
             self.bed.link([one.proxy], [other.proxy], round_trip_ms=0 if one.zone == other.zone else ROUND_TRIP_MS)
+        self.bed.link([it.proxy for it in self.nodes], [it.proxy for it in self.standbys], round_trip_ms=FAR_MS)
         for node in self.nodes:
-            self.bed.set_disk(node.machine, SYNC_MS)
-            self.bed.limit_memory(node.machine, self.memory_bytes)
-            if self.spills:
-                self.bed.set_reads(node.machine, ".spill", READ_MS)
-            if not node.process:
-                node.start()
+            self.heal_node(node)
+
+    def heal_node(self, node: Node) -> None:
+        self.bed.set_disk(node.machine, SYNC_MS)
+        self.bed.limit_memory(node.machine, node.memory_limit)
+        if self.plan.spill != "no":
+            self.bed.set_reads(node.machine, ".spill", READ_MS)
+            node.set_spill_writable(True)
+        if not node.process:
+            node.start()
 
     def link_zones(self, round_trip_ms: float, mbit: float = 0) -> None:
         for one, other in itertools.combinations(self.nodes, 2):
@@ -165,10 +229,12 @@ class Zones:
                 self.bed.link([one.proxy], [other.proxy], round_trip_ms=round_trip_ms, mbit=mbit)
 
     def cut_off(self, some: list[Node]) -> None:
-        self.bed.link([node.proxy for node in some], [node.proxy for node in self.nodes if node not in some], is_silent=True)
+        others = [node for node in self.nodes + self.standbys if node not in some]
+        self.bed.link([node.proxy for node in some], [node.proxy for node in others], is_silent=True)
 
     def maxmemory(self) -> int:
-        return DATA_BYTES + self.ballast_bytes
+        """Returns a limit that keeps a cache full, or one that leaves a store room."""
+        return self.ballast_bytes + DATA_BYTES * (1 if self.plan.evicts else 4) if self.plan.maxmemory else 0
 
     def serves(self, node: Node, key: str) -> bool:
         return len(self.shards) == 1 or not request(node.direct_port, "EXISTS", key).startswith("-MOVED")
@@ -177,9 +243,19 @@ class Zones:
         return [max(int(node.info().get("raft_term", 0)) for node in shard) for shard in self.shards]
 
     def close(self) -> None:
-        for node in self.nodes:
+        for node in self.nodes + self.standbys:
             node.kill()
+            if node.disk.is_mount():
+                subprocess.run(["umount", "--lazy", node.disk], check=True)
         self.bed.close()
+
+
+def file_sizes(folder: Path) -> dict[Path, int]:
+    sizes = {}
+    for path in folder.rglob("*"):
+        with contextlib.suppress(FileNotFoundError):
+            sizes[path] = path.stat().st_blocks * 512
+    return sizes
 
 
 def leader_among(members: list[Node]) -> Node:
