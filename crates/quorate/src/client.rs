@@ -2,13 +2,16 @@
 
 mod cluster;
 mod connection;
+mod console;
 mod info;
 mod reply;
 mod scan;
-pub(crate) mod topology;
 
-pub(crate) use self::cluster::{CONNECT_TIMEOUT, Cluster};
-pub(crate) use self::connection::{ClientError, Connection};
+pub(crate) use procedures::console::{CONNECT_TIMEOUT, ClientError};
+pub(crate) use procedures::topology;
+
+pub(crate) use self::cluster::Cluster;
+pub(crate) use self::connection::Connection;
 pub(crate) use self::info::Info;
 pub(crate) use self::reply::{has_code, moved_to, text};
 pub(crate) use self::scan::Scan;

@@ -77,6 +77,15 @@ fn without_logins(mut line: String) -> String {
     line
 }
 
+impl From<procedures::outcome::Failure> for Failure {
+    fn from(failure: procedures::outcome::Failure) -> Self {
+        match failure {
+            procedures::outcome::Failure::Usage(line) => Self::Usage(line),
+            procedures::outcome::Failure::Running(line) => Self::Running(line),
+        }
+    }
+}
+
 /// For standard output only. Other I/O errors need a message that names the file or socket.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {

@@ -4,14 +4,13 @@
 //! the answer before it starts. Repeating an interrupted join therefore gives the same id.
 
 use clap::Args;
+use procedures::{admin::Admin, join::Newcomer};
 use server::config::{Address, Config, Origin};
 use wal::Charter;
 
 use crate::{
-    admin::{Admin, charter::answered},
     failure::Failure,
     login::{Login, LoginArguments},
-    regions,
 };
 
 /// Arguments of `quorate serve` for a node without data.
@@ -109,32 +108,17 @@ impl JoinArguments {
 
     fn join(&self, config: &Config, address: &Address, charter: Charter) -> Result<(), Failure> {
         let peer_addr = config.reached_at().to_string();
-        let token = format!("{:016x}", charter.token);
-        let mut request = vec!["QUORATE", "JOIN", &peer_addr, &token];
-        let replaced = self.replace.map(|id| id.to_string());
-        if let Some(replaced) = &replaced {
-            request.extend(["REPLACE", replaced]);
-        }
-        if self.learner {
-            request.push("LEARNER");
-        }
-        let levels = config.feature_levels();
-        let levels = [levels.least, levels.newest].map(|level| level.to_string());
-        request.extend(["LEVELS", &levels[0], &levels[1]]);
         eprintln!("quorate: asking the cluster at {address} for an id, as {peer_addr}");
-        let mut admin = Admin::new(vec![address.clone()], self.login(config)?);
-        if !config.region_name().is_empty() {
-            regions::check_join(&mut admin, config.region_name())?;
-        } else if !self.learner {
-            regions::check_join_without_region(&admin)?;
-        }
-        let reply = admin.ask(&request, true)?;
-        let charter = answered(&reply, charter, &peer_addr).ok_or_else(|| {
-            Failure::running(format!(
-                "{} sent an unexpected reply: check which release it runs",
-                admin.seed()
-            ))
-        })?;
+        let node = Newcomer {
+            peer_addr: &peer_addr,
+            region: config.region_name(),
+            replace: self.replace,
+            is_learner: self.learner,
+            levels: config.feature_levels(),
+        };
+        let login = self.login(config)?;
+        let mut admin = Admin::new(vec![address.clone()], &login);
+        let charter = procedures::join::run(&mut admin, &node, charter)?;
         let charter = Charter {
             configured_node: match config.origin("node-id") {
                 Origin::Default => 0,

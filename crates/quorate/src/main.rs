@@ -1,7 +1,7 @@
 //! The `quorate` binary: the server, a development cluster and the administration tools.
 //!
-//! This crate handles arguments and output. The logic is in `server` and the crates below it. All
-//! subcommands follow three rules:
+//! This crate handles arguments and output. The logic is in `server`, `procedures` and the crates
+//! below them. All subcommands follow three rules:
 //!
 //! - An error is one line on standard error that says what is wrong, where, and what to do. Exit
 //!   code 2 means an invalid request that changed nothing. Exit code 1 means a failure while
@@ -9,7 +9,6 @@
 //! - Results go to standard output, so they can be piped. Progress goes to standard error.
 //! - A terminal gets colours, a prompt and quoting. A pipe gets plain bytes.
 
-mod admin;
 mod archive_tools;
 mod archived;
 mod backup;
@@ -104,11 +103,11 @@ enum Command {
     /// Transfer leadership to a node.
     Transfer(members::NodeArguments),
     /// Move all votes to the standby region, without a loss.
-    Switchover(regions::switchover::Arguments),
+    Switchover(regions::SwitchoverArguments),
     /// Let the standby region go on alone, after the other is lost.
-    Failover(regions::failover::Arguments),
+    Failover(regions::FailoverArguments),
     /// Take back nodes that a failover has superseded.
-    Rejoin(regions::rejoin::Arguments),
+    Rejoin(regions::RejoinArguments),
     /// Turn on the features of a new release, which rules out a rollback.
     FinishUpgrade(finish_upgrade::FinishArguments),
     /// List the live commands that would cross shards, or that shards would refuse.
@@ -172,9 +171,9 @@ fn main() -> ExitCode {
         Command::Promote(arguments) => members::promote(&arguments),
         Command::Demote(arguments) => members::demote(&arguments),
         Command::Transfer(arguments) => members::transfer(&arguments),
-        Command::Switchover(arguments) => regions::switchover::run(&arguments),
-        Command::Failover(arguments) => regions::failover::run(&arguments),
-        Command::Rejoin(arguments) => regions::rejoin::run(&arguments),
+        Command::Switchover(arguments) => regions::switch_over(&arguments),
+        Command::Failover(arguments) => regions::fail_over(&arguments),
+        Command::Rejoin(arguments) => regions::rejoin(&arguments),
         Command::FinishUpgrade(arguments) => finish_upgrade::run(&arguments),
         Command::ShardCheck(arguments) => shard_check::run(&arguments),
         Command::AddShard(arguments) => sharding::add(&arguments),

@@ -4,40 +4,14 @@
 mod majority;
 mod start_line;
 
-use std::{
-    process::ExitCode,
-    thread,
-    time::{Duration, Instant},
-};
+use std::process::ExitCode;
 
 use clap::Args;
+use procedures::{admin::Admin, members};
 use serde_json::json;
 use server::config::Address;
 
-use crate::{
-    admin::{Admin, Members},
-    failure::Failure,
-    outcome::Format,
-    target::ClusterArguments,
-};
-
-/// The interval for polling progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval for printing progress.
-const PRINT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The intent of a member whose removal has begun.
-const LEAVING: &str = "is being removed";
-
-impl ClusterArguments {
-    fn admin(&self) -> Result<Admin, Failure> {
-        let (mut addresses, login) = self.resolve()?;
-        let first = majority::find_node(&addresses, &login)?;
-        addresses.retain(|address| *address != first);
-        addresses.insert(0, first);
-        Ok(Admin::new(addresses, login))
-    }
-}
+use crate::{failure::Failure, login::Login, outcome::Format, target::ClusterArguments};
 
 /// Arguments of `quorate add-node`.
 #[derive(Debug, Args)]
@@ -104,154 +78,82 @@ pub(crate) struct NodeArguments {
 }
 
 pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
-    let mut admin = arguments.cluster.admin()?;
-    let address = arguments.peer_address.to_string();
-    let mut request = vec!["QUORATE", "ADD-NODE", &address];
-    let id = arguments.id.map(|id| id.to_string());
-    if let Some(id) = &id {
-        request.extend(["ID", id]);
-    }
-    if arguments.learner {
-        request.push("LEARNER");
-    }
-    let id = number(&admin.ask(&request, false)?)?;
-    let settings =
-        format!("node-id = {id} and {id}={address} added to the members' `cluster` list");
-    let line = await_node(&mut admin, id, &address, &settings, arguments.no_wait)?;
-    report(&mut admin, id, &line, arguments.format)
+    change(&arguments.cluster, arguments.format, |admin, login| {
+        let address = arguments.peer_address.to_string();
+        let id = members::add(admin, &address, arguments.id, arguments.learner)?;
+        let settings =
+            format!("node-id = {id} and {id}={address} added to the members' `cluster` list");
+        await_node(admin, login, id, &address, &settings, arguments.no_wait)
+    })
 }
 
 pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure> {
-    let mut admin = arguments.cluster.admin()?;
-    let old = arguments.id.to_string();
-    let address = match &arguments.peer_address {
-        Some(address) => address.to_string(),
-        None => {
-            let members = admin.members()?;
-            let member = members.find(arguments.id);
-            let member = member.ok_or_else(|| {
-                Failure::running(format!(
-                    "node {old} is not a member: `quorate status` lists the members"
-                ))
-            })?;
-            member.peer_addr.clone()
-        }
-    };
-    let id = number(&admin.ask(&["QUORATE", "REPLACE", &old, &address], false)?)?;
-    let settings = "the replaced node's command line";
-    let line = await_node(&mut admin, id, &address, settings, arguments.no_wait)?;
-    report(&mut admin, id, &line, arguments.format)
-}
-
-fn number(reply: &resp::Value) -> Result<u64, Failure> {
-    let number = reply.as_integer().and_then(|id| u64::try_from(id).ok());
-    number.ok_or_else(|| {
-        Failure::running(
-            "the leader sent an unexpected reply; check the result \
-     with `quorate status`",
-        )
+    change(&arguments.cluster, arguments.format, |admin, login| {
+        let (id, address) = members::replace(admin, arguments.id, arguments.peer_address.as_ref())?;
+        let settings = "the replaced node's command line";
+        await_node(admin, login, id, &address, settings, arguments.no_wait)
     })
 }
 
 /// Prints the command that starts the new node, then reports its progress.
 fn await_node(
     admin: &mut Admin,
+    login: &Login,
     id: u64,
     address: &str,
     settings: &str,
     no_wait: bool,
-) -> Result<String, Failure> {
+) -> Result<(u64, String), Failure> {
     eprintln!(
         "node {id} is expected at {address}; start it there with {settings}, or with this command and the other nodes' settings, such as zone and archive:\n  {}",
-        start_line::start_line(admin.seed(), address, admin.login())
+        start_line::start_line(admin.seed(), address, login)
     );
-    if no_wait {
-        return Ok(format!("node {id} is added"));
+    match no_wait {
+        true => Ok((id, format!("node {id} is added"))),
+        false => Ok((id, members::await_node(admin, id)?)),
     }
-    watch(admin, |members| {
-        let Some(node) = members.find(id) else {
-            return Progress::Failed(format!("node {id} is not a member any more"));
-        };
-        let behind = members.commit.saturating_sub(node.matched);
-        let is_settled = node.intent.is_empty() && !members.is_changing;
-        let has_left = members
-            .members
-            .iter()
-            .any(|other| other.intent == LEAVING || other.intent.starts_with("replaces node"));
-        match () {
-            () if is_settled && node.is_voter && !has_left => Progress::Done(format!(
-                "node {id} votes; the voters are {}",
-                members.voters()
-            )),
-            () if is_settled && !node.is_voter && node.matched > 0 && behind == 0 => {
-                Progress::Done(format!("node {id} has caught up, as a learner"))
-            }
-            () if node.matched == 0 => Progress::Pending(format!("waiting for node {id} to start")),
-            () => Progress::Pending(format!(
-                "node {id}: {} of {} entries",
-                node.matched, members.commit
-            )),
-        }
-    })
 }
 
 pub(crate) fn remove(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
-    let (mut admin, id) = (arguments.cluster.admin()?, arguments.id);
-    let was_member = admin.members()?.find(id).is_some();
-    if let Err(failure) = take(&mut admin, "REMOVE-NODE", arguments) {
-        // The node's drain can outlast the leader, or the time for its answer.
-        let is_leaving = |it: Members| it.find(id).is_none_or(|node| node.intent == LEAVING);
-        if !was_member || !admin.members().is_ok_and(is_leaving) {
-            return Err(failure);
-        }
-    }
-    let line = watch(&mut admin, |members| match members.find(id) {
-        None => Progress::Done(format!(
-            "node {id} is removed, and its id is not used again; the voters are {}",
-            members.voters()
-        )),
-        Some(node) => Progress::Pending(format!("node {id} {}", node.intent)),
-    })?;
-    report(&mut admin, id, &line, arguments.format)
+    change(&arguments.cluster, arguments.format, |admin, _| {
+        let line = members::remove(admin, arguments.id, arguments.force)?;
+        Ok((arguments.id, line))
+    })
 }
 
-/// Turns a voter into a learner.
 pub(crate) fn demote(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
-    let mut admin = arguments.cluster.admin()?;
-    take(&mut admin, "DEMOTE", arguments)?;
-    let (id, voters) = (arguments.id, admin.members()?.voters());
-    let line = format!("node {id} is a learner; the voters are {voters}");
-    report(&mut admin, id, &line, arguments.format)
+    change(&arguments.cluster, arguments.format, |admin, _| {
+        let line = members::demote(admin, arguments.id, arguments.force)?;
+        Ok((arguments.id, line))
+    })
 }
 
-fn take(admin: &mut Admin, name: &str, arguments: &TakeArguments) -> Result<(), Failure> {
-    let id = arguments.id.to_string();
-    let mut request = vec!["QUORATE", name, &id];
-    if arguments.force {
-        request.push("FORCE");
-    }
-    admin.ask(&request, false).map(drop)
-}
-
-/// Turns a learner into a voter.
 pub(crate) fn promote(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
-    let mut admin = arguments.cluster.admin()?;
-    admin.ask(&["QUORATE", "PROMOTE", &arguments.id.to_string()], false)?;
-    let (id, voters) = (arguments.id, admin.members()?.voters());
-    let line = format!("node {id} votes; the voters are {voters}");
-    report(&mut admin, id, &line, arguments.format)
+    change(&arguments.cluster, arguments.format, |admin, _| {
+        let line = members::promote(admin, arguments.id)?;
+        Ok((arguments.id, line))
+    })
 }
 
-/// Transfers leadership.
 pub(crate) fn transfer(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
-    let mut admin = arguments.cluster.admin()?;
-    admin.ask(&["QUORATE", "TRANSFER", &arguments.id.to_string()], false)?;
-    let line = format!("node {} leads", arguments.id);
-    report(&mut admin, arguments.id, &line, arguments.format)
+    change(&arguments.cluster, arguments.format, |admin, _| {
+        let line = members::transfer(admin, arguments.id)?;
+        Ok((arguments.id, line))
+    })
 }
 
-/// Prints the result of a change to node `id`. The JSON form also lists the members.
-fn report(admin: &mut Admin, id: u64, line: &str, format: Format) -> Result<ExitCode, Failure> {
+/// Runs a change, which returns its node and its result, and prints that result. The JSON form also lists the members.
+fn change(
+    cluster: &ClusterArguments,
+    format: Format,
+    run: impl FnOnce(&mut Admin, &Login) -> Result<(u64, String), Failure>,
+) -> Result<ExitCode, Failure> {
+    let (mut addresses, login) = cluster.resolve()?;
+    let first = majority::find_node(&addresses, &login)?;
+    addresses.retain(|address| *address != first);
+    addresses.insert(0, first);
+    let mut admin = Admin::new(addresses, &login);
+    let (id, line) = run(&mut admin, &login)?;
     let mut json = json!({"node": id, "text": line});
     if format.json {
         let members = admin.members()?;
@@ -265,31 +167,4 @@ fn report(admin: &mut Admin, id: u64, line: &str, format: Format) -> Result<Exit
         }
     }
     format.print(line, json)
-}
-
-enum Progress {
-    Done(String),
-    Pending(String),
-    Failed(String),
-}
-
-/// Polls the members and prints changes until `judge` reports success or failure.
-fn watch(admin: &mut Admin, judge: impl Fn(&Members) -> Progress) -> Result<String, Failure> {
-    let mut printed: Option<(String, Instant)> = None;
-    loop {
-        match judge(&admin.members()?) {
-            Progress::Done(line) => return Ok(line),
-            Progress::Failed(line) => return Err(Failure::running(line)),
-            Progress::Pending(line) => {
-                let is_due = printed
-                    .as_ref()
-                    .is_none_or(|(last, at)| *last != line && at.elapsed() >= PRINT_INTERVAL);
-                if is_due {
-                    eprintln!("{line}");
-                    printed = Some((line, Instant::now()));
-                }
-            }
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
 }

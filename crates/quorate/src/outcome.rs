@@ -3,6 +3,7 @@
 use std::{fmt::Display, io::Write, process::ExitCode};
 
 use clap::Args;
+use procedures::outcome::Outcome;
 use serde_json::Value;
 
 use crate::failure::Failure;
@@ -16,6 +17,10 @@ pub(crate) struct Format {
 }
 
 impl Format {
+    pub(crate) fn print_outcome(self, outcome: Outcome) -> Result<ExitCode, Failure> {
+        self.print(outcome.text, outcome.json)
+    }
+
     /// Prints a result on standard output, and returns the exit code for success.
     pub(crate) fn print(self, text: impl Display, json: Value) -> Result<ExitCode, Failure> {
         match self.json {

@@ -12,8 +12,6 @@ pub(crate) use server::status::grouped;
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 /// The update interval for files and pipes.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause of a tool that is [`Waiting`].
-const PAUSE: Duration = Duration::from_millis(50);
 
 /// Erases a terminal, and moves the cursor to its top.
 pub(crate) const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
@@ -103,30 +101,6 @@ pub(crate) fn bytes_text(bytes: u64) -> String {
 
 pub(crate) fn per_second(count: u64, time: Duration) -> u64 {
     (count as f64 / time.as_secs_f64().max(0.001)) as u64
-}
-
-/// The time that a tool may still wait.
-pub(crate) struct Waiting {
-    pub(crate) started: Instant,
-    patience: Duration,
-    progress: Progress,
-}
-
-impl Waiting {
-    pub(crate) fn new(patience: Duration) -> Waiting {
-        Waiting {
-            started: Instant::now(),
-            patience,
-            progress: Progress::new(),
-        }
-    }
-
-    /// Waits for a moment. Returns false if the time is up.
-    pub(crate) fn pause(&mut self, what: &str) -> bool {
-        self.progress.show(|| what.to_owned());
-        std::thread::sleep(PAUSE);
-        self.started.elapsed() < self.patience
-    }
 }
 
 #[cfg(test)]

@@ -1,81 +1,108 @@
-//! The tools for a standby region.
+//! The flags of `quorate switchover`, `quorate failover` and `quorate rejoin`.
 
-pub(crate) mod failover;
-pub(crate) mod rejoin;
-pub(crate) mod switchover;
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use clap::Args;
+use procedures::admin::Admin;
+use procedures::regions::{failover, rejoin, switchover};
+use server::config::{Address, value::Value as _};
 
-use replica::internal::{RegionReport, parse_report};
-use server::{config::Address, status::NodeInfo};
+use crate::{failure::Failure, login::read_password, outcome::Format, target::ClusterArguments};
 
-use crate::{
-    admin::Admin, client::Connection, failure::Failure, login::Login, progress::Waiting, status,
-};
-
-const NODE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// A node that catches up takes its `request-timeout` to say so.
-const STEP_TIMEOUT: Duration = Duration::from_secs(6);
-
-/// The time in which a new leader records the regions of the members.
-const RECORDING_TIME: Duration = Duration::from_secs(3);
-
-/// Refuses a node whose region the cluster would not record. It would get a vote, however far away it is.
-pub(crate) fn check_join(admin: &mut Admin, region: &str) -> Result<(), Failure> {
-    let (mut leader, mut waiting) = (leader_of(admin)?, Waiting::new(RECORDING_TIME));
-    while let Some(id) = leader
-        .voters
-        .iter()
-        .find(|id| leader.region_of(**id).is_none())
-    {
-        if leader
-            .voters
-            .iter()
-            .any(|id| leader.region_of(*id) == Some(region))
-            || leader.region().is_some_and(|it| it.configured == region)
-        {
-            return Ok(());
-        }
-        if !waiting.pause("waiting for the regions of the voters") {
-            return Err(Failure::usage(format!(
-                "this node has the region {region}, but node {id} has none in force, so nothing was changed: first set \
-                 region on all members, and run `quorate finish-upgrade` if the feature level is below {}",
-                levels::REGIONS
-            )));
-        }
-        leader = leader_of(admin)?;
-    }
-    let known = BTreeSet::from_iter(leader.members.keys().filter_map(|id| leader.region_of(*id)));
-    match Vec::from_iter(&known)[..] {
-        [one, other] if !known.contains(region) => Err(Failure::usage(format!(
-            "the cluster has the regions {one} and {other}, and allows no third, so nothing was changed: correct the setting region"
-        ))),
-        _ => Ok(()),
-    }
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Both regions must run. The old voters become the standbys, and keep their clients."
+)]
+pub(crate) struct SwitchoverArguments {
+    /// The region that gets the votes.
+    region: String,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Give up waiting for a leader in that region after this time.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = Duration::parse)]
+    timeout: Duration,
+    #[command(flatten)]
+    format: Format,
 }
 
-/// Refuses a voter of unknown place beside standbys. The join itself reports a seed that does not answer.
-pub(crate) fn check_join_without_region(admin: &Admin) -> Result<(), Failure> {
-    let seed = status::ask(admin.seed(), admin.login(), NODE_TIMEOUT).ok();
-    match seed.as_ref().and_then(NodeInfo::region) {
-        Some(it) if !it.standbys.is_empty() => Err(Failure::usage(
-            "the cluster has a standby region, so this node needs the setting region; nothing was changed",
-        )),
-        _ => Ok(()),
+#[derive(Debug, Args)]
+#[command(
+    after_help = "--cluster must name a node of the region, and a majority of the region must run. Stop the clients of \
+    the other region yourself: it takes writes until it reaches this one, and those are lost. With shards, \
+    --cluster must name such a node of each shard."
+)]
+pub(crate) struct FailoverArguments {
+    /// The region that goes on.
+    region: String,
+    /// Only say what a failover would keep now. The exit code is 0 if enough standbys answer.
+    #[arg(long)]
+    dry_run: bool,
+    /// Accept the loss of the writes that have not reached the region.
+    #[arg(long)]
+    yes: bool,
+    /// With shards, also accept that each keeps another moment, which can tear a write across shards.
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Give up waiting for the nodes after this time.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = Duration::parse)]
+    timeout: Duration,
+    #[command(flatten)]
+    format: Format,
+}
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "--cluster must name a node of the region that serves. Each node moves its data into the folder \
+    superseded-ID of its data directory, restarts itself under a new id, and copies all data again."
+)]
+pub(crate) struct RejoinArguments {
+    /// The client addresses of superseded or sealed nodes.
+    #[arg(required = true, value_name = "HOST:PORT")]
+    nodes: Vec<Address>,
+    /// Confirm that these nodes start over.
+    #[arg(long, required = true)]
+    yes: bool,
+    /// File with the password that these nodes still have, if it has changed since the failover.
+    #[arg(long, value_name = "FILE")]
+    old_pass_file: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    #[command(flatten)]
+    format: Format,
+}
+
+pub(crate) fn switch_over(arguments: &SwitchoverArguments) -> Result<ExitCode, Failure> {
+    let (seeds, login) = arguments.cluster.resolve()?;
+    let outcome = switchover::run(&arguments.region, arguments.timeout, &seeds, &login)?;
+    arguments.format.print_outcome(outcome)
+}
+
+pub(crate) fn fail_over(arguments: &FailoverArguments) -> Result<ExitCode, Failure> {
+    if !arguments.dry_run && !arguments.yes {
+        return Err(Failure::usage(
+            "a failover can lose acknowledged writes, so it needs --yes; --dry-run says what it would keep",
+        ));
     }
+    let (seeds, login) = arguments.cluster.resolve()?;
+    let request = failover::Arguments {
+        region: &arguments.region,
+        dry_run: arguments.dry_run,
+        accept_loss: arguments.accept_loss,
+        timeout: arguments.timeout,
+    };
+    arguments
+        .format
+        .print_outcome(failover::run(&request, &seeds, &login)?)
 }
 
-fn leader_of(admin: &mut Admin) -> Result<NodeInfo, Failure> {
-    admin.members()?;
-    status::ask(admin.seed(), admin.login(), NODE_TIMEOUT).map_err(Failure::running)
-}
-
-/// Sends `QUORATE REGION` with these words to one node, once.
-fn step(address: &Address, login: &Login, words: &str) -> Result<RegionReport, String> {
-    let request = Vec::from_iter(["QUORATE", "REGION"].into_iter().chain(words.split(' ')));
-    let connection = Connection::open(address, login, NODE_TIMEOUT);
-    let reply = connection.and_then(|mut it| it.call(&request, STEP_TIMEOUT));
-    parse_report(&reply.map_err(|error| error.to_string())?)
+pub(crate) fn rejoin(arguments: &RejoinArguments) -> Result<ExitCode, Failure> {
+    let (seeds, login) = arguments.cluster.resolve()?;
+    let mut old_login = login.clone();
+    if let Some(path) = &arguments.old_pass_file {
+        old_login.set_password_line(read_password("--old-pass-file", path)?.as_bytes());
+    }
+    let outcome = rejoin::run(&arguments.nodes, &old_login, &mut Admin::new(seeds, &login))?;
+    arguments.format.print_outcome(outcome)
 }

@@ -1,7 +1,5 @@
 //! `quorate status`: asks the nodes of a cluster, and prints the verdict of `server::status`.
 
-mod survey;
-
 use std::{
     io::{IsTerminal, Write, stdout},
     process::ExitCode,
@@ -10,13 +8,13 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
+pub(crate) use procedures::survey::{ask, survey};
 pub(crate) use server::status::aligned;
 use server::{
     config::value::Value,
     status::{Absence, Status},
 };
 
-pub(crate) use self::survey::{ask, survey};
 use crate::{
     failure::Failure,
     health,

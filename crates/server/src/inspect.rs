@@ -153,7 +153,5 @@ fn sender(batch: &DecodedBatch<'_>, write: &DecodedWrite<'_>) -> String {
 
 /// Formats a time of the log as in RFC 3339, in UTC.
 pub fn time_text(time_ms: u64) -> String {
-    let time = i64::try_from(time_ms).ok();
-    let time = time.and_then(|time| jiff::Timestamp::from_millisecond(time).ok());
-    time.map_or_else(|| format!("{time_ms} ms"), |time| format!("{time:.3}"))
+    management::status::utc_text(time_ms)
 }

@@ -56,7 +56,7 @@ pub use self::observer::Observer;
 pub use self::readings::{Network, PeerLink, Readings};
 pub use self::shards::uneven_text;
 pub use self::shards::{ShardInfo, ShardTable};
-pub use self::text::{aligned, grouped};
+pub use self::text::{aligned, grouped, utc_text};
 use crate::config::Address;
 
 /// One node of a cluster.

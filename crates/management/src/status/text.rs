@@ -212,6 +212,13 @@ pub(super) fn duration_text(seconds: u64) -> String {
     }
 }
 
+/// Formats a time as in RFC 3339, in UTC.
+pub fn utc_text(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok();
+    let time = time.and_then(|time| jiff::Timestamp::from_millisecond(time).ok());
+    time.map_or_else(|| format!("{time_ms} ms"), |time| format!("{time:.3}"))
+}
+
 /// Returns the time of day.
 pub(super) fn clock_text(wall_ms: u64) -> String {
     let seconds = wall_ms / 1_000;

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use procedures::console::CONNECT_TIMEOUT;
 use resp::Value;
 use server::{config::Address, status::NodeInfo};
 
@@ -17,8 +18,6 @@ use crate::{
     login::Login,
 };
 
-/// The time for one try of all addresses. A dead cluster is reported within two seconds.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1800);
 /// The time that a node has for its answer before the others are tried beside it.
 const HEAD_START: Duration = Duration::from_millis(200);
 /// The time for which a node that has answered may leave requests unread, as it does during an election.

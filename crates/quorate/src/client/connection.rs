@@ -13,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use procedures::console::ClientError;
 use resp::{ReplyBuffer, ReplyLimits, Value, encode_request};
 use server::{BlockingStream, ClientTlsNames, config::Address};
 
@@ -27,59 +28,6 @@ const TLS_ALERT: u8 = 0x15;
 
 /// The beginning of the reply to AUTH if the default user has no password.
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password";
-
-/// A failure to communicate with a node.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ClientError {
-    /// No connection could be made: nothing was sent.
-    #[error("cannot reach {address}: {reason}")]
-    Unreachable { address: Address, reason: String },
-    /// The node did not accept the password, the protocol or the database.
-    #[error("{address} refused {what}: {reason}")]
-    Refused {
-        address: Address,
-        /// The command it refused.
-        what: &'static str,
-        reason: String,
-    },
-    /// The node requires a password.
-    #[error("{address} wants a password: give it with -a or REDISCLI_AUTH")]
-    NeedsPassword { address: Address },
-    /// The node speaks TLS, and this side does not.
-    #[error("{address} speaks TLS: add --certs-dir DIR, or --tls --cacert FILE")]
-    NeedsTls { address: Address },
-    /// This side speaks TLS, and what came back is not TLS.
-    #[error(
-        "{address} does not seem to speak TLS ({reason}): try without rediss://, QUORATE_CERTS_DIR and the flags for TLS"
-    )]
-    NotTls { address: Address, reason: String },
-    /// The connection broke, or what came over it was not a reply.
-    #[error("connection to {address} lost: {reason}")]
-    Lost { address: Address, reason: String },
-    /// No reply came in time.
-    #[error("no answer from {address} within {} s", within.as_secs_f64())]
-    TimedOut { address: Address, within: Duration },
-    /// Somebody pressed Ctrl-C.
-    #[error("interrupted")]
-    Interrupted,
-}
-
-impl ClientError {
-    /// Returns true if the credentials or TLS options are wrong, so that no retry or other node
-    /// will help.
-    pub(crate) fn is_of_the_login(&self) -> bool {
-        match self {
-            Self::Refused { reason, .. } => !reason.starts_with("LOADING"),
-            Self::NeedsPassword { .. } | Self::NeedsTls { .. } => true,
-            // A node that dies during the handshake also causes `NotTls`.
-            Self::NotTls { .. }
-            | Self::Unreachable { .. }
-            | Self::Lost { .. }
-            | Self::TimedOut { .. }
-            | Self::Interrupted => false,
-        }
-    }
-}
 
 /// A connection to one node.
 pub(crate) struct Connection {

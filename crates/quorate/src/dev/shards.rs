@@ -5,14 +5,13 @@ use std::{
     time::Instant,
 };
 
+use procedures::sharding::{Control, ask_view};
+
 use super::{
     POLL, START_TIMEOUT,
     plan::{NodePlan, Plan},
 };
-use crate::{
-    failure::Failure,
-    sharding::{Control, ask_view},
-};
+use crate::failure::Failure;
 
 /// Adds the new shards in order, and waits for their slots. Returns false after Ctrl-C.
 pub(super) fn enrol(plan: &Plan, stop: &AtomicBool) -> Result<bool, Failure> {

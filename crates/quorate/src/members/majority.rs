@@ -9,12 +9,11 @@ use std::{
     time::Instant,
 };
 
+use procedures::{admin::Members, members::POLL_INTERVAL};
 use resp::Value;
 use server::config::Address;
 
-use super::POLL_INTERVAL;
 use crate::{
-    admin::Members,
     client::{CONNECT_TIMEOUT, ClientError, Connection},
     failure::Failure,
     login::Login,

@@ -1,20 +1,15 @@
 //! Keeps the first `add-shard` from dividing a change feed in silence.
 
+use procedures::admin::{Admin, text};
 use server::config::Address;
 
-use crate::{
-    admin::{Admin, text},
-    client::Info,
-    failure::Failure,
-    login::Login,
-};
+use crate::{client::Info, failure::Failure, login::Login};
 
 /// Fails if the cluster has a feed, and its feature level gives each shard a stream of its own.
 pub(super) fn refuse_if_split(seeds: &[Address], login: &Login) -> Result<(), Failure> {
-    let mut admin = Admin::new(seeds.to_vec(), login.clone());
+    let mut admin = Admin::new(seeds.to_vec(), login);
     let mut ask = |request: &[&str]| {
-        admin.ask(request, true).map_err(|failure| {
-            let reason = failure.into_line();
+        admin.ask(request, true).map_err(|reason| {
             Failure::usage(format!(
                 "cannot look for change feeds: {reason}. --force skips this check. Nothing was changed"
             ))

@@ -1,8 +1,8 @@
 //! One node's view of the shards: the reply of QUORATE SHARD STATUS.
 
+use management::config::Address;
 use replica::internal::ShardReport;
 use resp::Value;
-use server::config::Address;
 use shards::{ShardId, ShardView, Status};
 
 use crate::admin::{field, text};
@@ -10,12 +10,12 @@ use crate::admin::{field, text};
 pub(super) const FIRST: u32 = ShardId::FIRST.0;
 
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub struct View {
     standing: String,
     /// The number of the node's own shard, or 0.
-    pub(crate) own: u32,
+    pub own: u32,
     /// False for a new, recovered or restored shard that no cluster has taken yet.
-    pub(crate) is_enrolled: bool,
+    pub is_enrolled: bool,
     is_resting: bool,
     /// The ranges of slots whose data no shard has.
     pub(super) lacking: String,
@@ -79,7 +79,7 @@ impl View {
         }
     }
 
-    pub(super) fn is_sharded(&self) -> bool {
+    pub fn is_sharded(&self) -> bool {
         self.standing != "unsharded"
     }
 
@@ -101,7 +101,7 @@ impl View {
     }
 
     /// Returns true if no slot has to move. The reports may be older than the list of shards.
-    pub(crate) fn is_resting(&self) -> bool {
+    pub fn is_resting(&self) -> bool {
         let is_settled = |it: &Shard| it.status == Status::Active.name() && it.report.is_some();
         self.is_resting && self.shards.iter().all(is_settled)
     }
@@ -116,15 +116,15 @@ impl View {
         self.shards.iter().find(|shard| shard.number == number)
     }
 
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> {
+    pub fn numbers(&self) -> impl Iterator<Item = u32> {
         self.shards.iter().map(|it| it.number)
     }
 
-    pub(crate) fn removed_numbers(&self) -> impl Iterator<Item = u32> {
+    pub fn removed_numbers(&self) -> impl Iterator<Item = u32> {
         self.removed.iter().map(|it| it.number)
     }
 
-    pub(super) fn slot_count(&self, number: u32) -> u64 {
+    pub fn slot_count(&self, number: u32) -> u64 {
         self.shard(number).map_or(0, |shard| shard.slot_count)
     }
 

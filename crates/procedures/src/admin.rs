@@ -5,19 +5,13 @@
 
 pub(crate) mod charter;
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
+use management::config::Address;
 use resp::Value;
-use server::config::Address;
 
-use crate::{
-    client::{ClientError, Connection},
-    failure::Failure,
-    login::Login,
-};
+use crate::console::{CallError, Console};
+use crate::outcome::Failure;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// It exceeds a node's default `request-timeout`.
@@ -29,10 +23,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 const NO_LEADER: &str = "no leader answers: a majority of the voters must run; `quorate status` names the missing nodes";
 
 /// A client for administrative commands.
-pub(crate) struct Admin {
+pub struct Admin<'a> {
     /// Known client addresses, with the likely leader first.
     addresses: Vec<Address>,
-    login: Login,
+    console: &'a dyn Console,
     /// The time limit for an answer, for finding a leader, and for waiting on another change.
     patience: Duration,
 }
@@ -49,31 +43,31 @@ enum Refusal {
 
 /// A member, as the leader describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) id: u64,
-    pub(crate) peer_addr: String,
-    pub(crate) client_addr: Option<Address>,
-    pub(crate) is_voter: bool,
-    pub(crate) is_alive: bool,
-    pub(crate) matched: u64,
+pub struct Member {
+    pub id: u64,
+    pub peer_addr: String,
+    pub client_addr: Option<Address>,
+    pub is_voter: bool,
+    pub is_alive: bool,
+    pub matched: u64,
     /// The member's pending change, or empty.
-    pub(crate) intent: String,
+    pub intent: String,
 }
 
 /// The reply of QUORATE MEMBERS.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Members {
-    pub(crate) node: u64,
-    pub(crate) leader: u64,
-    pub(crate) commit: u64,
+pub struct Members {
+    pub node: u64,
+    pub leader: u64,
+    pub commit: u64,
     /// True while a membership change is in progress.
-    pub(crate) is_changing: bool,
-    pub(crate) members: Vec<Member>,
+    pub is_changing: bool,
+    pub members: Vec<Member>,
 }
 
 impl Members {
     /// Reads the reply; `None` if it is something else.
-    pub(crate) fn parse(value: &Value) -> Option<Members> {
+    pub fn parse(value: &Value) -> Option<Members> {
         let number = |name: &str| u64::try_from(field(value, name)?.as_integer()?).ok();
         let members = field(value, "members")?.as_slice()?;
         Some(Members {
@@ -85,12 +79,12 @@ impl Members {
         })
     }
 
-    pub(crate) fn find(&self, id: u64) -> Option<&Member> {
+    pub fn find(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
 
     /// Formats the voters' ids.
-    pub(crate) fn voters(&self) -> String {
+    pub fn voters(&self) -> String {
         let voters = self.members.iter().filter(|member| member.is_voter);
         let ids: Vec<String> = voters.map(|member| member.id.to_string()).collect();
         ids.join(", ")
@@ -111,36 +105,36 @@ fn member(value: &Value) -> Option<Member> {
 }
 
 /// A field of a map, which RESP2 sends as a flat array.
-pub(crate) fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+pub fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
     let mut pairs = value.as_slice()?.chunks_exact(2);
     let pair = pairs.find(|pair| pair[0].as_bytes() == Some(name.as_bytes()))?;
     Some(&pair[1])
 }
 
-pub(crate) fn text(value: &Value, name: &str) -> Option<String> {
+pub fn text(value: &Value, name: &str) -> Option<String> {
     let bytes = field(value, name)?.as_bytes()?;
     Some(String::from_utf8_lossy(bytes).into_owned())
 }
 
-impl Admin {
+impl<'a> Admin<'a> {
     /// A cluster with nodes at these addresses. There is at least one.
-    pub(crate) fn new(addresses: Vec<Address>, login: Login) -> Admin {
+    pub fn new(addresses: Vec<Address>, console: &'a dyn Console) -> Self {
         Admin {
             addresses,
-            login,
+            console,
             patience: PATIENCE,
         }
     }
 
     /// Lets requests give up earlier.
-    pub(crate) fn limit_patience(&mut self, most: Duration) {
+    pub fn limit_patience(&mut self, most: Duration) {
         self.patience = most.min(PATIENCE);
     }
 
     /// Sends a request to the leader and returns its reply. Retries temporary refusals, and lost
     /// connections if `is_repeatable`.
-    pub(crate) fn ask(&mut self, args: &[&str], is_repeatable: bool) -> Result<Value, Failure> {
-        let started = Instant::now();
+    pub fn ask(&mut self, args: &[&str], is_repeatable: bool) -> Result<Value, Failure> {
+        let started = self.console.now();
         let mut at = 0;
         let mut last_refusal = None;
         loop {
@@ -184,16 +178,16 @@ impl Admin {
                     error.to_string()
                 }
             };
-            if started.elapsed() > self.patience {
+            if self.console.now() - started > self.patience {
                 return Err(Failure::running(last_refusal.unwrap_or(problem)));
             }
-            thread::sleep(PAUSE);
+            self.console.sleep(PAUSE);
         }
     }
 
     /// Returns the leader's view of the members.
-    pub(crate) fn members(&mut self) -> Result<Members, Failure> {
-        let started = Instant::now();
+    pub fn members(&mut self) -> Result<Members, Failure> {
+        let started = self.console.now();
         loop {
             let mut problem = NO_LEADER.to_owned();
             let mut has_answer = false;
@@ -219,36 +213,29 @@ impl Admin {
                     }
                 }
             }
-            if started.elapsed() > self.patience {
+            if self.console.now() - started > self.patience {
                 return Err(Failure::running(if has_answer {
                     NO_LEADER
                 } else {
                     &problem
                 }));
             }
-            thread::sleep(PAUSE);
+            self.console.sleep(PAUSE);
         }
     }
 
     /// The first address, to be shown to people.
-    pub(crate) fn seed(&self) -> &Address {
+    pub fn seed(&self) -> &Address {
         &self.addresses[0]
     }
 
-    pub(crate) fn login(&self) -> &Login {
-        &self.login
+    pub fn console(&self) -> &'a dyn Console {
+        self.console
     }
 
     fn call(&self, address: &Address, args: &[&str]) -> Result<Value, CallError> {
-        let mut connection = Connection::open(address, &self.login, CONNECT_TIMEOUT)
-            .map_err(CallError::BeforeSent)?;
-        connection
-            .call(args, self.patience)
-            // A TLS port refuses a plaintext request unread.
-            .map_err(|error| match error.is_of_the_login() {
-                true => CallError::BeforeSent(error),
-                false => CallError::AfterSent(error),
-            })
+        self.console
+            .exchange(address, args, CONNECT_TIMEOUT, self.patience)
     }
 
     fn prefer(&mut self, address: Address) {
@@ -269,14 +256,6 @@ impl Admin {
             }
         }
     }
-}
-
-/// A connection failure before or after a request was sent.
-enum CallError {
-    /// The node has read no request.
-    BeforeSent(ClientError),
-    /// It may have arrived.
-    AfterSent(ClientError),
 }
 
 /// Classifies an error reply by whether a retry can help.

@@ -2,62 +2,35 @@
 //!
 //! The tool asks for the new ids itself, so the nodes need no credentials.
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::time::Duration;
 
-use clap::Args;
+use management::{config::Address, status::NodeInfo};
 use replica::internal::RegionRole;
 use serde_json::json;
-use server::{config::Address, status::NodeInfo};
 use wal::Charter;
 
-use super::{NODE_TIMEOUT, Waiting, leader_of, step};
-use crate::{
-    admin::{Admin, charter},
-    failure::Failure,
-    login::{Login, read_password},
-    outcome::Format,
-    status,
-    target::ClusterArguments,
-};
+use super::{NODE_TIMEOUT, leader_of, step};
+use crate::admin::{Admin, charter};
+use crate::console::{Console, Waiting};
+use crate::outcome::{Failure, Outcome};
+use crate::survey;
 
 /// The token of a join is this plus the old id, so a repetition gets the same new id.
 const TOKEN_BASE: u64 = u64::from_be_bytes(*b"rejoin\0\0");
 
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
-#[derive(Debug, Args)]
-#[command(
-    after_help = "--cluster must name a node of the region that serves. Each node moves its data into the folder \
-    superseded-ID of its data directory, restarts itself under a new id, and copies all data again."
-)]
-pub(crate) struct Arguments {
-    /// The client addresses of superseded or sealed nodes.
-    #[arg(required = true, value_name = "HOST:PORT")]
-    nodes: Vec<Address>,
-    /// Confirm that these nodes start over.
-    #[arg(long, required = true)]
-    yes: bool,
-    /// File with the password that these nodes still have, if it has changed since the failover.
-    #[arg(long, value_name = "FILE")]
-    old_pass_file: Option<PathBuf>,
-    #[command(flatten)]
-    cluster: ClusterArguments,
-    #[command(flatten)]
-    format: Format,
-}
-
-pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
-    let (seeds, login) = arguments.cluster.resolve()?;
-    let mut old_login = login.clone();
-    if let Some(path) = &arguments.old_pass_file {
-        old_login.set_password_line(read_password("--old-pass-file", path)?.as_bytes());
-    }
-    let mut admin = Admin::new(seeds, login);
-    let leader = leader_of(&mut admin)?;
+/// Takes the nodes at `addresses` back. `old_console` logs in with the password that they still have.
+pub fn run(
+    addresses: &[Address],
+    old_console: &dyn Console,
+    admin: &mut Admin,
+) -> Result<Outcome, Failure> {
+    let leader = leader_of(admin)?;
     let mut nodes = Vec::new();
-    for address in &arguments.nodes {
+    for address in addresses {
         let unchanged = |reason: String| Failure::running(format!("{reason}; nothing was changed"));
-        let node = look(address, &old_login, &admin).map_err(|reason| {
+        let node = look(address, old_console, admin).map_err(|reason| {
             match reason.contains("WRONGPASS") {
                 true => unchanged(format!(
                     "{reason}; if the password has changed since the failover, add --old-pass-file"
@@ -75,8 +48,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
             |reason| format!("{address} has not rejoined: {reason}; repeat this command");
         let (old, mut new) = (node.id, node.id);
         if is_due {
-            new = rejoin(&mut admin, address, &node, &old_login)
-                .map_err(|it| Failure::Running(unfinished(it.into_line())))?;
+            new = rejoin(admin, address, &node, old_console)
+                .map_err(|it| Failure::Running(unfinished(it)))?;
             lines.push(format!(
                 "{address} is now node {new}, and catches up; its old data is in superseded-{old}"
             ));
@@ -85,15 +58,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         }
         list.push(json!({"address": address.to_string(), "node": new, "changed": is_due}));
     }
-    arguments
-        .format
-        .print(lines.join("\n"), json!({"nodes": list}))
+    Ok(Outcome::new(lines.join("\n"), json!({"nodes": list})))
 }
 
 /// Asks a node that may have got the cluster's users by now.
-fn look(address: &Address, old_login: &Login, admin: &Admin) -> Result<NodeInfo, String> {
-    let ask = |login| status::ask(address, login, NODE_TIMEOUT).map_err(|it| it.to_string());
-    ask(old_login).or_else(|reason| ask(admin.login()).or(Err(reason)))
+fn look(address: &Address, old_console: &dyn Console, admin: &Admin) -> Result<NodeInfo, String> {
+    let ask = |console| survey::ask(address, console, NODE_TIMEOUT).map_err(|it| it.to_string());
+    ask(old_console).or_else(|reason| ask(admin.console()).or(Err(reason)))
 }
 
 /// Returns false if the node is a learner of this leader already.
@@ -122,7 +93,7 @@ fn rejoin(
     admin: &mut Admin,
     address: &Address,
     node: &NodeInfo,
-    old_login: &Login,
+    old_console: &dyn Console,
 ) -> Result<u64, Failure> {
     let members = admin.members()?;
     let recorded = members.find(node.id).map(|it| &it.peer_addr);
@@ -149,11 +120,11 @@ fn rejoin(
     // The node may restart before its reply has left.
     let told = step(
         address,
-        old_login,
+        old_console,
         &format!("REJOIN {} {token}{others}", place.node),
     );
-    let mut waiting = Waiting::new(RESTART_TIME);
-    while !look(address, old_login, admin).is_ok_and(|it| it.id == place.node) {
+    let mut waiting = Waiting::new(old_console, RESTART_TIME);
+    while !look(address, old_console, admin).is_ok_and(|it| it.id == place.node) {
         if !waiting.pause(&format!("waiting for the restart of {address}")) {
             return Err(Failure::running(
                 told.err()

@@ -2,55 +2,38 @@
 
 mod shards;
 
-use std::{collections::BTreeMap, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
-use clap::Args;
+use management::config::Address;
+use management::status::utc_text;
 use replica::internal::{
     Failover, FailoverError, Region, RegionReport, fail_over, rehearse_failover,
 };
 use serde_json::json;
-use server::config::{Address, value::Value as _};
-use server::inspect::time_text;
 
-use super::{NODE_TIMEOUT, Waiting, step};
-use crate::{failure::Failure, login::Login, outcome::Format, status, target::ClusterArguments};
+use super::{NODE_TIMEOUT, step};
+use crate::console::{Console, Waiting};
+use crate::outcome::{Failure, Outcome};
+use crate::survey;
 
-#[derive(Debug, Args)]
-#[command(
-    after_help = "--cluster must name a node of the region, and a majority of the region must run. Stop the clients of \
-    the other region yourself: it takes writes until it reaches this one, and those are lost. With shards, \
-    --cluster must name such a node of each shard."
-)]
-pub(crate) struct Arguments {
-    /// The region that goes on.
-    region: String,
-    /// Only say what a failover would keep now. The exit code is 0 if enough standbys answer.
-    #[arg(long)]
-    dry_run: bool,
-    /// Accept the loss of the writes that have not reached the region.
-    #[arg(long)]
-    yes: bool,
-    /// With shards, also accept that each keeps another moment, which can tear a write across shards.
-    #[arg(long)]
-    accept_loss: bool,
-    #[command(flatten)]
-    cluster: ClusterArguments,
-    /// Give up waiting for the nodes after this time.
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = Duration::parse)]
-    timeout: Duration,
-    #[command(flatten)]
-    format: Format,
+/// The operator's request. Its fields are the flags of `quorate failover`.
+#[derive(Clone, Copy, Debug)]
+pub struct Arguments<'a> {
+    pub region: &'a str,
+    pub dry_run: bool,
+    pub accept_loss: bool,
+    pub timeout: Duration,
 }
 
-struct Nodes {
+struct Nodes<'a> {
     addresses: BTreeMap<u64, Option<Address>>,
-    login: Login,
-    waiting: Waiting,
+    console: &'a dyn Console,
+    waiting: Waiting<'a>,
     /// The nodes whose last answer excludes them, with the reason.
     absent: BTreeMap<u64, String>,
 }
 
-impl Region for Nodes {
+impl Region for Nodes<'_> {
     fn ids(&self) -> Vec<u64> {
         self.addresses.keys().copied().collect()
     }
@@ -58,7 +41,7 @@ impl Region for Nodes {
     fn ask(&mut self, id: u64, words: &str) -> Result<RegionReport, String> {
         let address = self.addresses.get(&id).and_then(Option::as_ref);
         let address = address.ok_or_else(|| "its address is unknown, so start it".to_owned());
-        let answer = address.and_then(|it| step(it, &self.login, words));
+        let answer = address.and_then(|it| step(it, self.console, words));
         match answer.as_ref().map_or_else(Some, |it| it.obstacle.as_ref()) {
             Some(reason) => self.absent.insert(id, reason.clone()),
             None => self.absent.remove(&id),
@@ -72,33 +55,32 @@ impl Region for Nodes {
     }
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
-    if !arguments.dry_run && !arguments.yes {
-        return Err(Failure::usage(
-            "a failover can lose acknowledged writes, so it needs --yes; --dry-run says what it would keep",
-        ));
+pub fn run(
+    arguments: &Arguments,
+    seeds: &[Address],
+    console: &dyn Console,
+) -> Result<Outcome, Failure> {
+    if let Some(shards) = shards::find(seeds, console) {
+        return shards.fail_over(arguments, console);
     }
-    let (seeds, login) = arguments.cluster.resolve()?;
-    if let Some(shards) = shards::find(&seeds, &login) {
-        return shards.fail_over(arguments, &login);
-    }
-    let failover = take_over(arguments, &seeds, &login, arguments.dry_run)?;
-    arguments
-        .format
-        .print(text_of(arguments, failover), json_of(arguments, failover))
+    let failover = take_over(arguments, seeds, console, arguments.dry_run)?;
+    Ok(Outcome::new(
+        text_of(arguments, failover),
+        json_of(arguments, failover),
+    ))
 }
 
 /// Fails one group over, or rehearses that.
 fn take_over(
     arguments: &Arguments,
     seeds: &[Address],
-    login: &Login,
+    console: &dyn Console,
     is_rehearsal: bool,
 ) -> Result<Failover, Failure> {
     let mut nodes = Nodes {
-        addresses: find_nodes(&arguments.region, seeds, login)?,
-        login: login.clone(),
-        waiting: Waiting::new(arguments.timeout),
+        addresses: find_nodes(arguments.region, seeds, console)?,
+        console,
+        waiting: Waiting::new(console, arguments.timeout),
         absent: BTreeMap::new(),
     };
     let outcome = match is_rehearsal {
@@ -106,7 +88,9 @@ fn take_over(
         false => fail_over(&mut nodes),
     };
     for (id, reason) in nodes.absent.iter().filter(|_| outcome.is_ok()) {
-        eprintln!("quorate: warning: node {id} takes no part: {reason}");
+        console.say(&format!(
+            "quorate: warning: node {id} takes no part: {reason}"
+        ));
     }
     outcome.map_err(|error| match error {
         FailoverError::Refused(reason) => Failure::running(format!("{reason}; nothing was changed")),
@@ -131,11 +115,11 @@ fn json_of(arguments: &Arguments, failover: Failover) -> serde_json::Value {
 fn find_nodes(
     region: &str,
     seeds: &[Address],
-    login: &Login,
+    console: &dyn Console,
 ) -> Result<BTreeMap<u64, Option<Address>>, Failure> {
     let (mut addresses, mut problem) = (BTreeMap::new(), String::new());
     for seed in seeds {
-        match status::ask(seed, login, NODE_TIMEOUT) {
+        match survey::ask(seed, console, NODE_TIMEOUT) {
             Ok(node) if node.region_of(node.id) == Some(region) => {
                 for (id, member) in node
                     .members
@@ -177,14 +161,14 @@ fn text_of(arguments: &Arguments, failover: Failover) -> String {
         (false, true) => ("can take over", "It would keep"),
         (false, false) => ("has taken over", "It has kept"),
     };
-    let (region, count) = (&arguments.region, failover.failures_tolerated);
+    let (region, count) = (arguments.region, failover.failures_tolerated);
     let mut lines = vec![format!(
         "The region {region} {state}, and {count} more of its nodes may fail."
     )];
     lines.extend(failover.kept.map(|(index, time_ms)| {
         format!(
             "{keeps} the log up to entry {index}, of {}. Writes after this time may be lost.",
-            time_text(time_ms)
+            utc_text(time_ms)
         )
     }));
     lines.extend(

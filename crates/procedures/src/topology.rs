@@ -1,26 +1,26 @@
 //! The nodes in a reply of CLUSTER NODES. Unlike CLUSTER SLOTS, it includes nodes that are down.
 
+use management::config::Address;
 use replica::report::Value as _;
-use server::config::Address;
 use shards::{SlotRange, SlotSet};
 
 /// One line: `id host:port@peer-port[,name] flags master ping-sent pong-received epoch link slots...`.
-pub(crate) struct Node {
-    pub(crate) id: String,
-    pub(crate) address: Option<Address>,
-    pub(crate) host_name: Option<String>,
-    pub(crate) is_myself: bool,
-    pub(crate) is_master: bool,
-    pub(crate) has_failed: bool,
+pub struct Node {
+    pub id: String,
+    pub address: Option<Address>,
+    pub host_name: Option<String>,
+    pub is_myself: bool,
+    pub is_master: bool,
+    pub has_failed: bool,
     /// The id of the node's master, which may be its own.
     master: String,
-    pub(crate) slots: SlotSet,
+    pub slots: SlotSet,
     /// True if slots are on their way to or from this node. Only the node itself shows that.
-    pub(crate) moves_slots: bool,
+    pub moves_slots: bool,
 }
 
 /// Skips malformed lines.
-pub(crate) fn parse(text: &str) -> Vec<Node> {
+pub fn parse(text: &str) -> Vec<Node> {
     let nodes = text.lines().filter_map(|line| {
         let words = Vec::from_iter(line.split(' '));
         let (&[id, address, flags, master, ..], slots) = words.split_first_chunk::<8>()?;
@@ -42,7 +42,7 @@ pub(crate) fn parse(text: &str) -> Vec<Node> {
 }
 
 /// Keeps only the shard of the node that has answered. Returns true if that drops any node.
-pub(super) fn keep_own_shard(nodes: &mut Vec<Node>) -> bool {
+pub fn keep_own_shard(nodes: &mut Vec<Node>) -> bool {
     let count = nodes.len();
     // Without a leader, the nodes of an unsharded cluster have no common master.
     if nodes.iter().filter(|it| it.is_master).count() > 1
@@ -55,7 +55,7 @@ pub(super) fn keep_own_shard(nodes: &mut Vec<Node>) -> bool {
 }
 
 /// Returns each usable address once.
-pub(crate) fn addresses(nodes: &[Node]) -> Vec<Address> {
+pub fn addresses(nodes: &[Node]) -> Vec<Address> {
     let mut addresses = Vec::new();
     for address in nodes.iter().filter_map(|it| it.address.clone()) {
         if address.port != 0 && !addresses.contains(&address) {

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use management::config::Address;
 use replica::internal::{Enrolment, ShardReport};
-use server::config::Address;
 
 use super::view::{FIRST, View};
 use super::{Control, ask_view};
-use crate::{failure::Failure, login::Login, progress::Waiting};
+use crate::console::{Console, Waiting};
+use crate::outcome::Failure;
 
 /// The leader of a shard. It has applied the shard's failover, if there was one.
 pub(crate) struct Leader {
@@ -18,13 +19,13 @@ pub(crate) struct Leader {
 /// Takes the leaders of all shards, and returns when all are open. It accepts losses, and names them. A repetition goes on.
 pub(crate) fn reopen(
     leaders: &BTreeMap<u32, Leader>,
-    login: &Login,
+    console: &dyn Console,
     waiting: &mut Waiting,
 ) -> Result<(), Failure> {
     let addresses = Vec::from_iter(leaders.values().map(|it| it.address.clone()));
     let mut accepted = BTreeSet::new();
     loop {
-        let views = addresses.iter().map(|it| ask_view(it, login));
+        let views = addresses.iter().map(|it| ask_view(it, console));
         let views = views.collect::<Result<Vec<View>, _>>()?;
         let members = ShardReport::of_members(views.iter().map(View::report));
         let Some(closed) = members.iter().rfind(|it| it.is_closed) else {
@@ -35,7 +36,7 @@ pub(crate) fn reopen(
             && let Some(leader) = leaders.get(&next.number.0)
         {
             let words = next.words(&leader.peer_address);
-            let control = Control::find(&addresses, login, next.number.0 == FIRST)?;
+            let control = Control::find(&addresses, console, next.number.0 == FIRST)?;
             let lacking = views
                 .iter()
                 .map(|it| &it.lacking)
@@ -43,13 +44,12 @@ pub(crate) fn reopen(
             match (control.change(&Vec::from_iter(words.split(' '))), lacking) {
                 // The other shards need a few seconds to take the old life for lost.
                 (Err(refusal), _) => {
-                    obstacle = refusal.into_line().replace(". Nothing was changed", "")
+                    obstacle = refusal.to_string().replace(". Nothing was changed", "")
                 }
                 (Ok(_), Some(slots)) => {
                     accepted.insert(next.number);
-                    eprintln!(
-                        "quorate: warning: slots {slots} lack their data or the last changes of lent keys, and serve what is left"
-                    );
+                    console.say(&format!(
+                        "quorate: warning: slots {slots} lack their data or the last changes of lent keys, and serve what is left"));
                 }
                 (Ok(_), None) => {}
             }

@@ -1,17 +1,18 @@
 //! The failover of a cluster with shards. Each shard forks its own log, which closes it. Then all are enrolled anew.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::ExitCode;
 
+use management::config::Address;
 use replica::internal::Failover;
 use serde_json::json;
-use server::config::Address;
 use shards::ShardId;
 
 use super::{Arguments, json_of, take_over, text_of};
-use crate::regions::{Waiting, leader_of};
+use crate::admin::Admin;
+use crate::console::{Console, Waiting};
+use crate::outcome::{Failure, Outcome};
+use crate::regions::leader_of;
 use crate::sharding::{Leader, ask_view, reopen};
-use crate::{admin::Admin, failure::Failure, login::Login};
 
 const WARNING: &str = "each shard keeps another moment, so a write across shards can be torn, and a lent key can \
     return to the value that it had before its loan";
@@ -25,10 +26,10 @@ pub(super) struct Shards {
 }
 
 /// Returns `None` unless a seed belongs to a shard.
-pub(super) fn find(seeds: &[Address], login: &Login) -> Option<Shards> {
+pub(super) fn find(seeds: &[Address], console: &dyn Console) -> Option<Shards> {
     let (mut shards, mut removed) = (Shards::default(), Vec::new());
     for seed in seeds {
-        if let Some(view) = ask_view(seed, login).ok().filter(|it| it.own != 0) {
+        if let Some(view) = ask_view(seed, console).ok().filter(|it| it.own != 0) {
             shards.seeds.entry(view.own).or_default().push(seed.clone());
             shards.listed.extend(view.numbers());
             removed.extend(
@@ -45,20 +46,19 @@ impl Shards {
     pub(super) fn fail_over(
         &self,
         arguments: &Arguments,
-        login: &Login,
-    ) -> Result<ExitCode, Failure> {
+        console: &dyn Console,
+    ) -> Result<Outcome, Failure> {
         if !arguments.dry_run && !arguments.accept_loss {
             return Err(Failure::usage(format!(
                 "with shards, {WARNING}: add --accept-loss; nothing was changed"
             )));
         }
-        let mut outcomes = self.each(|seeds| take_over(arguments, seeds, login, true))?;
+        let mut outcomes = self.each(|seeds| take_over(arguments, seeds, console, true))?;
         if arguments.dry_run {
             self.must_be_whole()?;
         } else {
-            outcomes = self.fork(arguments, login)?;
-            self.open(arguments, login, &outcomes).map_err(|failure| {
-                let reason = failure.into_line();
+            outcomes = self.fork(arguments, console)?;
+            self.open(arguments, console, &outcomes).map_err(|reason| {
                 Failure::running(format!("shards have failed over, but are still closed: {reason}; then repeat this command"))
             })?;
         }
@@ -72,18 +72,18 @@ impl Shards {
         lines.push(format!("In a failover, {WARNING}."));
         let is_changed = list.iter().any(|it| it["changed"] == true);
         let json = json!({"region": arguments.region, "changed": is_changed, "shards": list});
-        arguments.format.print(lines.join("\n"), json)
+        Ok(Outcome::new(lines.join("\n"), json))
     }
 
     /// Fails over the shards without a leader. The others stay where they are.
     fn fork(
         &self,
         arguments: &Arguments,
-        login: &Login,
+        console: &dyn Console,
     ) -> Result<BTreeMap<u32, Failover>, Failure> {
         let outcomes = self.each(|seeds| {
-            take_over(arguments, seeds, login, false).or_else(|failure| {
-                let led = take_over(arguments, seeds, login, true)
+            take_over(arguments, seeds, console, false).or_else(|failure| {
+                let led = take_over(arguments, seeds, console, true)
                     .ok()
                     .filter(|it| it.old_leader.is_some());
                 led.map(|it| Failover { kept: None, ..it }).ok_or(failure)
@@ -96,7 +96,7 @@ impl Shards {
             Ok(all) => Ok(all),
             Err(failure) => Err(Failure::running(format!(
                 "{}; shards with lower numbers may have failed over, and stay closed until this command succeeds",
-                failure.into_line()
+                failure
             ))),
         }
     }
@@ -107,8 +107,7 @@ impl Shards {
     ) -> Result<BTreeMap<u32, Failover>, Failure> {
         let mut outcomes = BTreeMap::new();
         for (number, seeds) in &self.seeds {
-            let in_shard =
-                |it: Failure| Failure::running(format!("in shard {number}, {}", it.into_line()));
+            let in_shard = |it: Failure| Failure::running(format!("in shard {number}, {}", it));
             outcomes.insert(*number, work(seeds).map_err(in_shard)?);
         }
         Ok(outcomes)
@@ -126,13 +125,14 @@ impl Shards {
     fn open(
         &self,
         arguments: &Arguments,
-        login: &Login,
+        console: &dyn Console,
         outcomes: &BTreeMap<u32, Failover>,
     ) -> Result<(), Failure> {
         self.must_be_whole()?;
-        let (mut leaders, mut waiting) = (BTreeMap::new(), Waiting::new(arguments.timeout));
+        let (mut leaders, mut waiting) =
+            (BTreeMap::new(), Waiting::new(console, arguments.timeout));
         for ((number, seeds), failover) in self.seeds.iter().zip(outcomes.values()) {
-            let mut admin = Admin::new(seeds.clone(), login.clone());
+            let mut admin = Admin::new(seeds.clone(), console);
             let mut node = leader_of(&mut admin)?;
             while failover
                 .kept
@@ -158,6 +158,6 @@ impl Shards {
                 },
             );
         }
-        reopen(&leaders, login, &mut waiting)
+        reopen(&leaders, console, &mut waiting)
     }
 }

@@ -2,54 +2,56 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use management::config::Address;
+use management::status::{Absence, MemberInfo, NodeInfo, Row};
 use resp::Value;
-use server::{
-    config::Address,
-    status::{Absence, MemberInfo, NodeInfo, Row},
-};
 
-use crate::{
-    admin::Members,
-    client::{ClientError, Connection, text, topology},
-    login::Login,
-};
+use crate::admin::Members;
+use crate::console::{ClientError, Console};
+use crate::topology;
 
 /// The time that a node has to answer before it counts as unreachable.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
+const INFO: &[&str] = &["INFO", "server", "raft", "status"];
+
 /// Asks one node for its INFO.
-pub(crate) fn ask(
+pub fn ask(
     address: &Address,
-    login: &Login,
+    console: &dyn Console,
     timeout: Duration,
 ) -> Result<NodeInfo, ClientError> {
-    info_of(&mut Connection::open(address, login, timeout)?, timeout)
+    parse(address, &console.call(address, INFO, timeout)?)
 }
 
-fn info_of(connection: &mut Connection, timeout: Duration) -> Result<NodeInfo, ClientError> {
-    let info = connection.call(&["INFO", "server", "raft", "status"], timeout)?;
+fn parse(address: &Address, info: &Value) -> Result<NodeInfo, ClientError> {
     let refused = |reason: String| ClientError::Refused {
-        address: connection.address().clone(),
+        address: address.clone(),
         what: "INFO",
         reason,
     };
     if let Some(error) = info.as_error() {
         if error.starts_with(b"NOAUTH") {
             return Err(ClientError::NeedsPassword {
-                address: connection.address().clone(),
+                address: address.clone(),
             });
         }
         return Err(refused(String::from_utf8_lossy(error).into_owned()));
     }
-    NodeInfo::parse(&text(&info)).ok_or_else(|| refused("not a Quorate node".into()))
+    NodeInfo::parse(&text(info)).ok_or_else(|| refused("not a Quorate node".into()))
 }
 
-fn ask_with_neighbours(
+fn text(reply: &Value) -> String {
+    String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
+}
+
+/// Reads a node's INFO, and returns it with the addresses of the other members.
+fn with_neighbours(
     address: &Address,
-    login: &Login,
+    info: &Value,
+    console: &dyn Console,
 ) -> Result<(NodeInfo, Vec<Address>), ClientError> {
-    let mut connection = Connection::open(address, login, NODE_TIMEOUT)?;
-    let mut node = info_of(&mut connection, NODE_TIMEOUT)?;
+    let mut node = parse(address, info)?;
     if !node.members.is_empty() {
         let others = node.members.iter().filter(|(id, _)| **id != node.id);
         let addresses = others
@@ -58,7 +60,7 @@ fn ask_with_neighbours(
         return Ok((node, addresses));
     }
     // The INFO of the first release does not list the members.
-    let reply = connection.call(&["QUORATE", "MEMBERS"], NODE_TIMEOUT);
+    let reply = console.call(address, &["QUORATE", "MEMBERS"], NODE_TIMEOUT);
     if let Some(listed) = reply.ok().as_ref().and_then(Members::parse) {
         node.is_changing = listed.is_changing;
         for member in listed.members {
@@ -71,31 +73,27 @@ fn ask_with_neighbours(
             node.members.insert(member.id, info);
         }
     }
-    let nodes = connection
-        .call(&["CLUSTER", "NODES"], NODE_TIMEOUT)
+    let nodes = console
+        .call(address, &["CLUSTER", "NODES"], NODE_TIMEOUT)
         .unwrap_or(Value::Null);
     Ok((node, topology::addresses(&topology::parse(&text(&nodes)))))
 }
 
 /// Asks the nodes of these addresses, all at once, and then those that they name. If the addresses
 /// lead to several shards, only the one with the lowest number counts.
-pub(crate) fn survey(seeds: &[Address], login: &Login) -> Vec<Row> {
+pub fn survey(seeds: &[Address], console: &dyn Console) -> Vec<Row> {
     let mut asked: BTreeSet<Address> = BTreeSet::new();
     let mut to_ask: BTreeSet<Address> = seeds.iter().cloned().collect();
     let mut rows: Vec<Row> = Vec::new();
     let mut first: Option<NodeInfo> = None;
     while !to_ask.is_empty() {
         let round: Vec<Address> = std::mem::take(&mut to_ask).into_iter().collect();
-        let answers: Vec<_> = std::thread::scope(|scope| {
-            let threads: Vec<_> = round
-                .iter()
-                .map(|address| scope.spawn(|| ask_with_neighbours(address, login)))
-                .collect();
-            threads
-                .into_iter()
-                .map(|thread| thread.join().expect("asking does not panic"))
-                .collect()
-        });
+        let replies = round
+            .iter()
+            .zip(console.call_all(&round, INFO, NODE_TIMEOUT));
+        let answers = Vec::from_iter(
+            replies.map(|(address, info)| with_neighbours(address, &info?, console)),
+        );
         let nodes = answers.iter().flatten().map(|(node, _)| node);
         first = first.or_else(|| nodes.min_by_key(|node| node.shard_rank()).cloned());
         for (address, answer) in round.into_iter().zip(answers) {

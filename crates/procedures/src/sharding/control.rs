@@ -1,43 +1,36 @@
 //! Finds the shard that takes a change of the shards, and talks to its nodes.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
-use server::config::Address;
+use management::config::Address;
 
 use super::view::{FIRST, Shard, View};
-use crate::{
-    admin::Admin,
-    client::{CONNECT_TIMEOUT, Connection},
-    failure::Failure,
-    login::Login,
-};
+use crate::console::{CONNECT_TIMEOUT, Console};
+use crate::{admin::Admin, outcome::Failure};
 
 /// The time for which a shard may give no answer while a command watches it.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A client of one shard.
-pub(crate) struct Control {
+pub struct Control<'a> {
     /// The client addresses of its nodes, with the one in use first. Invariant: not empty.
     addresses: Vec<Address>,
-    login: Login,
+    pub(super) console: &'a dyn Console,
 }
 
-impl Control {
+impl<'a> Control<'a> {
     /// Finds the first shard from any node. With `replaces_first`, finds another shard that runs.
-    pub(crate) fn find(
+    pub fn find(
         seeds: &[Address],
-        login: &Login,
+        console: &'a dyn Console,
         replaces_first: bool,
-    ) -> Result<Control, Failure> {
+    ) -> Result<Self, Failure> {
         let (mut known, mut problem) = (seeds.to_vec(), None);
         let mut position = 0;
         while let Some(address) = known.get(position).cloned() {
             position += 1;
-            let view = match ask_view(&address, login) {
+            let view = match ask_view(&address, console) {
                 Ok(view) => view,
                 Err(failure @ Failure::Usage(_)) => return Err(failure),
                 Err(failure) => {
@@ -46,8 +39,8 @@ impl Control {
                 }
             };
             if takes_change(&view, replaces_first) {
-                let (addresses, login) = (vec![address], login.clone());
-                let mut control = Control { addresses, login };
+                let addresses = vec![address];
+                let mut control = Control { addresses, console };
                 control.learn(&view);
                 return Ok(control);
             }
@@ -61,8 +54,8 @@ impl Control {
     }
 
     /// Sends QUORATE SHARD with these arguments, and returns the shard's number.
-    pub(crate) fn change(&self, args: &[&str]) -> Result<u32, Failure> {
-        let mut admin = Admin::new(self.addresses.clone(), self.login.clone());
+    pub fn change(&self, args: &[&str]) -> Result<u32, Failure> {
+        let mut admin = Admin::new(self.addresses.clone(), self.console);
         let reply = admin.ask(&[&["QUORATE", "SHARD"], args].concat(), true)?;
         let number = reply.as_integer().and_then(|it| it.try_into().ok());
         number.ok_or_else(|| {
@@ -73,12 +66,12 @@ impl Control {
     }
 
     /// Returns the view of a node, preferably of one that hears its leader.
-    pub(crate) fn view(&mut self) -> Result<View, Failure> {
-        let started = Instant::now();
+    pub fn view(&mut self) -> Result<View, Failure> {
+        let started = self.console.now();
         loop {
             let mut result = Err(Failure::running("no node answers"));
             for _ in 0..self.addresses.len() {
-                match ask_view(&self.addresses[0], &self.login) {
+                match ask_view(&self.addresses[0], self.console) {
                     Ok(view) if view.is_fresh() => {
                         self.learn(&view);
                         return Ok(view);
@@ -87,22 +80,22 @@ impl Control {
                 }
                 self.addresses.rotate_left(1);
             }
-            if result.is_ok() || started.elapsed() > PATIENCE {
+            if result.is_ok() || self.console.now() - started > PATIENCE {
                 return result;
             }
-            thread::sleep(PAUSE);
+            self.console.sleep(PAUSE);
         }
     }
 
     /// Returns true if a shard's leader says that it is closed. It learns of its slots a moment late.
     pub(super) fn is_closed(&self, shard: &Shard) -> bool {
         let leader = shard.addresses.first();
-        leader.is_some_and(|it| ask_view(it, &self.login).is_ok_and(|view| view.is_closed()))
+        leader.is_some_and(|it| ask_view(it, self.console).is_ok_and(|view| view.is_closed()))
     }
 
     /// Returns the view of one node of any shard, if it answers.
     pub(super) fn view_of(&self, address: &Address) -> Option<View> {
-        ask_view(address, &self.login).ok()
+        ask_view(address, self.console).ok()
     }
 
     fn learn(&mut self, view: &View) {
@@ -112,9 +105,9 @@ impl Control {
 }
 
 /// Asks one node for its view. A wrong login is a [`Failure::Usage`].
-pub(crate) fn ask_view(address: &Address, login: &Login) -> Result<View, Failure> {
-    let reply = Connection::open(address, login, CONNECT_TIMEOUT)
-        .and_then(|mut node| node.call(&["QUORATE", "SHARD", "STATUS"], CONNECT_TIMEOUT))
+pub fn ask_view(address: &Address, console: &dyn Console) -> Result<View, Failure> {
+    let reply = console
+        .call(address, &["QUORATE", "SHARD", "STATUS"], CONNECT_TIMEOUT)
         .map_err(|error| match error.is_of_the_login() {
             true => Failure::usage(error),
             false => Failure::running(error),

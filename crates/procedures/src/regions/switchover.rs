@@ -1,44 +1,27 @@
 //! `quorate switchover`: moves the votes of each shard to a region.
 
-use std::{process::ExitCode, time::Duration};
+use std::time::Duration;
 
-use clap::Args;
+use management::{config::Address, status::Status};
 use replica::internal::parse_report;
 use serde_json::json;
-use server::{
-    config::value::Value as _,
-    status::{Row, Status},
-};
 
-use super::Waiting;
-use crate::{
-    admin::Admin, failure::Failure, outcome::Format, status::survey, target::ClusterArguments,
-};
+use crate::console::{Console, Waiting};
+use crate::outcome::{Failure, Outcome};
+use crate::{admin::Admin, survey::survey};
 
 const ELECTION_TIME: Duration = Duration::from_secs(10);
 
 /// The time in which a standby that has caught up tells the leader that it is ready.
 const READINESS_TIME: Duration = Duration::from_secs(3);
 
-#[derive(Debug, Args)]
-#[command(
-    after_help = "Both regions must run. The old voters become the standbys, and keep their clients."
-)]
-pub(crate) struct Arguments {
-    /// The region that gets the votes.
-    region: String,
-    #[command(flatten)]
-    cluster: ClusterArguments,
-    /// Give up waiting for a leader in that region after this time.
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = Duration::parse)]
+pub fn run(
+    region: &str,
     timeout: Duration,
-    #[command(flatten)]
-    format: Format,
-}
-
-pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
-    let (seeds, login) = arguments.cluster.resolve()?;
-    let status = await_leader(|| survey(&seeds, &login), arguments.timeout)?;
+    seeds: &[Address],
+    console: &dyn Console,
+) -> Result<Outcome, Failure> {
+    let status = await_leader(seeds, console, timeout)?;
     let mut shards = Vec::new();
     for (number, leader) in status.other_leaders() {
         let unknown = |_| {
@@ -48,16 +31,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         };
         shards.push(vec![leader.parse().map_err(unknown)?]);
     }
-    shards.push(seeds);
-    let (region, count, mut is_changed) = (&arguments.region, shards.len(), false);
+    shards.push(seeds.to_vec());
+    let (count, mut is_changed) = (shards.len(), false);
     for (done, addresses) in shards.into_iter().enumerate() {
-        let mut admin = Admin::new(addresses, login.clone());
-        is_changed |= switch_over(&mut admin, region, arguments.timeout).map_err(|failure| match count {
+        let mut admin = Admin::new(addresses, console);
+        is_changed |= switch_over(&mut admin, region, timeout).map_err(|failure| match count {
             1 => failure,
             _ => Failure::Running(format!(
                 "{done} of {count} shards are in {region}, so repeat this command; in the shard of {}, {}",
                 admin.seed(),
-                failure.into_line()
+                failure
             )),
         })?;
     }
@@ -65,15 +48,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         true => format!("{region} now has the votes; send your clients there"),
         false => format!("{region} already has the votes"),
     };
-    arguments
-        .format
-        .print(text, json!({"region": region, "changed": is_changed}))
+    Ok(Outcome::new(
+        text,
+        json!({"region": region, "changed": is_changed}),
+    ))
 }
 
-fn await_leader(look: impl Fn() -> Vec<Row>, patience: Duration) -> Result<Status, Failure> {
-    let mut waiting = Waiting::new(patience.min(ELECTION_TIME));
+fn await_leader(
+    seeds: &[Address],
+    console: &dyn Console,
+    patience: Duration,
+) -> Result<Status, Failure> {
+    let mut waiting = Waiting::new(console, patience.min(ELECTION_TIME));
     loop {
-        let rows = look();
+        let rows = survey(seeds, console);
         let is_unanswered = rows.iter().all(|it| it.node.is_err());
         let status = Status::new(rows);
         // The request itself explains a wrong address or login.
@@ -91,11 +79,11 @@ fn await_leader(look: impl Fn() -> Vec<Row>, patience: Duration) -> Result<Statu
 
 /// Returns false if the group's leader was in the region already.
 fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bool, Failure> {
-    let (mut waiting, mut is_changed) = (Waiting::new(patience), false);
+    let (mut waiting, mut is_changed) = (Waiting::new(admin.console(), patience), false);
     loop {
         admin.limit_patience(
             patience
-                .saturating_sub(waiting.started.elapsed())
+                .saturating_sub(waiting.elapsed())
                 .max(Duration::from_secs(1)),
         );
         // A new leader may lack the change, so each one is asked for it.
@@ -103,7 +91,7 @@ fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bo
             Ok(reply) => reply,
             Err(Failure::Running(reason))
                 if reason.contains("is not ready")
-                    && waiting.started.elapsed() < READINESS_TIME
+                    && waiting.elapsed() < READINESS_TIME
                     && waiting.pause("waiting for the standbys") =>
             {
                 continue;
@@ -111,7 +99,7 @@ fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bo
             Err(failure) if is_changed => {
                 return Err(Failure::running(format!(
                     "the switchover has begun, but: {}; if the regions have lost each other, mend the link or use `quorate failover`",
-                    failure.into_line()
+                    failure
                 )));
             }
             Err(failure) => return Err(failure),
@@ -119,9 +107,8 @@ fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bo
         let leader = parse_report(&reply).map_err(Failure::running)?;
         if leader.name == region && leader.voters.is_subset(&leader.nodes) {
             if leader.voters.len() < 3 && leader.voters.len() < leader.standbys.len() {
-                eprintln!(
-                    "quorate: warning: {region} has fewer than three voters, so the loss of one stops the cluster: add nodes there"
-                );
+                admin.console().say(&format!(
+                    "quorate: warning: {region} has fewer than three voters, so the loss of one stops the cluster: add nodes there"));
             }
             return Ok(is_changed);
         }
