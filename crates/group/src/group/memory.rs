@@ -404,6 +404,10 @@ impl Group {
     /// As the leader, returns a room that must replace the one in the log.
     pub fn changed_room(&mut self) -> Option<MemoryRoom> {
         let (now_us, term) = (self.now.mono_us, self.raft.term());
+        // A member may have become a standby since its last report, and none will replace that.
+        let mut reports = std::mem::take(&mut self.memories.reports);
+        reports.retain(|id, _| self.is_limiting(*id));
+        self.memories.reports = reports;
         let (memories, members) = (&mut self.memories, &self.members);
         if !self.raft.is_leader() {
             memories.reports.clear();
