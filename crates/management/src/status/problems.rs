@@ -149,7 +149,11 @@ impl Status {
             .all(|row| row.id.is_some() || is_down(&row))
         {
             let has_row = |id: &u64| self.rows.iter().any(|row| row.id == Some(*id));
-            ids.extend(self.voters().iter().filter(|id| !has_row(id)));
+            let members = self
+                .authority()
+                .into_iter()
+                .flat_map(|it| it.members.keys());
+            ids.extend(members.chain(self.voters()).filter(|id| !has_row(id)));
         }
         ids.into_iter().collect()
     }

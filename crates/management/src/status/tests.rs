@@ -494,3 +494,10 @@ fn the_status_names_the_zones_and_priorities_also_of_a_node_that_is_down() {
     );
     assert!(!three("", "").to_text().contains("zones"));
 }
+
+#[test]
+fn a_learner_that_no_running_node_has_heard_counts_as_down() {
+    let problems = three("member_4:peer=h:8004", "").problems();
+    let texts = Vec::from_iter(problems.iter().map(|it| &it.text));
+    assert_eq!(texts, ["node 4 does not answer"]);
+}
