@@ -3,6 +3,7 @@
 
 pub mod canaries;
 pub mod clients;
+pub mod features;
 pub mod judges;
 pub mod model;
 pub mod panics;

@@ -8,6 +8,8 @@ use crate::report::FaultClass;
 pub enum Profile {
     /// All that the promise covers: storage faults only where a quorum keeps each committed entry.
     Default,
+    /// Features and faults that each seed draws independently, with an operator who runs the tools.
+    All,
     /// No faults: only load.
     Calm,
     /// The network.
@@ -23,12 +25,6 @@ pub enum Profile {
     Clock,
     /// Clients.
     Client,
-    /// The faults of [`Profile::Default`], and change feeds in every run.
-    Feeds,
-    /// The faults of [`Profile::Default`], and search indexes in every run.
-    Search,
-    /// An archive in every run, with the faults of its store, the network, processes and members.
-    Archive,
     /// Several shards that come and go, with faults of their links and most faults of a single cluster.
     Shards,
     /// One shard grows to a hundred and shrinks to forty, without faults.
@@ -37,22 +33,17 @@ pub enum Profile {
     Slow,
     /// The same with two shards.
     SlowShards,
-    /// The faults of [`Profile::Default`], and spilling in every run.
-    Spill,
-    /// The same for [`Profile::Shards`].
-    SpillShards,
     /// Two regions that switch over, with faults of the network and of processes.
     Switchover,
     /// The same faults, while one region is cut off and the other fails over.
     Failover,
-    /// Shards fail over while slots move, and their standbys lag unequally.
-    FailoverShards,
 }
 
 impl Profile {
     /// All profiles.
     pub const ALL: &[Profile] = &[
         Profile::Default,
+        Profile::All,
         Profile::Calm,
         Profile::Network,
         Profile::Crash,
@@ -60,24 +51,19 @@ impl Profile {
         Profile::Ruin,
         Profile::Clock,
         Profile::Client,
-        Profile::Feeds,
-        Profile::Search,
-        Profile::Archive,
         Profile::Shards,
         Profile::ManyShards,
         Profile::Slow,
         Profile::SlowShards,
-        Profile::Spill,
-        Profile::SpillShards,
         Profile::Switchover,
         Profile::Failover,
-        Profile::FailoverShards,
     ];
 
     /// Its name on a command line.
     pub fn name(self) -> &'static str {
         match self {
             Profile::Default => "default",
+            Profile::All => "all",
             Profile::Calm => "calm",
             Profile::Network => "network",
             Profile::Crash => "crash",
@@ -85,41 +71,28 @@ impl Profile {
             Profile::Ruin => "ruin",
             Profile::Clock => "clock",
             Profile::Client => "client",
-            Profile::Feeds => "feeds",
-            Profile::Search => "search",
-            Profile::Archive => "archive",
             Profile::Shards => "shards",
             Profile::ManyShards => "many-shards",
             Profile::Slow => "slow",
             Profile::SlowShards => "slow-shards",
-            Profile::Spill => "spill",
-            Profile::SpillShards => "spill-shards",
             Profile::Switchover => "switchover",
             Profile::Failover => "failover",
-            Profile::FailoverShards => "failover-shards",
         }
     }
 
-    /// Returns true if its runs have several groups.
+    /// Returns true if its runs can have several groups.
     pub fn has_shards(self) -> bool {
         matches!(
             self,
-            Profile::Shards
-                | Profile::ManyShards
-                | Profile::SpillShards
-                | Profile::SlowShards
-                | Profile::FailoverShards
+            Profile::All | Profile::Shards | Profile::ManyShards | Profile::SlowShards
         )
     }
 
     /// Returns the default duration of a run. A second of shards holds many moves.
     pub fn duration_us(self) -> u64 {
         match self {
-            Profile::Shards
-            | Profile::SpillShards
-            | Profile::Slow
-            | Profile::Switchover
-            | Profile::Failover => 10_000_000,
+            Profile::Shards | Profile::Slow | Profile::Switchover | Profile::Failover => 10_000_000,
+            Profile::All => 30_000_000,
             _ => 120_000_000,
         }
     }
@@ -137,16 +110,11 @@ impl Profile {
         let is_client = (F::ClientDisconnect..=F::Burst).contains(&class);
         let is_members = class.is_of_members();
         match self {
-            Profile::Default | Profile::Feeds | Profile::Search | Profile::Spill => {
-                !class.is_of_shards()
-            }
+            _ if class.is_of_deployment() => self == Profile::All,
+            Profile::Default => !class.is_of_shards(),
             // No removal of members is known to be safe if any number of disks may be lost.
             Profile::Ruin => (!is_members && class <= F::DeadPromoted) || class.is_of_store(),
-            Profile::Calm
-            | Profile::ManyShards
-            | Profile::Slow
-            | Profile::SlowShards
-            | Profile::FailoverShards => false,
+            Profile::Calm | Profile::ManyShards | Profile::Slow | Profile::SlowShards => false,
             Profile::Network => is_network || is_members || class == F::Buggify,
             Profile::Switchover | Profile::Failover => {
                 is_network
@@ -158,13 +126,15 @@ impl Profile {
             Profile::Disk => is_disk || is_process || class == F::Buggify,
             Profile::Clock => is_clock || class == F::Crash || class == F::Buggify,
             Profile::Client => is_client || class == F::Crash || class == F::Buggify,
-            Profile::Archive => {
-                let is_other = matches!(class, F::DiskFull | F::ClockJump | F::Buggify);
-                class.is_of_store() || is_network || is_process || is_members || is_other
+            // Its operator changes the members and replaces disks with the tools.
+            Profile::All => {
+                Profile::Shards.allows(class)
+                    && !is_members
+                    && !matches!(class, F::WipedDisk | F::ShardRestored | F::ShardKept)
             }
             // The clients of shards have their own faults. A single node on an old or empty directory is
             // a lost shard, which the cluster of shards injects itself.
-            Profile::Shards | Profile::SpillShards => {
+            Profile::Shards => {
                 let is_mislaid = matches!(class, F::OldDisk | F::Unmounted | F::DirectoriesSwapped);
                 class == F::SlowReader || !(is_client || is_mislaid)
             }

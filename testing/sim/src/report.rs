@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use buggify::Canary;
 use raft::{NodeId, Role};
 
+use crate::features::Pairs;
 use crate::judges::Violation;
 use crate::profile::Profile;
 use crate::tape::Choice;
@@ -91,6 +92,8 @@ pub struct RunReport {
     pub archive: ArchiveCounts,
     /// The moves and loans between shards.
     pub shards: ShardCounts,
+    /// The features that were at work together.
+    pub pairs: Pairs,
     /// The failure, if any.
     pub failure: Option<Failure>,
     /// The choices that were not benign, if they were recorded.
@@ -488,6 +491,28 @@ fault_classes! {
     SpillLostWrite = "spill write lost";
     /// A bit of a spill file flips.
     SpillBitFlip = "spill bit flipped";
+    /// A machine stays off until somebody starts it.
+    MachineOff = "machine off";
+    /// A machine loses its data for good.
+    DiskLost = "disk lost";
+    /// A spill disk stays full, also through restarts.
+    SpillStaysFull = "spill disk stays full";
+    /// The machines of a region cannot reach each other.
+    Firewall = "firewall in a region";
+    /// The two regions of a shard cannot reach each other.
+    RegionsApart = "regions apart";
+    /// All machines of a region are off.
+    RegionOff = "region off";
+    /// An operator starts old copies of a shard's volumes at other addresses.
+    CopyStarted = "copy of volumes started";
+    /// An operator ends a tool before it is done.
+    ToolInterrupted = "tool interrupted";
+    /// An operator takes a step of a procedure again.
+    StepRepeated = "step repeated";
+    /// An operator takes a step too early or too late.
+    StepMisplaced = "step misplaced";
+    /// An operator leaves out the rest of a procedure.
+    ProcedureAbandoned = "procedure abandoned";
 }
 
 /// How often each class of faults was injected.
@@ -514,6 +539,11 @@ impl FaultClass {
     /// Returns true if it strikes a spill disk.
     pub fn is_of_spill(self) -> bool {
         (FaultClass::SpillSlow..=FaultClass::SpillBitFlip).contains(&self)
+    }
+
+    /// Returns true for the outages and the mistakes that only the profile `all` has.
+    pub fn is_of_deployment(self) -> bool {
+        self >= FaultClass::MachineOff
     }
 
     /// Returns true if it needs several shards.
@@ -545,6 +575,9 @@ impl FaultCounts {
         }
     }
 }
+
+/// The beginning of each [`TraceKind::Phase`] that tells a step of the operator.
+pub const OPERATOR_PREFIX: &str = "operator: ";
 
 /// An event in the readable trace.
 #[derive(Clone, Debug, PartialEq, Eq)]

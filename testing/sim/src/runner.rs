@@ -2,18 +2,21 @@
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use siphasher::sip::SipHasher13;
 
+use crate::features::Pairs;
 use crate::judges::Violation;
 use crate::report::{
     ArchiveCounts, Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions,
     RunReport, SearchCounts, ShardCounts, SpillCounts,
 };
+use crate::world::condition::{Condition, all_hold};
 
 /// The property that two runs of a seed agree.
 pub const DETERMINISM: &str = "determinism";
@@ -23,6 +26,8 @@ pub const DETERMINISM: &str = "determinism";
 pub struct Plan {
     /// The first seed. The others follow one by one, so all are distinct.
     pub first_seed: u64,
+    /// Seeds that do not meet these conditions are skipped.
+    pub conditions: Vec<Condition>,
     /// How many seeds; `None`: until time is up.
     pub seeds: Option<u64>,
     /// The time after which no seed is started. `None`: no time limit.
@@ -37,6 +42,14 @@ pub struct Plan {
     pub template: RunOptions,
     /// The interval between progress reports.
     pub tell_every: Duration,
+}
+
+impl Plan {
+    /// Returns those of the first `count` seeds that meet the conditions.
+    pub fn suitable_seeds(&self, count: u64) -> impl Iterator<Item = u64> {
+        let seeds = (0..count).map(|nth| self.first_seed.wrapping_add(nth));
+        seeds.filter(|seed| all_hold(&self.conditions, *seed, self.template.profile))
+    }
 }
 
 /// Totals over all finished seeds.
@@ -70,6 +83,8 @@ pub struct Totals {
     pub archive: ArchiveCounts,
     /// The moves between shards.
     pub shards: ShardCounts,
+    /// The features that were at work together.
+    pub pairs: Pairs,
     /// Partitions of histories whose check was given up.
     pub inconclusive: u64,
     /// Faults injected.
@@ -120,18 +135,21 @@ where
     F: Fn(&RunOptions) -> RunReport + Sync,
 {
     let started = Instant::now();
-    let next = AtomicU64::new(0);
+    let next = Mutex::new((0..).zip(plan.suitable_seeds(u64::MAX)));
     let no_more = AtomicBool::new(false);
     let work = |done: Sender<Done>| {
         while !no_more.load(Ordering::Relaxed) && !stop.load(Ordering::Relaxed) {
-            let nth = next.fetch_add(1, Ordering::Relaxed);
+            let Some((nth, seed)) = next.lock().unwrap_or_else(PoisonError::into_inner).next()
+            else {
+                return;
+            };
             // The first seed runs even if the threads were slow to start.
             let is_late = nth > 0 && plan.limit.is_some_and(|limit| started.elapsed() >= limit);
             if is_late || plan.seeds.is_some_and(|seeds| nth >= seeds) {
                 return;
             }
             let options = RunOptions {
-                seed: plan.first_seed.wrapping_add(nth),
+                seed,
                 ..plan.template.clone()
             };
             if done.send(run_one(plan, run, options)).is_err() {
@@ -307,6 +325,7 @@ impl Summary {
         totals.spill.merge(report.spill);
         totals.archive.merge(report.archive);
         totals.shards.merge(report.shards);
+        totals.pairs.merge(&report.pairs);
         totals.inconclusive += report.inconclusive;
         totals.faults.merge(&report.faults);
         totals.busy += busy;
@@ -346,6 +365,7 @@ mod tests {
 
     fn plan() -> Plan {
         Plan {
+            conditions: Vec::new(),
             first_seed: 1000,
             seeds: Some(200),
             limit: None,

@@ -59,11 +59,15 @@ pub enum SiteKind {
     Spill = 19,
     /// The steps of switchovers and failovers.
     Region = 20,
+    /// The features and options of a deployment. Of: feature, or option.
+    Feature = 21,
+    /// The procedures of its operator, with their outages and mistakes.
+    Operator = 22,
 }
 
 impl SiteKind {
     /// The number of kinds.
-    pub const COUNT: usize = 21;
+    pub const COUNT: usize = 23;
 }
 
 /// A site: a kind of decision, and the node, link, client or fault class it is about.

@@ -56,6 +56,8 @@ const KINDS: &[(SiteKind, &str); SiteKind::COUNT] = &[
     (SiteKind::Search, "search"),
     (SiteKind::Spill, "spill"),
     (SiteKind::Region, "region"),
+    (SiteKind::Feature, "feature"),
+    (SiteKind::Operator, "operator"),
 ];
 
 /// A tape file's content.

@@ -16,12 +16,12 @@ fn a_failing_store_leads_to_gaps_deletions_and_late_requests() {
         Every(5, FaultClass::StoreAbsent),
         Every(5, FaultClass::StoreLate),
     ];
-    let seeds = (1..).filter(|&seed| all_hold(conditions, seed, Profile::Archive));
+    let seeds = (1..).filter(|&seed| all_hold(conditions, seed, Profile::Default));
     let mut counts = ArchiveCounts::default();
     let is_reached = seeds.take(30).any(|seed| {
         let report = world::run(&RunOptions {
             duration_us: 15_000_000,
-            ..RunOptions::new(seed, Profile::Archive)
+            ..RunOptions::new(seed, Profile::Default)
         });
         assert_eq!(report.failure, None, "seed {seed}");
         counts.merge(report.archive);

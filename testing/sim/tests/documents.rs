@@ -1,5 +1,6 @@
 //! Runs with JSON documents, under feeds and limits: clients change them, and nothing breaks.
 
+use sim::features::Feature;
 use sim::history::{Outcome, Reply};
 use sim::profile::Profile;
 use sim::report::RunOptions;
@@ -16,7 +17,7 @@ fn json_commands_succeed_and_fit_the_model() {
         "JSON.ARRPOP",
         "JSON.NUMINCRBY",
     ];
-    let others = [Condition::Feeds, Condition::FewSteps];
+    let others = [Condition::Has(Feature::Feeds), Condition::FewSteps];
     let mut seeds = 1..;
     for (count, other) in (1..=30).zip(others.into_iter().cycle()) {
         let conditions = [Condition::Keys(b'J'), other];

@@ -1,5 +1,6 @@
 //! Runs with small limits: clients meet each limit in each way, and nothing breaks.
 
+use sim::features::Feature;
 use sim::history::Outcome;
 use sim::profile::Profile;
 use sim::report::{FaultClass, LimitCounts, RunOptions};
@@ -54,7 +55,9 @@ fn maxmemory_refuses_writes_and_evicts_keys() {
 /// The clients of these runs switch between all volatile policies, including LRU, LFU and LRM.
 #[test]
 fn evictions_follow_changing_policies() {
-    meet(&[Condition::Eviction], &[], |counts| counts.evicted > 0);
+    meet(&[Condition::Has(Feature::Eviction)], &[], |counts| {
+        counts.evicted > 0
+    });
 }
 
 #[test]

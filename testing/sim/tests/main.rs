@@ -2,6 +2,7 @@
 
 mod archive;
 mod cli;
+mod deployments;
 mod documents;
 mod feeds;
 mod healing;

@@ -6,11 +6,7 @@ use sim::world;
 
 #[test]
 fn regions_switch_over_and_fail_over() {
-    for (profile, seeds) in [
-        (Profile::Switchover, 1..=2),
-        (Profile::Failover, 1..=4),
-        (Profile::FailoverShards, 1..=2),
-    ] {
+    for (profile, seeds) in [(Profile::Switchover, 1..=2), (Profile::Failover, 1..=4)] {
         for seed in seeds {
             let report = world::run(&RunOptions::new(seed, profile));
             assert_eq!(report.failure, None, "seed {seed} of {profile:?}");

@@ -54,10 +54,7 @@ pub enum Collection {
 
 impl Collection {
     /// Returns the number of elements.
-    #[expect(
-        clippy::len_without_is_empty,
-        reason = "callers need only the count"
-    )]
+    #[expect(clippy::len_without_is_empty, reason = "callers need only the count")]
     pub fn len(&self) -> usize {
         match self {
             Collection::List(list) => list.len(),

@@ -6,6 +6,7 @@
 
 use buggify::{Canary, Point};
 
+use crate::features::Feature::*;
 use crate::report::FaultClass as F;
 use crate::world::condition::Condition::{self, *};
 
@@ -26,6 +27,18 @@ const OVERFULL_HOLDS: &[Condition] = &[
     BusyClients,
     Every(5, F::StoreAbsent),
     Without(F::Buggify),
+];
+
+/// Runs in which shards fail over while slots move.
+const MOVING_FAILOVERS: &[Condition] = &[
+    Has(Shards),
+    Has(Moves),
+    Has(Regions),
+    Has(Failover),
+    Lacks(Loans),
+    Lacks(Held),
+    Lacks(Eviction),
+    Lacks(Spilling),
 ];
 
 /// Runs with shards in which nothing holds the moves up, so there are many.
@@ -130,12 +143,11 @@ impl Focus {
                     RarePath(Point::ResignUnasked),
                 ],
             ),
-            Canary::StandbyHoldsLease | Canary::DemotionEndsBound => {
-                Focus::new(10, &[Leases(true)])
-            }
+            Canary::StandbyHoldsLease | Canary::DemotionEndsBound => Focus::new(10, &[Has(Leases)]),
             Canary::AdditionOverflows | Canary::CacheMiscounted => {
                 Focus::new(5, &[]).caught_by("panic")
             }
+            Canary::MoveFinishesEarly => Focus::new(30, MOVING_FAILOVERS).caught_by("wait"),
             _ if canary.row() == 102 => Focus::new(10, &[]),
             _ if canary.row() == 101 => Focus::of_spilling(canary),
             _ if matches!(canary.row(), 98..=100) => Focus::of_distance(canary),
@@ -308,18 +320,20 @@ impl Focus {
                 Focus::new(20, &[Maxmemory, BusyClients]).caught_by("maxmemory")
             }
             Canary::UndoneWriteFed => {
-                Focus::new(20, &[Feeds, FewSteps, BusyClients]).caught_by("feed")
+                Focus::new(20, &[Has(Feeds), FewSteps, BusyClients]).caught_by("feed")
             }
             Canary::EvictionNotFed => {
-                Focus::new(30, &[Feeds, Eviction, BusyClients]).caught_by("feed")
+                Focus::new(30, &[Has(Feeds), Has(Eviction), BusyClients]).caught_by("feed")
             }
             Canary::ExpiryNotFed | Canary::FeedEndsUnitEarly | Canary::FeedTrimsTooMuch => {
-                Focus::new(10, &[Feeds]).caught_by("feed")
+                Focus::new(10, &[Has(Feeds)]).caught_by("feed")
             }
-            Canary::FlushDropsFeed => Focus::new(20, &[Feeds]),
-            Canary::SnapshotForgetsFeeds => Focus::new(20, &[Feeds, ShortLogs, Every(8, F::Crash)]),
+            Canary::FlushDropsFeed => Focus::new(20, &[Has(Feeds)]),
+            Canary::SnapshotForgetsFeeds => {
+                Focus::new(20, &[Has(Feeds), ShortLogs, Every(8, F::Crash)])
+            }
             Canary::UncommittedEntryArchived => {
-                Focus::new(10, &[Archive, Nodes(3), SlowNetwork, BusyClients])
+                Focus::new(10, &[Has(Archive), Nodes(3), SlowNetwork, BusyClients])
                     .caught_by("archive_objects")
             }
             Canary::FailedUploadCounts => {
@@ -327,12 +341,13 @@ impl Focus {
             }
             Canary::TimelineSkipsHole => Focus::new(20, OVERFULL_HOLDS).caught_by("archive_status"),
             Canary::ListedTimelineIgnored => {
-                Focus::new(20, &[Archive, Every(3, F::CrashAll)]).caught_by("archive_gap")
+                Focus::new(20, &[Has(Archive), Every(3, F::CrashAll)]).caught_by("archive_gap")
             }
-            Canary::FollowerDropsUnarchivedLog => {
-                Focus::new(10, &[Archive, Nodes(3), ShortLogs, Without(F::Buggify)])
-                    .caught_by("archive_log")
-            }
+            Canary::FollowerDropsUnarchivedLog => Focus::new(
+                10,
+                &[Has(Archive), Nodes(3), ShortLogs, Without(F::Buggify)],
+            )
+            .caught_by("archive_log"),
             Canary::ArchiveHoldsLogWithoutBound => {
                 Focus::new(20, OVERFULL_HOLDS).caught_by("archive_log")
             }
@@ -341,15 +356,15 @@ impl Focus {
             }
             Canary::ForeignObjectExpires => Focus::new(20, &[ShortKeep, Every(5, F::StoreShared)])
                 .caught_by("archive_retention"),
-            Canary::OverlapReplayedAgain => Focus::new(20, &[Archive, ShortLogs]),
+            Canary::OverlapReplayedAgain => Focus::new(20, &[Has(Archive), ShortLogs]),
             Canary::RestoreCutsLate => {
-                Focus::new(20, &[Archive, Nodes(3), ShortLogs]).caught_by("archive_restore")
+                Focus::new(20, &[Has(Archive), Nodes(3), ShortLogs]).caught_by("archive_restore")
             }
             Canary::UndoNotIndexed
             | Canary::BuildLosesWrite
             | Canary::QueryOvertakesChanges
             | Canary::ExpiredDocumentFound => {
-                Focus::new(20, &[Searches, BusyClients]).caught_by("search")
+                Focus::new(20, &[Has(Indexes), BusyClients]).caught_by("search")
             }
             Canary::ReadyWithoutProgress
             | Canary::ReadyWithoutCommits
@@ -389,7 +404,7 @@ impl Focus {
             Canary::ListenerResumesLate => (&[CalmShards, With(F::ShardMessageLost)], None),
             Canary::UsersAnsweredEarly => (&[With(F::ShardsCut)], Some("users")),
             Canary::FeedOvertakesMove => (
-                &[CalmShards, Feeds, With(F::ShardMessageLost)],
+                &[CalmShards, Has(Feeds), With(F::ShardMessageLost)],
                 Some("feed"),
             ),
             Canary::RelayRepeatsWrite => (STRUCK_MOVES, None),
@@ -431,9 +446,10 @@ impl Focus {
             Canary::RelaySkipsLentKeys | Canary::ListedKeysNotChecked => {
                 (STEADY_LOANS, Some("whole keyspace"))
             }
-            Canary::LoanOvertakesFeed => {
-                (&[CalmLoans, Feeds, With(F::ShardMessageLost)], Some("feed"))
-            }
+            Canary::LoanOvertakesFeed => (
+                &[CalmLoans, Has(Feeds), With(F::ShardMessageLost)],
+                Some("feed"),
+            ),
             Canary::NewHomeIgnoresLoans => (
                 &[CalmLoans, With(F::ShardRestored), With(F::StruckInMove)],
                 None,
@@ -443,7 +459,7 @@ impl Focus {
             | Canary::LentKeyNotSearched => (
                 &[
                     CalmLoans,
-                    Searches,
+                    Has(Indexes),
                     Without(F::ShardLost),
                     Without(F::ShardRestored),
                 ],
@@ -461,14 +477,14 @@ impl Focus {
 
     /// Returns the focus for a mistake of leases, priorities, or commits by followers.
     fn of_distance(canary: Canary) -> Focus {
-        const LEASES: Condition = Leases(true);
+        const LEASES: Condition = Has(Leases);
         let conditions: &[Condition] = match canary {
             Canary::AnnouncedBeforeSync
             | Canary::FollowerCommitsUnsynced
-            | Canary::ReadIgnoresAnnounced => &[Nodes(3), FarMembers, Leases(false), BusyClients],
-            Canary::LearnerCommits => &[Nodes(5), FarMembers, Leases(false), BusyClients],
+            | Canary::ReadIgnoresAnnounced => &[Nodes(3), FarMembers, Lacks(Leases), BusyClients],
+            Canary::LearnerCommits => &[Nodes(5), FarMembers, Lacks(Leases), BusyClients],
             Canary::AnnouncedBesideLeases => &[Nodes(3), FarMembers, LEASES, BusyClients],
-            Canary::DeclineIgnored => &[Nodes(3), FarMembers, Leases(false), Without(F::Buggify)],
+            Canary::DeclineIgnored => &[Nodes(3), FarMembers, Lacks(Leases), Without(F::Buggify)],
             Canary::HandoverIgnoresPriority => &[Nodes(5), Priorities, Without(F::Buggify)],
             Canary::NewLeaderIgnoresLeases | Canary::HandoverReleasesHolder => {
                 &[LEASES, Nodes(5), RarePath(Point::ResignUnasked)]
@@ -491,25 +507,27 @@ impl Focus {
     }
 
     fn of_spilling(canary: Canary) -> Focus {
-        let at_end = |property| Focus::new(1, &[Nodes(3), Without(F::Buggify)]).caught_by(property);
+        let at_end = |property| {
+            Focus::new(1, &[Has(Spilling), Nodes(3), Without(F::Buggify)]).caught_by(property)
+        };
         match canary {
             Canary::RealReadsCharged | Canary::GateTakesSteps => {
-                Focus::new(20, &[Nodes(3), FewSteps, BusyClients])
+                Focus::new(20, &[Has(Spilling), Nodes(3), FewSteps, BusyClients])
             }
             Canary::FailedReadOnlyUnwinds => {
-                Focus::new(20, &[Every(8, F::SpillFailing)]).caught_by("spill damage")
+                Focus::new(20, &[Has(Spilling), Every(8, F::SpillFailing)])
+                    .caught_by("spill damage")
             }
             Canary::WaitingReadOvertaken | Canary::RepackingRestoresOldValue => {
-                Focus::new(20, &[BusyClients, Every(8, F::SpillSlow)])
+                Focus::new(20, &[Has(Spilling), BusyClients, Every(8, F::SpillSlow)])
             }
-            Canary::BaleNotChecked => {
-                Focus::new(20, &[Every(8, F::SpillLostWrite)]).caught_by("spill damage")
-            }
+            Canary::BaleNotChecked => Focus::new(20, &[Has(Spilling), Every(8, F::SpillLostWrite)])
+                .caught_by("spill damage"),
             Canary::PagesFreedEarly | Canary::PagesKept => at_end("spill pages"),
             Canary::FetchCountsAsBusy => at_end("spill health"),
             Canary::DeletionFetches | Canary::ServedWaitSkipsGate => at_end("spill reads"),
             Canary::ApplyOutrunsWriter | Canary::ReaderKeepsBales => at_end("spill memory"),
-            _ => Focus::new(20, &[Nodes(3), BusyClients]),
+            _ => Focus::new(20, &[Has(Spilling), Nodes(3), BusyClients]),
         }
     }
 

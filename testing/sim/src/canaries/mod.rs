@@ -277,7 +277,7 @@ fn template_for(canary: Canary, template: &RunOptions) -> RunOptions {
     }
 }
 
-/// Returns the profile that a mistake of sharding, slowness or spilling needs.
+/// Returns the profile that a mistake of sharding, slowness or regions needs.
 fn profile_for(canary: Canary) -> Option<Profile> {
     match canary {
         Canary::LargeTransferResent
@@ -285,10 +285,10 @@ fn profile_for(canary: Canary) -> Option<Profile> {
         | Canary::LaneLeavesLargeBatch => Some(Profile::SlowShards),
         Canary::HungDiskLeads => Some(Profile::Slow),
         _ if matches!(canary.row(), 93 | 94) => Some(Profile::Slow),
-        Canary::MoveFinishesEarly => Some(Profile::FailoverShards),
+        Canary::MoveFinishesEarly => Some(Profile::All),
         Canary::DemotionEndsBound => Some(Profile::Switchover),
         _ if canary.row() == 102 => Some(Profile::Failover),
-        _ if canary.row() == 101 => Some(Profile::Spill),
+        _ if canary.row() == 101 => None,
         _ => canary.needs_shards().then_some(Profile::Shards),
     }
 }

@@ -5,7 +5,8 @@ use std::io::{IsTerminal, stderr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use sim::report::{Failure, RunOptions, RunReport};
+use sim::profile::Profile;
+use sim::report::{Failure, OPERATOR_PREFIX, RunOptions, RunReport, TraceKind};
 use sim::runner::{self, DETERMINISM};
 use sim::shrink::{self, Settings, Shrunk, Size};
 use sim::tape_file::TapeFile;
@@ -76,6 +77,16 @@ pub(crate) fn describe(
     row("step", &place);
     if options.only.is_none() {
         row("replay", &replay_command(options));
+    }
+    if options.profile == Profile::All {
+        out += "\nthe operator's steps\n";
+        for event in &report.trace {
+            if let TraceKind::Phase { text } = &event.kind
+                && let Some(step) = text.strip_prefix(OPERATOR_PREFIX)
+            {
+                let _ = writeln!(out, "{:>13}  {step}", text::seconds(event.at_us));
+            }
+        }
     }
     if !report.trace.is_empty() {
         let shown = EVENTS_SHOWN.min(report.trace.len());

@@ -8,7 +8,7 @@ use std::path::Path;
 use sim::history::History;
 use sim::report::{RunOptions, RunReport};
 use sim::tape_file::TapeFile;
-use sim::trace::html;
+use sim::trace::{html, text};
 
 use crate::cli::{UsageError, commit_or_version, require_canaries};
 
@@ -27,7 +27,7 @@ pub(crate) fn write_text(path: &Path, text: &str) -> Result<(), UsageError> {
     fs::write(path, text).map_err(|error| wrong(path, &error))
 }
 
-/// Writes the HTML trace and the history of a run, if they were requested.
+/// Writes the trace and the history of a run, if they were requested.
 pub(crate) fn write_artifacts(
     options: &RunOptions,
     report: &RunReport,
@@ -35,7 +35,11 @@ pub(crate) fn write_artifacts(
     history: Option<&Path>,
 ) -> Result<(), UsageError> {
     if let Some(path) = trace {
-        write_text(path, &html::render(options, report, &commit_or_version()))?;
+        let trace = match path.extension().is_some_and(|it| it == "txt") {
+            true => text::render_tail(&report.trace, report.nodes, report.trace.len()),
+            false => html::render(options, report, &commit_or_version()),
+        };
+        write_text(path, &trace)?;
         eprintln!("trace: {}", path.display());
     }
     if let Some(path) = history {

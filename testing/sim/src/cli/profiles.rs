@@ -27,23 +27,11 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
     for profile in Profile::ALL {
         say!("  {:<13}{}", profile.name(), summary(*profile));
     }
-    say!(
-        "\nclasses of faults, and the profiles besides default, feeds, search and ruin that have them"
-    );
+    say!("\nclasses of faults, and the profiles besides default and ruin that have them");
     for class in FaultClass::ALL {
         let profiles: Vec<&str> = Profile::ALL
             .iter()
-            .filter(|profile| {
-                !matches!(
-                    profile,
-                    Profile::Default
-                        | Profile::Feeds
-                        | Profile::Search
-                        | Profile::Ruin
-                        | Profile::Spill
-                        | Profile::SpillShards
-                )
-            })
+            .filter(|profile| !matches!(profile, Profile::Default | Profile::Ruin))
             .filter(|profile| profile.allows(*class))
             .map(|profile| profile.name())
             .collect();
@@ -55,6 +43,7 @@ pub(crate) fn run(arguments: &ProfilesArguments) -> Exit {
 fn summary(profile: Profile) -> &'static str {
     match profile {
         Profile::Default => "all faults under which a quorum keeps each committed entry",
+        Profile::All => "every feature with every other, and an operator who makes mistakes",
         Profile::Calm => "no faults, only load",
         Profile::Network => "packets lost, late, doubled; links cut; partitions",
         Profile::Crash => "processes that end and start, power that fails",
@@ -64,11 +53,6 @@ fn summary(profile: Profile) -> &'static str {
         }
         Profile::Clock => "clocks that drift, jump and stand still, and crashes",
         Profile::Client => "clients that leave, give up, burst; and crashes",
-        Profile::Feeds => "the faults of default, and change feeds in every run",
-        Profile::Search => "the faults of default, and search indexes in every run",
-        Profile::Spill => "the faults of default, and spilling in every run",
-        Profile::SpillShards => "the faults of shards, and spilling in every run",
-        Profile::Archive => "an archive whose store fails; crashes, partitions and full disks",
         Profile::Shards => "shards that come and go, while links, nodes and whole shards fail",
         Profile::Switchover => {
             "two regions that switch over; faults of the network and of processes"
@@ -76,7 +60,6 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Failover => {
             "the same faults, while one region is cut off and the other fails over"
         }
-        Profile::FailoverShards => "shards fail over while slots move; --duration has no effect",
         Profile::Slow => "links that stay narrow, disks that stay slow, and large values",
         Profile::SlowShards => "the same between two shards; --duration has no effect",
         Profile::ManyShards => {

@@ -11,9 +11,11 @@ use clap::Args;
 use clap::value_parser;
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
+use sim::features::Feature;
 use sim::profile::Profile;
 use sim::report::RunOptions;
 use sim::runner::{self, News, Plan, Summary};
+use sim::world::condition::Condition;
 
 use crate::cli::{
     self, Exit, UsageError, commit_or_version, default_jobs, failing, files, replay_command, totals,
@@ -21,6 +23,9 @@ use crate::cli::{
 
 /// The default number of seeds.
 const SEEDS_DEFAULT: u64 = 100;
+
+/// If none of this many seeds has the wanted features, no seed has.
+const SEEDS_SEARCHED: u64 = 200_000;
 
 /// Runs seeds. It stops at the first that fails, shows why, shrinks it and writes a tape file. Ctrl-C
 /// stops after the seeds that are running and prints the totals.
@@ -42,7 +47,18 @@ pub(crate) struct RunArguments {
     /// The faults to inject; `profiles` lists the choices.
     #[arg(long, default_value = "default", value_parser = cli::profile)]
     profile: Profile,
-    /// Simulated seconds of each run [default: 120, or 10 with shards].
+    /// Skip the seeds that lack any of these features.
+    #[arg(long, value_name = "FEATURE,...", value_delimiter = ',')]
+    with: Vec<Feature>,
+    /// Skip the seeds that draw any of these features.
+    #[arg(
+        long,
+        value_name = "FEATURE,...",
+        value_delimiter = ',',
+        hide_possible_values = true
+    )]
+    without: Vec<Feature>,
+    /// Simulated seconds of each run [default: 120, or 30 for all, or 10 with shards].
     #[arg(long, value_name = "SECONDS", value_parser = cli::seconds_as_us)]
     duration: Option<u64>,
     /// A known mistake to switch on; `profiles --canaries` lists them. Needs testing/sim/mistakes/run.
@@ -63,22 +79,39 @@ pub(crate) struct RunArguments {
     /// The time limit for shrinking a failing run; 0 turns shrinking off.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     shrink: u64,
-    /// Write an HTML trace of the first failing seed, or of the first seed if none fails.
+    /// Write a trace of the first failing seed, or of the first seed if none fails. A name that ends in .txt gets text.
     #[arg(long, value_name = "FILE.html")]
     trace: Option<PathBuf>,
     /// Write that seed's client requests and replies as JSON lines.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
+    /// With --profile all, write the table of the features that were at work together. A pair that could meet and did
+    /// not makes the result inconclusive.
+    #[arg(long, value_name = "FILE.md")]
+    pairs: Option<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &RunArguments) -> Result<Exit, UsageError> {
     if arguments.canary.is_some() {
         cli::require_canaries()?;
     }
-    for path in [&arguments.trace, &arguments.history].into_iter().flatten() {
+    for path in [&arguments.trace, &arguments.history, &arguments.pairs]
+        .into_iter()
+        .flatten()
+    {
         files::must_be_writable(path)?;
     }
-    let plan = plan(arguments);
+    if arguments.pairs.is_some() && arguments.profile != Profile::All {
+        return Err(UsageError("--pairs needs --profile all".to_owned()));
+    }
+    let mut plan = plan(arguments);
+    let Some(first_seed) = plan.suitable_seeds(SEEDS_SEARCHED).next() else {
+        return Err(UsageError(format!(
+            "no seed of the profile {} has these features: name fewer, or use --profile all",
+            arguments.profile.name()
+        )));
+    };
+    plan.first_seed = first_seed;
     let stop = stop_flag()?;
     say!("{}", headline(arguments, &plan));
     let clear = if stderr().is_terminal() {
@@ -113,8 +146,12 @@ fn plan(arguments: &RunArguments) -> Plan {
         (None, None, Some(_)) => Some(1),
         (None, None, None) => Some(SEEDS_DEFAULT),
     };
+    let with = arguments.with.iter().copied().map(Condition::Has);
     Plan {
         first_seed,
+        conditions: with
+            .chain(arguments.without.iter().copied().map(Condition::Lacks))
+            .collect(),
         seeds,
         limit: arguments.minutes,
         jobs: arguments.jobs.map_or_else(default_jobs, usize::from),
@@ -184,6 +221,11 @@ fn finish(arguments: &RunArguments, plan: &Plan, summary: &Summary) -> Result<Ex
         files::write_artifacts(&options, &report, trace, history)?;
     }
     say!("\n{}", totals::table(&summary.totals).trim_end());
+    let pairs = &summary.totals.pairs;
+    if let Some(path) = &arguments.pairs {
+        say!("\n{}", pairs.table());
+        files::write_text(path, &pairs_page(plan, summary))?;
+    }
     if summary.is_interrupted {
         say!("stopped by Ctrl-C");
     }
@@ -195,11 +237,22 @@ fn finish(arguments: &RunArguments, plan: &Plan, summary: &Summary) -> Result<Ex
             replay_command(&failing.options)
         );
     }
-    Ok(
-        match (summary.failing.is_empty(), summary.totals.inconclusive) {
-            (false, _) => Exit::Broke,
-            (true, 1..) if !arguments.allow_inconclusive => Exit::Inconclusive,
-            (true, _) => Exit::Fine,
-        },
+    let is_inconclusive =
+        summary.totals.inconclusive > 0 || (arguments.pairs.is_some() && !pairs.is_complete());
+    Ok(match (summary.failing.is_empty(), is_inconclusive) {
+        (false, _) => Exit::Broke,
+        (true, true) if !arguments.allow_inconclusive => Exit::Inconclusive,
+        (true, _) => Exit::Fine,
+    })
+}
+
+fn pairs_page(plan: &Plan, summary: &Summary) -> String {
+    format!(
+        "# Features at work together\n\n\
+         Each cell counts the seeds in which two features had [an effect](src/features.rs) within one simulated second.\n\
+         `run --profile all --pairs FILE` wrote this page from {} seeds, beginning with {}.\n\n{}",
+        totals::count(summary.totals.seeds),
+        plan.first_seed,
+        summary.totals.pairs.table()
     )
 }

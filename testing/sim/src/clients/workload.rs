@@ -208,11 +208,9 @@ impl Workload {
     pub(crate) fn draw(profile: Profile, tape: &mut Tape) -> Workload {
         let mut workload = Workload::draw_strings(profile, tape);
         workload.draw_types(tape);
-        if profile != Profile::Search {
-            workload.draw_limits(tape);
-            workload.draw_feeds(profile, tape);
-        }
-        workload.draw_searchers(profile, tape);
+        workload.draw_limits(tape);
+        workload.draw_feeds(tape);
+        workload.draw_searchers(tape);
         workload
     }
 
@@ -268,20 +266,20 @@ impl Workload {
         }
     }
 
-    fn draw_feeds(&mut self, profile: Profile, tape: &mut Tape) {
+    fn draw_feeds(&mut self, tape: &mut Tape) {
         let choice = tape.below(Site::new(SiteKind::Swarm, SWARM_FEEDS), 1 << 48);
         let mut dice = Dice::new(choice);
-        if (choice != 0 && dice.percent(25)) || profile == Profile::Feeds {
+        if choice != 0 && dice.percent(25) {
             self.feeds = Feeds::draw(&mut dice, self.limits);
         }
     }
 
     /// The judges of limits and feeds do not know the searchers' documents, so no run has both.
-    fn draw_searchers(&mut self, profile: Profile, tape: &mut Tape) {
+    fn draw_searchers(&mut self, tape: &mut Tape) {
         let choice = tape.below(Site::new(SiteKind::Swarm, SWARM_SEARCHERS), 1 << 48);
         let mut dice = Dice::new(choice);
         let is_free = self.limits.lifted().is_none() && self.feeds.followers == 0;
-        if (choice != 0 && is_free && dice.percent(30)) || profile == Profile::Search {
+        if choice != 0 && is_free && dice.percent(30) {
             self.searchers = Searchers::draw(&mut dice);
         }
     }

@@ -10,6 +10,9 @@ use replica::{ClientId, Replica};
 
 use crate::judges::{Fact, Violation};
 
+/// A larger state is compared only after some of its entries, because a hash reads all of it.
+const HASHED_BYTES_PER_ENTRY: u64 = 8 << 10;
+
 #[derive(Debug, Default)]
 pub struct Branches {
     /// The hash of the state after an index of an era.
@@ -204,7 +207,11 @@ impl Branches {
         let is_applied = replica.has_whole_state() && replica.raft().applied_index() == last.index;
         // A fork may commit a stale entry, in whose place the earlier era has another.
         let is_of_era = last.term.era() == replica.raft().term().era();
-        if is_applied && is_of_era && self.compared.insert(node, last) != Some(last) {
+        let is_due = last
+            .index
+            .0
+            .is_multiple_of(1 + replica.store().data_bytes() / HASHED_BYTES_PER_ENTRY);
+        if is_applied && is_of_era && is_due && self.compared.insert(node, last) != Some(last) {
             let hash = replica.state_hash();
             if *self
                 .states

@@ -17,6 +17,7 @@ pub mod members;
 pub mod one_history;
 pub mod outcomes;
 mod panel;
+pub mod promises;
 pub mod shadow;
 pub mod shards;
 pub mod witness;

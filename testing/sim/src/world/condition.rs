@@ -4,6 +4,7 @@
 use buggify::Point;
 
 use crate::clients::workload::Workload;
+use crate::features::Feature;
 use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::Tape;
@@ -11,6 +12,9 @@ use crate::world::swarm::{NEMESIS_PERIOD_US, Swarm};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Condition {
+    /// The seed draws this feature.
+    Has(Feature),
+    Lacks(Feature),
     /// The cluster starts with exactly this many nodes.
     Nodes(usize),
     /// The members never change.
@@ -29,16 +33,12 @@ pub enum Condition {
     SlowNetwork,
     /// Packets take so long that members count as far.
     FarMembers,
-    /// The nodes take read leases, or do not.
-    Leases(bool),
     /// The nodes have different values of `leader-priority`.
     Priorities,
     /// Logs are compacted so early that a lagging node needs a snapshot.
     ShortLogs,
     /// Logs never grow enough to be compacted.
     LongLogs,
-    /// The nodes have an archive.
-    Archive,
     /// The archive keeps states for at most ten seconds.
     ShortKeep,
     /// A node holds at most 10 kB of log for the archive.
@@ -59,12 +59,6 @@ pub enum Condition {
     FewBytes,
     /// Clients set `maxmemory`.
     Maxmemory,
-    /// Clients also set `maxmemory-policy`.
-    Eviction,
-    /// Clients create and follow change feeds.
-    Feeds,
-    /// Clients define and query search indexes.
-    Searches,
     /// The run has shards, and these have no faults or rare paths of their own. They lend no keys.
     CalmShards,
     /// The same, but they lend many.
@@ -85,7 +79,20 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
     let swarm = Swarm::draw(profile, &mut tape);
     let workload = Workload::draw(profile, &mut tape);
     let archive = swarm.archive.map(|archive| archive.config);
+    let has = |feature| match feature {
+        Feature::Regions => swarm.has_regions,
+        Feature::Failover => profile == Profile::Failover,
+        Feature::Spilling => swarm.spill.is_some(),
+        Feature::Eviction => workload.limits.evicts,
+        Feature::Leases => swarm.lease_ms > 0,
+        Feature::Feeds => workload.feeds.followers > 0,
+        Feature::Indexes => workload.searchers.count > 0,
+        Feature::Archive => archive.is_some(),
+        Feature::Shards | Feature::Moves | Feature::Loans | Feature::Users | Feature::Held => false,
+    };
     conditions.iter().all(|condition| match *condition {
+        Condition::Has(feature) => has(feature),
+        Condition::Lacks(feature) => !has(feature),
         Condition::Nodes(count) => swarm.nodes == count,
         Condition::FixedMembers => !swarm.churns,
         Condition::With(class) => swarm.is_on(class),
@@ -100,13 +107,11 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::RarePath(point) => swarm.points.contains(&point),
         Condition::SlowNetwork => swarm.latency_us >= 5_000,
         Condition::FarMembers => swarm.latency_us >= 500,
-        Condition::Leases(are_on) => are_on == (swarm.lease_ms > 0),
         Condition::Priorities => swarm.priorities != 0,
         Condition::ShortLogs => {
             swarm.snapshot_log_bytes.0 <= 4_000 && swarm.log_tail_bytes <= 3_000
         }
         Condition::LongLogs => swarm.snapshot_log_bytes.0 >= 1 << 20,
-        Condition::Archive => archive.is_some(),
         Condition::ShortKeep => archive.is_some_and(|it| it.keep_ms.is_some_and(|ms| ms <= 10_000)),
         Condition::ShortHold => archive.is_some_and(|it| it.log_bytes_max <= 10_000),
         Condition::BusyClients => workload.gap_us <= workload.clients as u64 * 1_000_000 / 40,
@@ -117,9 +122,6 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::FewSteps => workload.limits.steps,
         Condition::FewBytes => workload.limits.bytes,
         Condition::Maxmemory => workload.limits.memory,
-        Condition::Eviction => workload.limits.evicts,
-        Condition::Feeds => workload.feeds.followers > 0,
-        Condition::Searches => workload.searchers.count > 0,
         Condition::CalmShards
         | Condition::CalmLoans
         | Condition::Backlogs

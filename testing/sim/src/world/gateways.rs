@@ -375,7 +375,7 @@ impl World {
     }
 
     fn show_client(&mut self, client: usize, text: &str) {
-        let node = raft::NodeId(self.connections[client].node as u64 + 1);
+        let node = self.nodes[self.connections[client].node].id;
         self.show(|| TraceKind::Client {
             client,
             node,

@@ -23,7 +23,10 @@ pub(super) fn draw(id: u64, swarm: &Swarm, tape: &mut Tape) -> Option<ClusterSet
     } else {
         1
     };
-    let choice = tape.below(Site::new(SiteKind::Seed, 128 + id as usize), count as u64);
+    let choice = tape.below(
+        Site::new(SiteKind::Seed, 128 + id as usize % 128),
+        count as u64,
+    );
     let setting = ClusterSetting::parse("read-lease", &choices[choice as usize].to_string());
     Some(setting.expect("a length"))
 }

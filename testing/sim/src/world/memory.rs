@@ -1,4 +1,6 @@
 //! The free memory of the nodes. They measure it only in runs with [`FaultClass::MemoryShort`], shards or spilling.
+//!
+//! In a deployment, each machine has a size, and its data uses that up. Other runs only script the free memory.
 
 use replica::MemorySample;
 
@@ -20,6 +22,9 @@ const SHORT_SPARE_BYTES: [u64; 4] = [0, 3 << 10, 6 << 10, 16 << 10];
 /// The reserve of a node that spills without a fault. It leaves a large room, so no write is refused.
 const SPILLING_RESERVE_BYTES: u64 = 128 << 20;
 
+/// The reserve of a machine in a deployment. Its data is a few times as large.
+pub(super) const MACHINE_RESERVE_BYTES: u64 = 32 << 10;
+
 impl World {
     pub(super) fn inject_short_memory(&mut self) {
         let class = FaultClass::MemoryShort;
@@ -35,6 +40,9 @@ impl World {
 
     /// Returns a node's memory, if nodes measure it in this run.
     pub(super) fn memory_sample(&self, node: usize) -> Option<MemorySample> {
+        if self.swarm.is_deployed() {
+            return self.machine_sample(node);
+        }
         let measures = self.swarm.is_on(FaultClass::MemoryShort)
             || self.swarm.shard.is_some()
             || self.swarm.has_regions
@@ -52,10 +60,7 @@ impl World {
             // A node spills while fewer than three reserves are free.
             (SPARE_BYTES, Some(0)) => (SPILLING_RESERVE_BYTES, SPILLING_RESERVE_BYTES / 4 * 11),
             (SPARE_BYTES, Some(bytes_max)) => {
-                let bytes = group
-                    .store()
-                    .data_bytes()
-                    .saturating_sub(group.store().spilled_bytes());
+                let bytes = resident_bytes(group.store());
                 (
                     SPILLING_RESERVE_BYTES,
                     3 * SPILLING_RESERVE_BYTES + bytes_max - bytes,
@@ -68,6 +73,22 @@ impl World {
             free_bytes,
             resident_bytes: TOTAL_BYTES - free_bytes,
             reserve_bytes: Some(reserve_bytes),
+        })
+    }
+
+    /// Counts the data in memory, and the old values that a snapshot keeps alive.
+    fn machine_sample(&self, node: usize) -> Option<MemorySample> {
+        let place = &self.nodes[node];
+        let (process, total_bytes) = place.process.as_ref().zip(place.memory_bytes)?;
+        let resident_bytes =
+            resident_bytes(process.replica.store()) + process.snapshots.copied_bytes();
+        Some(MemorySample {
+            total_bytes,
+            free_bytes: total_bytes
+                .saturating_sub(resident_bytes)
+                .min(MACHINE_RESERVE_BYTES + place.spare_bytes),
+            resident_bytes,
+            reserve_bytes: Some(MACHINE_RESERVE_BYTES),
         })
     }
 
@@ -94,4 +115,8 @@ impl World {
             is_short.then(|| format!("n{} has a room of {room} bytes, and {relief:?}", node + 1))
         })
     }
+}
+
+pub(super) fn resident_bytes(store: &kv::Store) -> u64 {
+    store.data_bytes().saturating_sub(store.spilled_bytes())
 }

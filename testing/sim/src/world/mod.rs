@@ -13,6 +13,7 @@
 //! | `queue` | the event heap |
 //! | `swarm`, `condition` | the options of a run |
 //! | `node`, `process` | disks, clocks, processes, and the disk thread |
+//! | `machines` | machines that get new members, lose their power, or stay cut off |
 //! | `memory` | the free memory that nodes report |
 //! | `snapshots`, `transfers` | snapshots of nodes, written, sent and installed |
 //! | `repairs` | damage that running nodes find, and its repair |
@@ -40,6 +41,7 @@ mod founding;
 mod gateways;
 mod handshake;
 mod leases;
+mod machines;
 mod members;
 mod memory;
 mod nemesis;
@@ -97,6 +99,8 @@ struct World {
     now_us: u64,
     step: u64,
     nodes: Vec<Node>,
+    /// For each id from 1 on, the index of its machine in `nodes`.
+    machines: Vec<usize>,
     network: Network,
     /// Snapshots on their way, by number, until they have ended.
     transfers: Vec<Option<Transfer>>,
@@ -151,11 +155,11 @@ fn tape_of(options: &RunOptions) -> Tape {
 }
 
 /// Calls `live` with the run's canary and these points switched on. A panic becomes a violation.
-/// `live` gets a function that silences one point.
+/// `live` gets a function that names the points that must not fire from then on.
 fn armed(
     options: &RunOptions,
     points: &[buggify::Point],
-    live: impl FnOnce(&dyn Fn(buggify::Point)),
+    live: impl FnOnce(&dyn Fn(&[buggify::Point])),
 ) -> (Result<(), Violation>, Decisions) {
     let decisions = Arc::new(Mutex::new(Decisions::new(options)));
     let shared = Arc::clone(&decisions);
@@ -164,18 +168,22 @@ fn armed(
         decisions.fires(point)
     });
     let armed = buggify::arm(options.canary, points, decide);
-    let silence = |point| {
+    let silence = |points: &[buggify::Point]| {
         let mut decisions = decisions.lock().unwrap_or_else(PoisonError::into_inner);
-        decisions.silenced = Some(point);
+        decisions.silenced = points.to_vec();
     };
-    let outcome = catch_unwind(AssertUnwindSafe(|| live(&silence)));
+    let outcome = caught(|| live(&silence));
     drop(armed);
-    let outcome = outcome.map_err(|panic| Violation {
-        property: "panic",
-        detail: crate::panics::describe(panic.as_ref()),
-    });
     let decisions = std::mem::take(&mut *decisions.lock().unwrap_or_else(PoisonError::into_inner));
     (outcome, decisions)
+}
+
+/// Turns a panic into a violation.
+fn caught(live: impl FnOnce()) -> Result<(), Violation> {
+    catch_unwind(AssertUnwindSafe(live)).map_err(|panic| Violation {
+        property: "panic",
+        detail: crate::panics::describe(panic.as_ref()),
+    })
 }
 
 /// Decides which `buggify` points fire. Production code asks without access to the world, so this
@@ -184,8 +192,8 @@ fn armed(
 struct Decisions {
     tape: Option<Tape>,
     fired: u64,
-    /// A point that fires no more.
-    silenced: Option<buggify::Point>,
+    /// The points that must not fire.
+    silenced: Vec<buggify::Point>,
 }
 
 impl Decisions {
@@ -193,12 +201,12 @@ impl Decisions {
         Decisions {
             tape: Some(tape_of(options)),
             fired: 0,
-            silenced: None,
+            silenced: Vec::new(),
         }
     }
 
     fn fires(&mut self, point: buggify::Point) -> bool {
-        if self.silenced == Some(point) {
+        if self.silenced.contains(&point) {
             return false;
         }
         if point == buggify::Point::LeaderKeepsOffice {
@@ -231,6 +239,7 @@ impl World {
         }
         World {
             network: Network::new(swarm.places),
+            machines: (0..swarm.places).collect(),
             transfers: Vec::new(),
             archive: swarm.archive.map(|it| Archive::new(it, swarm.places)),
             connections: (0..clients.len()).map(|_| Connection::default()).collect(),

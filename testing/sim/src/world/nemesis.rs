@@ -129,15 +129,10 @@ impl World {
     ) {
         self.report.faults.add(class);
         self.note(class as u64 | 0x100, nodes.len() as u64);
-        let ids = || {
-            nodes
-                .iter()
-                .map(|&node| raft::NodeId(node as u64 + 1))
-                .collect()
-        };
+        let nodes = nodes.iter().map(|it| self.nodes[*it].id).collect();
         self.show(|| TraceKind::Fault {
             class,
-            nodes: ids(),
+            nodes,
             text: text(),
         });
     }
@@ -218,7 +213,18 @@ impl World {
             | F::ShardRemoved
             | F::ShardKept
             | F::ShardLost
-            | F::ShardRestored => unreachable!("the cluster of shards injects {class:?}"),
+            | F::ShardRestored
+            | F::MachineOff
+            | F::DiskLost
+            | F::SpillStaysFull
+            | F::Firewall
+            | F::RegionsApart
+            | F::RegionOff
+            | F::CopyStarted
+            | F::ToolInterrupted
+            | F::StepRepeated
+            | F::StepMisplaced
+            | F::ProcedureAbandoned => unreachable!("the cluster of shards injects {class:?}"),
             F::SlowReader => self.inject_slow_reader(),
             F::NodeAdded
             | F::LearnerAdded
@@ -470,6 +476,9 @@ impl World {
 
     /// Returns true if this node may lose what its disk holds durably.
     pub(super) fn may_lose(&self, node: usize) -> bool {
+        if self.swarm.is_deployed() {
+            return self.can_spare(node);
+        }
         if self.swarm.churns {
             return self.is_survivable(Some(node), None);
         }

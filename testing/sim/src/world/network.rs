@@ -32,6 +32,8 @@ pub(super) struct Packet {
 pub(super) struct Link {
     /// How many faults cut it at present.
     pub(super) cuts: u32,
+    /// True while an outage cuts it, which no healing ends.
+    pub(super) is_blocked: bool,
     /// Packets are held until this time.
     pub(super) clogged_until_us: u64,
     /// Added to each packet's time.
@@ -115,7 +117,8 @@ impl Network {
 
     /// Returns true if the link is cut in this direction.
     pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.links[self.link_index(from, to)].cuts > 0
+        let link = &self.links[self.link_index(from, to)];
+        link.cuts > 0 || link.is_blocked
     }
 
     /// When the last of the packets now under way arrives, on whichever link.

@@ -13,13 +13,14 @@ use wal::data_dir::DataDir;
 use wal::known_peers::PeerRun;
 use wal::{DataDirError, KnownPeers, OpenError, Options, Record, Space, Wal, WalError};
 
+use crate::features::HELD_LEVEL;
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::founding::Command;
 use crate::world::memory::SPARE_BYTES;
 use crate::world::repairs::Repairs;
 use crate::world::snapshots::{Opened, Snapshots};
 use crate::world::spill::Spilling;
-use crate::world::swarm::Swarm;
+use crate::world::swarm::{Level, Swarm};
 use crate::world::wrong_directory::{OldDisk, WrongDirectory};
 
 /// The cluster and the group of every run.
@@ -74,6 +75,8 @@ pub(super) enum Down {
     Refused,
     /// The liveness phase froze it.
     Frozen,
+    /// Its machine is off, and no healing starts it.
+    Off,
     /// It has no machine yet.
     NoMachine,
     /// It was removed, knows it, and has marked its data directory.
@@ -82,6 +85,8 @@ pub(super) enum Down {
 
 pub(super) struct Node {
     pub(super) id: NodeId,
+    /// The number of its machine, which keeps its addresses when the id changes.
+    pub(super) index: usize,
     /// The last byte of its addresses. Each shard has its own.
     pub(super) host: u8,
     pub(super) vfs: MemVfs,
@@ -122,6 +127,9 @@ pub(super) struct Node {
     pub(super) slow_disk_us: u64,
     /// Added to each sync of the log. Healing does not end it.
     pub(super) slow_sync_us: u64,
+    /// The memory of its machine, in a deployment.
+    pub(super) memory_bytes: Option<u64>,
+    pub(super) has_full_spill_disk: bool,
     /// Its free memory beyond the reserve.
     pub(super) spare_bytes: u64,
     /// The process crashes after this many more outputs.
@@ -218,7 +226,10 @@ impl Node {
         let seed = tape.below(Site::new(SiteKind::Seed, index), u64::MAX);
         Node {
             id: NodeId(index as u64 + 1),
+            index,
             host: swarm.host(),
+            memory_bytes: swarm.memory_bytes,
+            has_full_spill_disk: false,
             vfs: MemVfs::new(seed),
             receipt: None,
             clock: Clock::default(),
@@ -300,7 +311,7 @@ impl Node {
                 records.extend(read);
             }
         }
-        let seed = Site::new(SiteKind::Seed, self.id.0 as usize);
+        let seed = Site::new(SiteKind::Seed, 1 + self.index);
         let run = PeerRun {
             node: id.0,
             incarnation: dir.incarnation(),
@@ -319,7 +330,7 @@ impl Node {
         };
         let vfs: Arc<dyn vfs::Vfs> = Arc::new(self.vfs.clone());
         let (base, log_last) = group.map_or(((0, 0), 0), |group| (group.base, group.last.1));
-        let spilling = Spilling::draw(self.id.0 as usize - 1, swarm, tape);
+        let spilling = Spilling::draw(self.index, swarm, tape);
         let spill = Spilling::spill_of(spilling.as_ref());
         let Opened { snapshots, loaded } =
             Snapshots::open(vfs, &spill, self.is_damaged, base, log_last)?;
@@ -336,12 +347,12 @@ impl Node {
             output_limits: replica::OutputLimits::new(config.output_bytes_max),
             parameters: &[],
             placement: swarm.placement(config.node),
-            region: swarm.region(id),
+            region: swarm.region(self.index),
             drain_times: match (config.node.0 + config.incarnation).is_multiple_of(2) {
                 true => super::process::DRAIN_TIMES,
                 false => DrainTimes::default(),
             },
-            holds_feature_level: false,
+            holds_feature_level: swarm.level == Level::Held,
             protection: shards::Protection::None,
             config,
         };
@@ -430,7 +441,7 @@ impl Node {
     }
 
     fn config(&self, swarm: &Swarm, incarnation: u64, tape: &mut Tape) -> Config {
-        let site = Site::new(SiteKind::Seed, 64 + self.id.0 as usize);
+        let site = Site::new(SiteKind::Seed, 65 + self.index);
         let seed = tape.below(site, u64::MAX) ^ (self.id.0 << 32) ^ incarnation;
         let members = match (&self.join_members, &self.wrong_directory) {
             (Some(join_members), _) => join_members.clone(),
@@ -457,6 +468,7 @@ impl Node {
             state_check_entries: 16,
             archive: swarm.archive.map(|archive| archive.config),
             clients_max: 100,
+            feature_level_max: HELD_LEVEL * u32::from(swarm.level == Level::Previous),
             output_bytes_max: 1 << 20,
             client_addr: self.client_addr(),
             direct_addr: self.direct_addr(swarm),
@@ -475,13 +487,13 @@ impl Node {
     }
 
     pub(super) fn client_addr(&self) -> String {
-        format!("127.0.0.{}:{}", self.host, 7000 + self.id.0)
+        format!("127.0.0.{}:{}", self.host, 7001 + self.index)
     }
 
     /// Returns the address of its direct port, which only the nodes of a shard have.
     pub(super) fn direct_addr(&self, swarm: &Swarm) -> String {
         match swarm.shard {
-            Some(_) => format!("127.0.0.{}:{}", self.host, 6000 + self.id.0),
+            Some(_) => format!("127.0.0.{}:{}", self.host, 6001 + self.index),
             None => String::new(),
         }
     }

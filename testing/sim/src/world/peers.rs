@@ -50,7 +50,7 @@ impl World {
         }
         let is_for_ever = |node: usize| {
             let place = &self.nodes[node];
-            matches!(place.down, Down::Frozen | Down::Refused) || !place.is_present()
+            matches!(place.down, Down::Frozen | Down::Off | Down::Refused) || !place.is_present()
         };
         if is_for_ever(one)
             || is_for_ever(other)
@@ -82,8 +82,9 @@ impl World {
             let is_refused = self.nodes[peer].process.is_none();
             let is_told = is_refused && self.dials(node, peer);
             if !is_cut && is_told && self.nodes[node].is_awake(self.now_us) {
+                let peer = self.nodes[peer].id;
                 self.input(node, |replica, now| {
-                    replica.peer_disconnected(now, NodeId(peer as u64 + 1), Disconnect::Reset);
+                    replica.peer_disconnected(now, peer, Disconnect::Reset);
                 });
             }
         }
@@ -134,7 +135,7 @@ impl World {
                 Event::Disconnected {
                     node,
                     life,
-                    peer,
+                    peer: self.nodes[peer].id,
                     reason,
                 },
             );
@@ -142,12 +143,15 @@ impl World {
         self.connect_later(one, other);
     }
 
-    pub(super) fn peer_gone(&mut self, node: usize, life: u32, peer: usize, reason: Disconnect) {
-        if self.process(node, life).is_none() || self.network.pair(node, peer).is_connected {
+    pub(super) fn peer_gone(&mut self, node: usize, life: u32, peer: NodeId, reason: Disconnect) {
+        let is_back = self
+            .node_of(peer)
+            .is_some_and(|it| self.network.pair(node, it).is_connected);
+        if self.process(node, life).is_none() || is_back {
             return;
         }
         self.input(node, |replica, now| {
-            replica.peer_disconnected(now, NodeId(peer as u64 + 1), reason);
+            replica.peer_disconnected(now, peer, reason);
         });
     }
 
@@ -219,9 +223,8 @@ impl World {
     pub(super) fn bytes_arrive(&mut self, from: usize, to: usize, epoch: u32, size: usize) {
         let is_open = self.network.pair(from, to).epoch == epoch && !self.network.is_cut(from, to);
         if is_open && self.nodes[to].is_awake(self.now_us) {
-            self.input(to, |replica, now| {
-                replica.peer_sending(now, NodeId(from as u64 + 1), size)
-            });
+            let sender = self.nodes[from].id;
+            self.input(to, |replica, now| replica.peer_sending(now, sender, size));
         }
     }
 
@@ -284,19 +287,19 @@ impl World {
             return;
         }
         self.nodes[to].read_clock(self.now_us);
+        let (sender, receiver) = (self.nodes[from].id, self.nodes[to].id);
         self.show(|| TraceKind::Arrived {
-            from: NodeId(from as u64 + 1),
-            to: NodeId(to as u64 + 1),
+            from: sender,
+            to: receiver,
             text: super::watch::message_text(&packet.message),
         });
         self.note(((from as u64) << 8) | to as u64, packet.sent_us);
         self.note_first_clocks(to, &packet.message);
-        let sender = NodeId(from as u64 + 1);
-        if self.swarm.churns
+        if (self.swarm.churns || self.swarm.is_deployed())
             && let PeerMessage::Raft(message) = &packet.message
             && is_of_election(message)
         {
-            let (from, to) = (sender, self.nodes[to].id);
+            let (from, to) = (sender, receiver);
             self.see(&Fact::Received { from, to, message });
         }
         self.input(to, |replica, now| {

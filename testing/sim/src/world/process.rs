@@ -140,6 +140,8 @@ impl World {
             }
             Ok(found) => {
                 place.down = Down::No;
+                let is_full = place.has_full_spill_disk;
+                self.keep_spill_disk_full(node, is_full);
                 self.started(node, &found);
             }
             Err(StartFailure::Disk(text)) => self.start_failed(node, &text),
@@ -419,8 +421,15 @@ impl World {
         for request in requests {
             self.send_to_store(node, request);
         }
-        let membership = self.nodes[node].process.as_ref().map(|it| &it.membership);
-        if membership.is_some_and(|membership| membership.is_removed) {
+        self.end_or_go_on(node);
+    }
+
+    /// Ends the process of a node that has rejoined or was removed. Otherwise gives its disk the turn's work.
+    fn end_or_go_on(&mut self, node: usize) {
+        let process = self.nodes[node].process.as_ref();
+        if let Some(rejoin) = process.and_then(|it| it.replica.rejoin().cloned()) {
+            self.start_member(node, NodeId(rejoin.node), rejoin.members);
+        } else if process.is_some_and(|it| it.membership.is_removed) {
             self.retire(node, "removed, by its own log");
         } else {
             self.wake_disk(node);
@@ -459,6 +468,7 @@ impl World {
             self.note(write.id.0, write.records.len() as u64);
             self.note_conf(node, &write);
             if let Some(process) = &mut self.nodes[node].process {
+                process.snapshots.note_write(&write);
                 process.writes.push_back(write);
             }
         }
@@ -520,7 +530,9 @@ impl World {
             to,
             message: &message,
         });
-        self.post(from, to.0 as usize - 1, message);
+        if let Some(to) = self.node_of(to) {
+            self.post(from, to, message);
+        }
     }
 
     /// Tells the disk that there is something to do.

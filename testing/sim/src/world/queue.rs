@@ -73,7 +73,7 @@ pub(super) enum Event {
     Disconnected {
         node: usize,
         life: u32,
-        peer: usize,
+        peer: raft::NodeId,
         reason: Disconnect,
     },
     /// The nemesis looks for something to break.

@@ -14,6 +14,7 @@ use crate::judges::Fact;
 use crate::report::{FaultClass, TraceKind};
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
+use crate::world::memory::resident_bytes;
 use crate::world::node::{CLUSTER, DATA_DIR, GROUP, StartFailure};
 use crate::world::queue::Event;
 
@@ -32,6 +33,10 @@ struct Writing {
     meta: Meta,
     blocks: kv::Blocks,
     writer: Option<Writer>,
+    /// The data that was in memory at its beginning.
+    resident_bytes: u64,
+    /// The bytes of the entries since then.
+    logged_bytes: u64,
 }
 
 /// The snapshots found at startup.
@@ -76,6 +81,23 @@ impl Snapshots {
             snapshots,
             loaded: choice.state,
         })
+    }
+
+    pub(super) fn note_write(&mut self, write: &replica::Write) {
+        if let Some(writing) = &mut self.writing {
+            writing.logged_bytes += write
+                .records
+                .iter()
+                .map(|it| it.body.len() as u64)
+                .sum::<u64>();
+        }
+    }
+
+    /// Estimates the memory of old values that the running snapshot keeps alive. On average, it has passed half of them.
+    pub(super) fn copied_bytes(&self) -> u64 {
+        self.writing
+            .as_ref()
+            .map_or(0, |it| it.logged_bytes.min(it.resident_bytes) / 2)
     }
 }
 
@@ -132,6 +154,8 @@ impl World {
             snapshot: snapshot.meta,
             blocks: snapshot.frozen.blocks(),
             writer: None,
+            resident_bytes: resident_bytes(process.replica.store()),
+            logged_bytes: 0,
         });
         self.snapshot_step_later(node, life);
     }

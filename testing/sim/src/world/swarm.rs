@@ -17,7 +17,7 @@ use crate::world::spill::{self, SpillOptions};
 pub(super) struct Swarm {
     /// The first members.
     pub(super) nodes: usize,
-    /// True if members come and go.
+    /// True if the nemesis lets members come and go.
     pub(super) churns: bool,
     /// The first members found the cluster by asking each other. Else it is there from the beginning.
     pub(super) founds: bool,
@@ -68,6 +68,9 @@ pub(super) struct Swarm {
     pub(super) chunk_bytes: usize,
     /// The mean time for which a process stays down.
     pub(super) restart_us: u64,
+    /// The memory of each new machine in a deployment. Other runs script their free memory instead.
+    pub(super) memory_bytes: Option<u64>,
+    pub(super) level: Level,
     /// `None` if the nodes have no archive.
     pub(super) archive: Option<ArchiveOptions>,
     /// `None` if the nodes do not spill.
@@ -78,6 +81,16 @@ pub(super) struct Swarm {
     pub(super) rates: [u64; FaultClass::ALL.len()],
     /// The points of `buggify` that may fire.
     pub(super) points: Vec<Point>,
+}
+
+/// The setting of the feature level with which processes start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Level {
+    /// They stop at the level of the last release, as that release would.
+    Previous,
+    /// They have `feature-level-hold`, as after an upgrade by the package or the chart.
+    Held,
+    Newest,
 }
 
 /// The maximum number of nodes in a run.
@@ -151,6 +164,8 @@ impl Swarm {
             snapshot_step_us: pick(26, &[100, 2_000, 50_000, 500_000]),
             chunk_bytes: pick(27, &[64 << 10, 4_000, 500]) as usize,
             restart_us: pick(20, &[300_000, 20_000, 1_000_000, 4_000_000]),
+            memory_bytes: None,
+            level: Level::Newest,
             archive: None,
             spill: None,
             shard: None,
@@ -169,6 +184,7 @@ impl Swarm {
                 && !class.is_of_store()
                 && !class.is_of_shards()
                 && !class.is_of_spill()
+                && !class.is_of_deployment()
             {
                 // One in this many rounds of the nemesis; 0 is never.
                 let rounds = gap * pick(64 + index, &[0, 0, 0, 10, 30, 100, 300]);
@@ -225,6 +241,11 @@ impl Swarm {
             swarm.fit_slowness();
         }
         swarm
+    }
+
+    /// Returns true if the world is a group of the profile `all`.
+    pub(super) fn is_deployed(&self) -> bool {
+        self.memory_bytes.is_some()
     }
 
     /// Returns the last byte of the nodes' addresses.

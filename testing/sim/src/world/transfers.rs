@@ -27,6 +27,8 @@ const LOST_AFTER_US: u64 = 3_000_000;
 pub(super) struct Transfer {
     from: usize,
     to: usize,
+    /// The member on that machine.
+    peer: NodeId,
     /// The runs of both processes: it ends with either.
     lives: (u32, u32),
     source: TransferSource,
@@ -72,7 +74,11 @@ enum Outcome {
 impl World {
     /// A leader wants a follower to have a snapshot.
     pub(super) fn begin_transfer(&mut self, from: usize, request: SendSnapshot) {
-        let to = request.to.0 as usize - 1;
+        let Some(to) = self.node_of(request.to) else {
+            return self.input(from, |replica, now| {
+                replica.snapshot_sent(now, request.to, EntryId::ZERO, false)
+            });
+        };
         let lives = (self.nodes[from].life, self.nodes[to].life);
         let is_same = |transfer: &Transfer| (transfer.from, transfer.to) == (from, to);
         let mut under_way = self.transfers.iter().flatten();
@@ -88,6 +94,7 @@ impl World {
                 self.transfers.push(Some(Transfer {
                     from,
                     to,
+                    peer: request.to,
                     lives,
                     source,
                     applied: LogIndex(0),
@@ -100,8 +107,9 @@ impl World {
                 });
             }
             Err(reason) => {
+                let node = self.nodes[from].id;
                 self.show(|| TraceKind::Ended {
-                    node: NodeId(from as u64 + 1),
+                    node,
                     text: format!("no snapshot for {}: {reason}", request.to),
                 });
                 self.input(from, |replica, now| {
@@ -242,8 +250,9 @@ impl World {
             Ok(stage) => transfer.stage = stage,
             Err(reason) => {
                 self.crashed_in_file(transfer.to);
+                let node = self.nodes[transfer.to].id;
                 self.show(|| TraceKind::Ended {
-                    node: NodeId(transfer.to as u64 + 1),
+                    node,
                     text: format!("did not take a snapshot: {reason}"),
                 });
             }
@@ -273,7 +282,7 @@ impl World {
             Answer::HasPart(part) => {
                 // If it cannot be read, the newest file is offered again.
                 if let Ok(true) = transfer.source.resume_with(part, &mut |_, _| true) {
-                    let peer = NodeId(to as u64 + 1);
+                    let peer = transfer.peer;
                     self.input(from, |replica, now| {
                         replica.snapshot_sending(now, peer, last_of(&part));
                     });
@@ -380,9 +389,10 @@ impl World {
 
     fn transfer_ended(&mut self, transfer: &Transfer, outcome: Outcome) {
         let last = last_of(&transfer.source.file().id());
-        let (from, to) = (transfer.from, self.nodes[transfer.to].id);
+        let (from, to) = (transfer.from, transfer.peer);
+        let node = self.nodes[from].id;
         self.show(|| TraceKind::Persisted {
-            node: NodeId(from as u64 + 1),
+            node,
             text: format!("sending a snapshot to {last} to {to} ended: {outcome:?}"),
         });
         let is_installed = outcome == Outcome::Installed;

@@ -15,8 +15,10 @@ const TRACE_EVENTS_MAX: usize = 4_000_000;
 impl World {
     /// Shows the judges a fact. The first violation ends the run.
     pub(super) fn see(&mut self, fact: &Fact<'_>) {
-        let has_wrong_directory =
-            |node: NodeId| self.nodes[node.0 as usize - 1].wrong_directory.is_some();
+        let has_wrong_directory = |node: NodeId| {
+            self.node_of(node)
+                .is_some_and(|it| self.nodes[it].wrong_directory.is_some())
+        };
         if fact.node().is_some_and(has_wrong_directory)
             && !matches!(fact, Fact::ServedFromWrongDirectory { .. })
         {
@@ -42,14 +44,14 @@ impl World {
 
     pub(super) fn show_begin(&mut self) {
         self.see(&Fact::Begin {
-            nodes: self.nodes.len(),
+            nodes: self.machines.len(),
             first: self.swarm.nodes,
         });
     }
 
     /// Reports the clock readings to the judges.
     pub(super) fn show_clocks(&mut self) {
-        let clocks = || self.nodes.iter().map(|node| node.clock);
+        let clocks = || self.machines.iter().map(|node| self.nodes[*node].clock);
         let walls_us: Vec<u64> = clocks()
             .map(|clock| clock.at(self.now_us).wall_ms * 1_000)
             .collect();
@@ -139,9 +141,10 @@ impl World {
         arrives_us: Option<u64>,
         message: &PeerMessage,
     ) {
+        let (from, to) = (self.nodes[from].id, self.nodes[to].id);
         self.show(|| TraceKind::Sent {
-            from: NodeId(from as u64 + 1),
-            to: NodeId(to as u64 + 1),
+            from,
+            to,
             arrives_us,
             text: message_text(message),
         });
@@ -171,7 +174,7 @@ impl World {
                 let Some(process) = &node.process else {
                     let why = match node.down {
                         Down::Refused => "refused permanently",
-                        Down::Frozen => "frozen",
+                        Down::Frozen => "frozen", Down::Off => "off",
                         Down::NoMachine => "not there yet",
                         Down::Removed => "removed",
                         _ => "down",

@@ -47,7 +47,7 @@ impl Judge for TermMonotonic {
     fn see(&mut self, fact: &Fact<'_>, shadow: &Shadow) -> Result<(), Violation> {
         match *fact {
             Fact::Begin { nodes, .. } => {
-                self.claimed = vec![Term(0); nodes];
+                self.claimed.resize(nodes, Term(0));
                 Ok(())
             }
             Fact::Sent {

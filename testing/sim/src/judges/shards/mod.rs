@@ -32,7 +32,7 @@ use crate::judges::evidence::describe;
 pub use self::owners::Owners;
 
 /// The node numbers that each group has in histories and traces. Some are for members that join.
-pub const NODES_PER_GROUP: usize = 5;
+pub const NODES_PER_GROUP: usize = 6;
 
 /// Returns the group that an operation was sent to.
 fn group_of(operation: &Operation) -> usize {

@@ -91,13 +91,18 @@ impl World {
                 .is_none()
                 .then(|| "the archive lacks the last era".to_owned())
         });
+        self.restore_leader();
+    }
+
+    /// Compares the latest point with the leader's state, if the archive has caught up.
+    pub(in crate::world) fn restore_leader(&mut self) {
         if let Some(restore) = self.restore_of_leader() {
             self.restore(restore);
         }
     }
 
     /// Returns the restore of the latest point, if that point is the leader's last applied entry.
-    fn restore_of_leader(&self) -> Option<Restore> {
+    pub(in crate::world) fn restore_of_leader(&self) -> Option<Restore> {
         let leader = &self.nodes[self.office()?.1].process.as_ref()?.replica;
         let catalog: Catalog = self.archive.as_ref()?.contents.objects().collect();
         let last = catalog.plan(Point::Latest, None).ok()?.span.to.id;

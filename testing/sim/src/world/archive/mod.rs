@@ -70,13 +70,8 @@ impl ArchiveOptions {
             choices[tape.below(site, choices.len() as u64) as usize]
         };
         match profile {
-            Profile::Archive | Profile::Shards | Profile::SpillShards => {}
-            Profile::Default
-            | Profile::Feeds
-            | Profile::Search
-            | Profile::Spill
-            | Profile::Ruin
-                if pick(0, &[0, 0, 0, 1]) == 1 => {}
+            Profile::All | Profile::Shards => {}
+            Profile::Default | Profile::Ruin if pick(0, &[0, 0, 0, 1]) == 1 => {}
             Profile::Switchover | Profile::Failover if pick(0, &[0, 1]) == 1 => {}
             _ => return None,
         }

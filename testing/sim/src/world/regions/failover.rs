@@ -45,6 +45,11 @@ struct Operator<'a> {
 impl World {
     pub(super) fn lose_east(&mut self) {
         let (writers, west) = (&mut Writers::default(), self.swarm.nodes..self.nodes.len());
+        // The standbys are full from their start, when the leader does not know their region yet.
+        self.nodes[west.clone()]
+            .iter_mut()
+            .for_each(|it| it.spare_bytes = 0);
+        self.add_standbys();
         self.branches = Some(Box::default());
         self.demand_unhindered_east();
         self.resume_faults();
@@ -82,16 +87,9 @@ impl World {
         self.demand_archive_of_last_era();
     }
 
-    /// Fails over a shard whose east has stopped, without further faults or writes.
-    pub(in crate::world) fn fail_shard_over(&mut self) {
-        self.demand_failover(&mut Writers::default());
-    }
-
     fn demand_unhindered_east(&mut self) {
         let first = self.swarm.nodes;
-        self.nodes[first..]
-            .iter_mut()
-            .for_each(|it| it.spare_bytes = 0);
+
         self.wait_for(REPORT_US, |_| false);
         self.check_standby_leases();
         self.nodes[first..]
@@ -183,7 +181,7 @@ impl World {
         }
     }
 
-    pub(in crate::world) fn cut_from_east(&mut self, node: usize) {
+    fn cut_from_east(&mut self, node: usize) {
         self.phase(&format!("n{} is cut off from the east", node + 1));
         for other in 0..self.swarm.nodes {
             self.network.link(node, other).cuts += 1;
@@ -200,7 +198,7 @@ impl World {
 
     fn write_once(&mut self, writers: &mut Writers) {
         let node = self.choose(self.nodes.len());
-        if writers.open.len() < OPEN_WRITES_MAX && self.swarm.shard.is_none() {
+        if writers.open.len() < OPEN_WRITES_MAX {
             writers.count += 1;
             let call = self.begin_call(node, &format!("RPUSH list {}", writers.count));
             writers.open.extend(call.map(|it| (it, writers.count)));

@@ -5,7 +5,6 @@
 mod copies;
 mod failover;
 
-use raft::NodeId;
 use replica::{ClientId, FeatureLevels, Replica};
 use resp::{ReplyBuffer, Value};
 
@@ -31,8 +30,9 @@ impl Swarm {
         self.rates[FaultClass::StoreShared as usize] = 0;
     }
 
-    pub(super) fn region(&self, id: NodeId) -> &'static str {
-        match id.0 as usize <= self.nodes {
+    /// Returns the region of a machine.
+    pub(super) fn region(&self, node: usize) -> &'static str {
+        match node < self.nodes {
             _ if !self.has_regions => "",
             true => "east",
             false => "west",
@@ -43,10 +43,10 @@ impl Swarm {
 impl World {
     /// Runs all phases.
     pub(super) fn live_in_regions(&mut self) {
-        self.add_standbys();
         if self.options.profile == Profile::Failover {
             return self.lose_east();
         }
+        self.add_standbys();
         self.resume_faults();
         self.with_clients(|clients, scene| clients.begin(scene));
         let end_us = self.now_us + self.options.duration_us;
@@ -64,7 +64,7 @@ impl World {
     }
 
     /// Adds the western nodes as any others. Only their region keeps them from voting.
-    pub(super) fn add_standbys(&mut self) {
+    fn add_standbys(&mut self) {
         self.is_healing = true;
         self.run_until(self.now_us + NEMESIS_PERIOD_US);
         let (first, all) = (self.swarm.nodes, self.nodes.len());
@@ -153,13 +153,13 @@ impl World {
     }
 
     /// Closes the connection, and returns its reply.
-    pub(super) fn end_call(&mut self, call: Call) -> Option<Value> {
+    fn end_call(&mut self, call: Call) -> Option<Value> {
         let reply = self.reply_to(call);
         self.client_left(call.node, call.life, call.session);
         reply
     }
 
-    pub(super) fn begin_call(&mut self, node: usize, line: &str) -> Option<Call> {
+    fn begin_call(&mut self, node: usize, line: &str) -> Option<Call> {
         let life = self.nodes[node]
             .is_awake(self.now_us)
             .then_some(self.nodes[node].life)?;
@@ -171,7 +171,7 @@ impl World {
         })
     }
 
-    pub(super) fn reply_to(&self, call: Call) -> Option<Value> {
+    fn reply_to(&self, call: Call) -> Option<Value> {
         let place = Some(&self.nodes[call.node]).filter(|it| it.life == call.life)?;
         let mut buffer = ReplyBuffer::default();
         buffer.feed(place.process.as_ref()?.replica.client_output(call.session));
@@ -181,7 +181,7 @@ impl World {
 
 /// A request that waits for its reply.
 #[derive(Clone, Copy)]
-pub(super) struct Call {
+struct Call {
     node: usize,
     life: u32,
     session: ClientId,

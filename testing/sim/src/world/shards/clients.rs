@@ -227,7 +227,7 @@ impl Cluster {
         self.carry_out(place, Action::Connect { client, node });
     }
 
-    fn carry_out(&mut self, place: Place, action: Action) {
+    pub(super) fn carry_out(&mut self, place: Place, action: Action) {
         let world = &mut self.groups[place.group].world;
         world.now_us = self.now_us;
         world.carry_out_action(action);

@@ -31,6 +31,7 @@ pub(super) struct Group {
     pub(super) done_us: Option<u64>,
     /// The last time at which it was no full member of a sharded cluster.
     pub(super) outside_us: u64,
+    pub(super) are_regions_apart: bool,
 }
 
 /// The operator's view of a group.
@@ -145,6 +146,15 @@ impl World {
 impl Cluster {
     /// Starts a group, on empty disks or with a restored state. Returns its index.
     pub(super) fn start_group(&mut self, restored: Option<(usize, LoadedSnapshot)>) -> usize {
+        self.start_fitted_group(restored, |_| {})
+    }
+
+    /// Like [`Cluster::start_group`], and lets the caller change the drawn options.
+    pub(super) fn start_fitted_group(
+        &mut self,
+        restored: Option<(usize, LoadedSnapshot)>,
+        fit: impl FnOnce(&mut Swarm),
+    ) -> usize {
         let group = self.groups.len();
         let host = group as u8 + 1;
         let mut tape = tape_of(&self.options).of_shard(host);
@@ -159,9 +169,7 @@ impl Cluster {
             // Each entry then reaches each follower as an entry.
             swarm.snapshot_log_bytes = (64 << 20, 64 << 20);
         }
-        if self.options.profile == Profile::FailoverShards {
-            swarm.fit_regions();
-        }
+        fit(&mut swarm);
         let first = first_address(self.first as u8 + 1, NodeId(1));
         swarm.shard = Some(ShardOptions {
             host,
@@ -187,6 +195,7 @@ impl Cluster {
         };
         self.groups.push(Group {
             done_us: None,
+            are_regions_apart: false,
             outside_us: self.now_us,
             world,
             stage,
@@ -210,7 +219,7 @@ impl Cluster {
         (world.now_us, world.step) = (self.now_us, self.step);
         act(world);
         for mut event in world.trace.drain(..) {
-            move_to_lanes(&mut event.kind, group);
+            move_to_lanes(&mut event.kind, group, &world.machines);
             self.report.trace.push(event);
         }
         let outside = std::mem::take(&mut world.outside);
@@ -231,6 +240,7 @@ impl Cluster {
                 } => {
                     self.send(Place { group, node }, &address, bytes);
                 }
+                _ if self.clients.is_empty() => self.arrivals.push(outside),
                 Outside::Connected { client } => self.connected(client),
                 Outside::Replies { client, bytes } => self.received(client, &bytes),
                 Outside::Unread { bytes } => self.records.note_unread(&bytes),
@@ -241,7 +251,7 @@ impl Cluster {
 
     /// Shows the judges the newly committed entries of a group.
     fn follow(&mut self, group: usize) {
-        loop {
+        while !self.has_branches {
             self.note_outsider(group);
             self.note_limit(group);
             let state = self.owners.state(group);
@@ -288,7 +298,13 @@ impl Cluster {
         if *stage == Stage::Gone {
             return Vec::new();
         }
-        let (lane, state) = (Place { group, node: 0 }.lane(), self.owners.state(group));
+        let leader = world
+            .office()
+            .and_then(|it| world.nodes[it.1].process.as_ref());
+        let state = leader
+            .filter(|_| self.has_branches)
+            .map_or(self.owners.state(group), |it| it.replica.shards());
+        let lane = Place { group, node: 0 }.lane();
         let head = format!(
             "group {group}, {stage:?}, whose n1 is {lane} above, {}",
             summary(state)
@@ -311,7 +327,7 @@ impl Plan {
         let mut swarm = Swarm {
             nodes,
             churns,
-            places: if churns { NODES_PER_GROUP } else { nodes },
+            places: if churns { FOUNDERS + 2 } else { nodes },
             archive: archive.map(|(mut archive, terms)| {
                 (archive.config.lag_ms, archive.config.keep_ms) = terms;
                 archive
@@ -378,8 +394,14 @@ fn summary(state: &State) -> String {
 }
 
 /// Gives the nodes of a group's event their numbers in the cluster's trace.
-fn move_to_lanes(kind: &mut TraceKind, group: usize) {
-    let shift = |node: &mut NodeId| node.0 += (group * NODES_PER_GROUP) as u64;
+fn move_to_lanes(kind: &mut TraceKind, group: usize, machines: &[usize]) {
+    let shift = |id: &mut NodeId| {
+        *id = Place {
+            group,
+            node: machines[id.0 as usize - 1],
+        }
+        .lane()
+    };
     match kind {
         TraceKind::Sent { from, to, .. } | TraceKind::Arrived { from, to, .. } => {
             shift(from);

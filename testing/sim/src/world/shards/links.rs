@@ -42,6 +42,9 @@ impl Cluster {
         let Some(to) = self.place_at(address) else {
             return;
         };
+        if self.are_apart(from, to) {
+            return;
+        }
         let (site, latency_us) = (
             Site::new(SiteKind::PacketDelay, from.group),
             self.plan.latency_us,
@@ -83,6 +86,15 @@ impl Cluster {
         if let Some(at_us) = arrives_us {
             self.queue.push(at_us, Event::Message { from, to, bytes });
         }
+    }
+
+    /// Returns true if two nodes are in different regions, and both of their groups have lost the link between those.
+    fn are_apart(&self, one: Place, other: Place) -> bool {
+        let region = |it: Place| self.groups[it.group].world.swarm.region(it.node);
+        region(one) != region(other)
+            && [one, other]
+                .iter()
+                .all(|it| self.groups[it.group].are_regions_apart)
     }
 
     /// Returns the latest node with a peer address. `None` for a member that has no machine yet.

@@ -16,13 +16,13 @@
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
 //! | `slowness` | large values on links that stay narrow |
-//! | `failover` | standbys that lag unequally, and take over |
+//! | `deployment` | the profile `all`, which has its own clients and operator |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
 //! | `plan` | the options of a run |
 
 mod clients;
-mod failover;
+mod deployment;
 mod faults;
 mod feed;
 mod group;
@@ -73,8 +73,12 @@ struct Cluster {
     first: usize,
     links: Links,
     clients: Vec<Client>,
+    /// The news for the clients of a deployment, which has none of those above.
+    arrivals: Vec<Outside>,
     records: Records,
     owners: Owners,
+    /// True once a log may have two branches, which `owners` cannot follow.
+    has_branches: bool,
     report: RunReport,
     /// The number of shards that the operator works towards, in a run with many.
     wanted_count: Option<usize>,
@@ -133,47 +137,26 @@ enum Event {
 }
 
 pub(super) fn run(options: &RunOptions) -> RunReport {
+    if options.profile == Profile::All {
+        return deployment::run(options);
+    }
     let mut tape = tape_of(options);
     let mut plan = Plan::draw(options.profile, &mut tape);
-    if matches!(
-        options.profile,
-        Profile::ManyShards | Profile::FailoverShards
-    ) {
+    if options.profile == Profile::ManyShards {
         plan.fit_many_shards();
     } else if options.profile == Profile::SlowShards {
         plan.fit_slowness();
     }
     let points = plan.active_points();
-    let mut cluster = Cluster {
-        options: options.clone(),
-        clients: Client::all(plan.tags.len(), plan.has_searchers),
-        plan,
-        tape,
-        queue: Queue::new(),
-        now_us: 0,
-        step: 0,
-        groups: Vec::new(),
-        first: 0,
-        links: Links::default(),
-        records: Records::default(),
-        owners: Owners::default(),
-        report: RunReport::default(),
-        wanted_count: None,
-        lost_us: None,
-        limited_us: None,
-        is_healing: false,
-        is_in_contest: false,
-    };
+    let clients = Client::all(plan.tags.len(), plan.has_searchers);
+    let mut cluster = Cluster::new(options, plan, tape, clients);
     let (outcome, decisions) = armed(options, &points, |silence| {
         if options.profile == Profile::SlowShards {
             return cluster.live_slowly();
         }
-        if options.profile == Profile::FailoverShards {
-            return cluster.live_in_regions();
-        }
         cluster.live();
         // Only whole leases let all keys of a large operation meet for certain.
-        silence(buggify::Point::LoanEndsEarly);
+        silence(&[buggify::Point::LoanEndsEarly]);
         cluster.end_safely();
     });
     if let Err(violation) = outcome {
@@ -183,6 +166,31 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
 }
 
 impl Cluster {
+    fn new(options: &RunOptions, plan: Plan, tape: Tape, clients: Vec<Client>) -> Cluster {
+        Cluster {
+            options: options.clone(),
+            clients,
+            arrivals: Vec::new(),
+            has_branches: false,
+            plan,
+            tape,
+            queue: Queue::new(),
+            now_us: 0,
+            step: 0,
+            groups: Vec::new(),
+            first: 0,
+            links: Links::default(),
+            records: Records::default(),
+            owners: Owners::default(),
+            report: RunReport::default(),
+            wanted_count: None,
+            lost_us: None,
+            limited_us: None,
+            is_healing: false,
+            is_in_contest: false,
+        }
+    }
+
     fn live(&mut self) {
         self.start_group(None);
         self.queue.push(0, Event::Nemesis);
@@ -287,7 +295,11 @@ impl Cluster {
             nodes: self.groups.len() * NODES_PER_GROUP,
             events: self.step,
             simulated_us: self.now_us,
-            operations: histories.map(|it| it.operations.len() as u64).iter().sum(),
+            operations: self.report.operations
+                + histories
+                    .map(|it| it.operations.len() as u64)
+                    .iter()
+                    .sum::<u64>(),
             history: self.options.keep_history.then_some(self.records.modelled),
             choices: self.tape.into_recorded(),
             ..self.report

@@ -3,11 +3,13 @@
 use buggify::Point;
 use shards::Limits;
 
+use crate::features::{Feature, Features};
 use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
 use crate::world::condition::Condition;
 use crate::world::spill;
+use crate::world::swarm::Swarm;
 
 /// The faults of the cluster, each with its possible rates per million occasions.
 const RATES: [(FaultClass, &[u64]); 9] = [
@@ -146,6 +148,20 @@ impl Plan {
         (self.crossing_percent, self.has_large_keys, self.policy) = (0, false, None);
     }
 
+    /// Leaves the clients and the loss of shards to a deployment, whose values are larger.
+    pub(super) fn fit_deployment(&mut self) {
+        (self.has_large_keys, self.policy) = (false, None);
+        self.tags.clear();
+        self.limits.range_bytes = self.limits.range_bytes.clamp(10_000, 20_000);
+        self.limits.piece_bytes = self.limits.piece_bytes.max(4_000);
+        for ((class, _), rate) in RATES.iter().zip(&mut self.rates_ppm) {
+            *rate *= u64::from(!matches!(
+                class,
+                FaultClass::ShardLost | FaultClass::ShardRestored
+            ));
+        }
+    }
+
     pub(super) fn is_large(&self, tag: usize) -> bool {
         self.has_large_keys && LARGE_TAGS.contains(&tag)
     }
@@ -183,7 +199,23 @@ impl Plan {
 pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
     let plan = Plan::draw(profile, &mut Tape::new(seed));
     let is_calm = !plan.has_group_faults && plan.points.is_empty() && plan.policy.is_none();
+    let features = Features::draw(&mut Tape::new(seed));
+    let has = |feature| match feature {
+        _ if profile == Profile::All => features.has(feature),
+        Feature::Shards | Feature::Moves | Feature::Users => true,
+        Feature::Loans => plan.crossing_percent > 0,
+        Feature::Spilling => plan.spills,
+        Feature::Eviction => plan.policy.is_some_and(|it| it != POLICIES[0]),
+        Feature::Feeds => plan.feed_us.is_some(),
+        Feature::Indexes => plan.has_searchers,
+        Feature::Archive => plan.archive.is_some(),
+        // Each group draws its own leases, and this is the first.
+        Feature::Leases => Swarm::draw(profile, &mut Tape::new(seed).of_shard(1)).lease_ms > 0,
+        Feature::Regions | Feature::Failover | Feature::Held => false,
+    };
     conditions.iter().all(|condition| match *condition {
+        Condition::Has(feature) => has(feature),
+        Condition::Lacks(feature) => !has(feature),
         Condition::With(class) => plan.is_frequent(class),
         Condition::Without(class) => plan.rate_ppm(class) == 0,
         Condition::CalmShards => is_calm && plan.crossing_percent == 0,
@@ -192,8 +224,6 @@ pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64, profile: P
         Condition::Backlogs => plan.has_large_keys,
         Condition::FinalFlush => plan.ends_with_flush,
         Condition::Consumers => plan.has_catcher,
-        Condition::Feeds => plan.feed_us.is_some(),
-        Condition::Searches => plan.has_searchers,
         _ => false,
     })
 }

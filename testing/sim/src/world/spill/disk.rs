@@ -24,6 +24,8 @@ pub(super) struct State {
     pub(super) now_us: u64,
     /// The last fault, and its end.
     pub(super) fault: Option<(FaultClass, u64)>,
+    /// True while the disk is full, whatever that fault is.
+    pub(super) stays_full: bool,
     /// True while the node reads. The judges get each page as it was written.
     pub(super) shows_damage: bool,
     /// True once the node has got a wrong block or an error.
@@ -58,6 +60,7 @@ impl Disk {
 impl State {
     pub(super) fn suffers(&self, class: FaultClass) -> bool {
         (self.fault).is_some_and(|(it, until_us)| it == class && self.now_us < until_us)
+            || (self.stays_full && class == FaultClass::SpillFull)
     }
 
     /// Flips one bit of one page.

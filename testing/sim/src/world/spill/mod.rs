@@ -44,7 +44,7 @@ const SLOW_US: u64 = 100_000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SpillOptions {
     /// The value of `spill` in the nodes' configuration.
-    is_on: bool,
+    pub(super) is_on: bool,
     /// The chance that it becomes `no`, in a million for each round of the nemesis.
     off_ppm: u64,
     /// The mean time of a read or write.
@@ -62,8 +62,7 @@ pub(super) struct Spilling {
 /// Returns true if a run spills.
 pub(super) fn is_drawn(profile: Profile, tape: &mut Tape) -> bool {
     match profile {
-        Profile::Spill | Profile::SpillShards => true,
-        Profile::Default | Profile::Feeds | Profile::Search | Profile::Shards => {
+        Profile::Default | Profile::Shards => {
             tape.chance(Site::new(SiteKind::Spill, OPTIONS_SITE), 150_000)
         }
         _ => false,
@@ -97,6 +96,7 @@ impl Spilling {
         swarm.spill?;
         let (end_bytes, resident_bytes_max) = match tape.below(Site::new(SiteKind::Spill, node), 8)
         {
+            _ if swarm.is_deployed() => (256, swarm.memory_bytes),
             0..4 => (0, Some(0)),
             4 => (64, Some(4 << 10)),
             5 => (256, Some(12 << 10)),
@@ -142,7 +142,7 @@ impl World {
 
     /// Perhaps turns `spill` off, or on again.
     pub(super) fn switch_spilling(&mut self) {
-        let Some(options) = self.swarm.spill else {
+        let Some(options) = self.swarm.spill.filter(|_| !self.swarm.is_deployed()) else {
             return;
         };
         let ppm = options.off_ppm * if options.is_on { 1 } else { 4 };
@@ -178,6 +178,24 @@ impl World {
             FaultClass::SpillBitFlip => String::new(),
             _ => format!("for {lasts_us} us"),
         });
+    }
+
+    /// Fills a machine's spill disk in a way that no healing and no restart ends, or frees it.
+    pub(super) fn keep_spill_disk_full(&mut self, node: usize, is_full: bool) {
+        self.nodes[node].has_full_spill_disk = is_full;
+        self.spilling(node)
+            .inspect(|it| it.disk.state().stays_full = is_full);
+    }
+
+    /// Returns true if a node's spill disk takes no writes now.
+    pub(super) fn has_bad_spill_disk(&self, node: usize) -> bool {
+        let faults = [
+            FaultClass::SpillFull,
+            FaultClass::SpillFailing,
+            FaultClass::SpillHung,
+        ];
+        self.spilling(node)
+            .is_some_and(|it| faults.iter().any(|fault| it.disk.state().suffers(*fault)))
     }
 
     pub(super) fn heal_spill(&self, node: usize) {

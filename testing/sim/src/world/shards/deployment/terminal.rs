@@ -1,0 +1,187 @@
+//! The console on which the tools run. While a tool waits, the whole deployment goes on.
+
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
+
+use management::config::Address;
+use procedures::console::{CallError, ClientError, Console, ProgressLine};
+use procedures::outcome::Failure;
+use resp::Value;
+
+use super::applications::error_text;
+use super::lines::Answer;
+use super::{Deployment, Place};
+
+/// The beginning of the error of a tool that the operator has ended.
+pub(super) const INTERRUPTED: &str = "interrupted";
+
+/// The time after which the operator ends a tool. It exceeds the tools' own timeouts.
+const PATIENCE_US: u64 = 40_000_000;
+
+/// The same while faults strike.
+const SHORT_PATIENCE_US: u64 = 12_000_000;
+
+struct Terminal<'a, 'b> {
+    deployment: RefCell<&'a mut Deployment<'b>>,
+    /// The requests for a change after which the operator presses Ctrl-C.
+    changes_left: Cell<u64>,
+    deadline_us: u64,
+    last_progress: RefCell<String>,
+}
+
+/// Unwinds a tool, as Ctrl-C ends its process.
+struct Interruption;
+
+impl Deployment<'_> {
+    /// Runs a tool. With `change_count`, it ends as soon as it has sent that many requests for a change.
+    pub(super) fn on_terminal<T>(
+        &mut self,
+        change_count: Option<u64>,
+        tool: impl FnOnce(&dyn Console) -> Result<T, Failure>,
+    ) -> Result<T, String> {
+        let terminal = Terminal {
+            changes_left: Cell::new(change_count.unwrap_or(u64::MAX)),
+            deadline_us: self.now_us()
+                + if self.cluster.is_healing {
+                    PATIENCE_US
+                } else {
+                    SHORT_PATIENCE_US
+                },
+            last_progress: RefCell::default(),
+            deployment: RefCell::new(self),
+        };
+        match catch_unwind(AssertUnwindSafe(|| tool(&terminal))) {
+            Ok(result) => result.map_err(|it| it.to_string()),
+            Err(cause) if cause.is::<Interruption>() => {
+                Err(format!("{INTERRUPTED}: {}", terminal.last_progress.take()))
+            }
+            Err(panic) => resume_unwind(panic),
+        }
+    }
+
+    /// Sends one command as the operator.
+    pub(super) fn command(&mut self, place: Place, command: &str) -> Result<Value, String> {
+        match self.ask_all(&[place], command, SHORT_PATIENCE_US).pop() {
+            Some(Answer::Replies(mut replies)) => {
+                error_text(&replies[0]).map_or(Ok(replies.remove(0)), Err)
+            }
+            _ => Err("no reply".to_owned()),
+        }
+    }
+
+    pub(super) fn address(&self, place: Place) -> Address {
+        self.node(place).client_addr().parse().expect("an address")
+    }
+
+    fn ask_all(&mut self, places: &[Place], command: &str, timeout_us: u64) -> Vec<Answer> {
+        let first = self.applications.line_count();
+        let numbers = first..first + places.len();
+        for (number, &place) in numbers.clone().zip(places) {
+            self.note_request(place, command);
+            self.lines
+                .send(&mut self.cluster, number, place, &[command.to_owned()]);
+        }
+        self.wait_for(timeout_us, |it| {
+            numbers.clone().all(|number| it.lines.has_ended(number))
+        });
+        let take = |number| {
+            let answer = self.lines.take(&mut self.cluster, number);
+            self.lines.close(&mut self.cluster, number);
+            answer
+        };
+        numbers.map(take).collect()
+    }
+}
+
+impl Terminal<'_, '_> {
+    fn exchange_all(
+        &self,
+        addresses: &[Address],
+        request: &[&str],
+        timeout: Duration,
+    ) -> Vec<Result<Value, CallError>> {
+        let places = addresses
+            .iter()
+            .map(|it| Place::of(&it.to_string()).expect("the address of a node"));
+        let (places, command) = (Vec::from_iter(places), request.join(" "));
+        let is_question = request[0] == "INFO"
+            || matches!(request.last(), Some(&("MEMBERS" | "STATE" | "STATUS")));
+        if !is_question {
+            self.changes_left.set(self.changes_left.get() - 1);
+            self.say(&format!("({command} to {})", places[0].lane()));
+        }
+        let answers =
+            self.deployment
+                .borrow_mut()
+                .ask_all(&places, &command, timeout.as_micros() as u64);
+        self.end_if_due();
+        let result = |(address, answer)| match answer {
+            Answer::Replies(mut replies) => Ok(replies.remove(0)),
+            Answer::Unsent => Err(CallError::BeforeSent(ClientError::Unreachable {
+                address,
+                reason: "no connection".to_owned(),
+            })),
+            Answer::Lost => Err(CallError::AfterSent(ClientError::Lost {
+                address,
+                reason: "no reply".to_owned(),
+            })),
+        };
+        addresses.iter().cloned().zip(answers).map(result).collect()
+    }
+
+    fn end_if_due(&self) {
+        let deployment = self.deployment.borrow();
+        if self.changes_left.get() == 0
+            || deployment.now_us() > self.deadline_us
+            || deployment.has_failed()
+        {
+            resume_unwind(Box::new(Interruption));
+        }
+    }
+}
+
+impl Console for Terminal<'_, '_> {
+    fn exchange(
+        &self,
+        address: &Address,
+        request: &[&str],
+        _: Duration,
+        timeout: Duration,
+    ) -> Result<Value, CallError> {
+        self.exchange_all(std::slice::from_ref(address), request, timeout)
+            .remove(0)
+    }
+
+    fn call_all(
+        &self,
+        addresses: &[Address],
+        request: &[&str],
+        timeout: Duration,
+    ) -> Vec<Result<Value, ClientError>> {
+        let results = self.exchange_all(addresses, request, timeout).into_iter();
+        results
+            .map(|it| it.map_err(CallError::into_cause))
+            .collect()
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_micros(self.deployment.borrow().now_us())
+    }
+
+    fn sleep(&self, time: Duration) {
+        self.deployment.borrow_mut().pass(time.as_micros() as u64);
+        self.end_if_due();
+    }
+
+    fn say(&self, line: &str) {
+        self.deployment
+            .borrow_mut()
+            .cluster
+            .phase(&format!("tool: {line}"));
+    }
+
+    fn progress(&self) -> ProgressLine<'_> {
+        Box::new(|line| line.clone_into(&mut self.last_progress.borrow_mut()))
+    }
+}
