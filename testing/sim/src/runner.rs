@@ -357,6 +357,8 @@ impl Totals {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicU64;
+
     use std::collections::BTreeSet;
     use std::sync::Mutex;
 

@@ -18,6 +18,7 @@ pub struct Write {
     pub version: Option<u64>,
     pub sent_us: u64,
     pub certainty: Certainty,
+    pub is_transaction: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,11 +59,17 @@ impl Record {
             version,
             sent_us,
             certainty,
+            is_transaction,
         } = later[0];
         let may_be_evicted = found.is_none() && self.is_evictable && sent_us <= losses.eviction_us;
         if may_be_evicted || possible.any(|it| it.version == found) {
             return Ok(());
         }
+        let write = if is_transaction {
+            "transaction"
+        } else {
+            "single write"
+        };
         let property = if losses.spare(sent_us) {
             "kept writes"
         } else {
@@ -71,7 +78,7 @@ impl Record {
         broken(
             property,
             format!(
-                "{key} has the version {found:?}, but the write of {version:?} at {sent_us} us was {certainty:?}"
+                "{key} has the version {found:?}, but the {write} of {version:?} at {sent_us} us was {certainty:?}"
             ),
         )
     }
@@ -89,6 +96,7 @@ mod tests {
             version: Some(it),
             sent_us: it,
             certainty,
+            is_transaction: false,
         });
         let record = Record {
             writes: writes.collect(),

@@ -244,6 +244,7 @@ impl Application for Records {
                         version,
                         sent_us: scene.sent_us,
                         certainty,
+                        is_transaction: *is_transaction,
                     });
                     if let Some(unwritten) = self
                         .unwritten
