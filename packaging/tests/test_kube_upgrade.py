@@ -35,18 +35,16 @@ class Upgrade(Release):
         self.quorate("status", "--wait", "balanced", "--timeout=10m")
         client = Client(self, uses_tls=False)
         client.check()
-        old_level = self.status()["feature_level"]
 
         self.step("upgrade on tainted machines")
         self.taint()
         with self.rolling():
             self.upgrade("--wait", "--wait-for-jobs")
         client.check()
-        adds_level = self.status()["nodes"][0]["feature_level_known"] > old_level
         for pod in ("quorate-0", "quorate-s2-0"):
             self.assertEqual({node["version"] for node in self.status(pod=pod)["nodes"]}, {run(QUORATE, "--version").split()[1]})
-            self.assertEqual(self.status(pod=pod)["can_roll_back"], adds_level)
-        self.assertIn(f"{'now' if adds_level else 'already'} runs at feature level", self.quorate("finish-upgrade"))
+            self.assertTrue(self.status(pod=pod)["can_roll_back"])
+        self.assertIn("now runs at feature level", self.quorate("finish-upgrade"))
 
         self.step("a pending backup of the new chart ends at its deadline")
         self.upgrade(jobs={"deadlineSeconds": 5}, backup={"address": "", "existingClaim": "missing", "schedule": "* * * * *"})

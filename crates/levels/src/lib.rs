@@ -9,7 +9,7 @@
 #![no_std]
 
 /// The highest level that this release supports.
-pub const NEWEST: u32 = 8;
+pub const NEWEST: u32 = 9;
 
 // Level 2
 
@@ -272,3 +272,5 @@ pub const SNAPSHOT_TURNS: u32 = 8;
 /// A small PFADD runs without a budget, and so without a copy of its HyperLogLog.
 #[doc(hidden)]
 pub const SKETCH_BOUND: u32 = 8;
+
+// Level 9, of release 0.7.0
