@@ -73,8 +73,10 @@ class Member(Node):
         """Notes the peaks, and returns INFO. That is empty while the node does not answer."""
         with contextlib.suppress(OSError, IndexError):
             if process := self.process:
-                peak_kib = int(Path(f"/proc/{process.pid}/status").read_text().split("VmHWM:")[1].split()[0])
-                self.peak_bytes = max(self.peak_bytes, peak_kib * 1024)
+                status = Path(f"/proc/{process.pid}/status").read_text()
+                # The limit leaves out the pages of the program, because a kernel can drop them.
+                peak_kib, program_kib = (int(status.partition(name)[2].split()[0]) for name in ("VmHWM:", "RssFile:"))
+                self.peak_bytes = max(self.peak_bytes, (peak_kib - program_kib) * 1024)
         self.peak_spill_bytes = max(self.peak_spill_bytes, disk_bytes(self.data / "spill"))
         state = self.info("default") if self.process else {}
         self.evicted_count = max(self.evicted_count, int(state.get("evicted_keys", 0)))
@@ -273,6 +275,8 @@ class Run:
         watcher.start()
         try:
             self.attempt(self.go_through)
+        except KeyboardInterrupt:
+            self.faults.append(f"{self.phase}: interrupted")
         finally:
             self.is_over.set()
             watcher.join()
@@ -280,6 +284,7 @@ class Run:
         self.faults += [f"{node} evicted {node.evicted_count:,} keys" for node in (self.first, self.second) if node.evicted_count]
 
     def attempt(self, step: Callable[[], None]) -> None:
+        """Notes the failure of a step, so that the later ones can still give their figures."""
         try:
             try:
                 step()
@@ -287,11 +292,9 @@ class Run:
                 # A node's last words explain more than its client's error. The test bed kills one that passes its memory.
                 self.first.check()
                 self.second.check()
-        except (Failure, OSError, KeyboardInterrupt) as error:
-            self.faults.append(f"{self.phase}: {str(error) or 'interrupted'}")
+        except (Failure, OSError) as error:
+            self.faults.append(f"{self.phase}: {error}")
             machine.say(f"failed in the step {self.faults[-1]}")
-            if isinstance(error, KeyboardInterrupt) and step != self.go_through:
-                raise
 
     def go_through(self) -> None:
         self.first.start()
@@ -310,6 +313,7 @@ class Run:
             self.first.ask("BGSAVE")
         self.overwrite_for(left / 2)
         self.restart()
+        self.attempt(lambda: self.check(self.first))
         self.overwrite_for(began + seconds - time.monotonic())
         self.rows["overwrites, with the catch-up and the start, minutes"] = figure((time.monotonic() - began) / 60)
         self.check(self.first)
@@ -345,7 +349,6 @@ class Run:
             self.first.start()
             self.first.await_writes()
         self.clients.connect(self.stack, self.first)
-        self.check(self.first)
 
     def check(self, node: Member) -> None:
         with self.timed(f"check of {node}"), node.connect() as connection:
