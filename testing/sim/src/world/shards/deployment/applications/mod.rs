@@ -21,7 +21,11 @@ use crate::tape::{Site, SiteKind};
 
 /// The commands that the applications need before they start.
 pub(super) const DEFINITIONS: [(Feature, &str); 3] = [
-    (Feature::Users, "ACL SETUSER app on >secret ~*:* +@all"),
+    // A search needs a pattern that begins with the prefix of its index.
+    (
+        Feature::Users,
+        "ACL SETUSER app on >secret ~*:* ~hash:* +@all",
+    ),
     (
         Feature::Feeds,
         "QUORATE FEED CREATE feed:changes MATCH text:* MAXLEN 150",

@@ -170,7 +170,9 @@ impl Application for Records {
             self.unwritten = (scene.stage == Stage::Checking).then(|| all.clone().collect());
         }
         self.combines ^= dice.percent(4);
-        let searches = self.features.has(Feature::Indexes) && dice.percent(70);
+        // In the end, the index must answer too.
+        let searches = self.features.has(Feature::Indexes)
+            && (dice.percent(70) || scene.stage == Stage::Checking);
         match scene.stage {
             Stage::Stopped | Stage::Draining | Stage::Closing => Vec::new(),
             // The other keys keep the evidence until a read can be judged.
