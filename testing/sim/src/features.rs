@@ -58,20 +58,10 @@ impl Feature {
         match self {
             // These have an effect only with shards or regions.
             Self::Moves | Self::Loans | Self::Failover => 75,
-            // This one keeps others waiting.
+            // This one hides the newest behaviour of all others.
             Self::Held => 20,
             _ => 50,
         }
-    }
-
-    /// Returns the feature level that it waits for in a cluster that holds its level.
-    pub(crate) fn awaited_level(self) -> Option<u32> {
-        let level = match self {
-            Self::Regions | Self::Failover => levels::REGIONS,
-            Self::Spilling => levels::SPILL,
-            _ => return None,
-        };
-        (level > HELD_LEVEL).then_some(level)
     }
 }
 
@@ -120,10 +110,6 @@ pub(crate) struct Work {
 impl Work {
     pub(crate) fn note(&mut self, feature: Feature, now_us: u64) {
         let one = feature as usize;
-        if feature.awaited_level().is_some() {
-            // Its effect proves that the level has risen.
-            self.last_us[Feature::Held as usize] = None;
-        }
         self.last_us[one] = Some(now_us);
         for (other, last_us) in self.last_us.iter().enumerate() {
             if last_us.is_some_and(|at_us| now_us <= at_us + TOGETHER_US) {
@@ -154,10 +140,9 @@ impl Pairs {
         self.0[one as usize][other as usize]
     }
 
-    /// Returns true if each pair has met, unless it cannot.
+    /// Returns true if each pair has met. All can, because no feature needs a level above the held one.
     pub fn is_complete(&self) -> bool {
-        self.empty_cells()
-            .all(|(row, column)| obstacle(row, column).is_some())
+        self.empty_cells().next().is_none()
     }
 
     /// Returns a table in Markdown, with a line for each empty cell.
@@ -173,11 +158,9 @@ impl Pairs {
             text += &line(&row.name(), &|column| self.of(row, column).to_string());
         }
         for (row, column) in self.empty_cells() {
-            let reason = obstacle(row, column)
-                .unwrap_or("they can meet, but did not in these seeds".to_owned());
             let _ = write!(
                 text,
-                "\n- `{}` and `{}`: {reason}.",
+                "\n- `{}` and `{}`: they can meet, but did not in these seeds.",
                 row.name(),
                 column.name()
             );
@@ -196,14 +179,6 @@ impl Pairs {
             .flat_map(cells_of)
             .filter(|(row, column)| self.of(*row, *column) == 0)
     }
-}
-
-/// Returns the reason why two features cannot be at work together.
-fn obstacle(row: Feature, column: Feature) -> Option<String> {
-    let level = column.awaited_level().filter(|_| row == Feature::Held)?;
-    Some(format!(
-        "the second needs feature level {level}, so its settings wait while the cluster holds level {HELD_LEVEL}"
-    ))
 }
 
 #[cfg(test)]

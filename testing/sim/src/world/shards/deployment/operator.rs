@@ -92,7 +92,7 @@ impl Deployment<'_> {
     fn next_procedure(&mut self, dice: &mut Dice) -> Vec<Step> {
         type Plan<'a> = fn(&mut Deployment<'a>, &mut Dice) -> Vec<Step>;
         let weight = |weight, is_possible| weight * u64::from(is_possible);
-        let (has_shards, has_standbys) = (self.has(Feature::Shards), self.allows_standbys());
+        let (has_shards, has_standbys) = (self.has(Feature::Shards), self.has(Feature::Regions));
         let plans: [(u64, Plan); 10] = [
             (30, Self::plan_restarts),
             (30, Self::plan_chore),
@@ -120,10 +120,9 @@ impl Deployment<'_> {
                 weight(60, has_standbys && self.has(Feature::Failover)),
                 Self::plan_failover,
             ),
-            (
-                weight(10, self.operator.level == Level::Held),
-                Self::plan_upgrade,
-            ),
+            (weight(10, self.operator.level == Level::Held), |_, _| {
+                vec![Step::Run(Tool::FinishUpgrade)]
+            }),
             (weight(30, !self.operator.unfinished.is_empty()), |it, _| {
                 it.operator
                     .unfinished
@@ -272,15 +271,6 @@ impl Deployment<'_> {
         if dice.percent(60) {
             self.begin_outage(Outage::RegionOff(region), until_us);
         }
-    }
-
-    fn plan_upgrade(&mut self, _: &mut Dice) -> Vec<Step> {
-        let joins = self.machines_in("west").into_iter().map(Tool::Join);
-        [Tool::FinishUpgrade]
-            .into_iter()
-            .chain(joins)
-            .map(Step::Run)
-            .collect()
     }
 
     fn standby_region(&self) -> Region {

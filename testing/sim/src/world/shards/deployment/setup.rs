@@ -169,18 +169,10 @@ impl Deployment<'_> {
         group
     }
 
-    /// Returns the joins of a group's standbys, unless the feature level rules them out.
+    /// Returns the joins of a group's standbys.
     pub(super) fn joins(&self, group: usize) -> Vec<Tool> {
         let west = self.machines(group).skip(self.setup.sizes[0]);
-        west.filter(|_| self.allows_standbys())
-            .map(Tool::Join)
-            .collect()
-    }
-
-    pub(super) fn allows_standbys(&self) -> bool {
-        let waits =
-            self.operator.level != Level::Newest && Feature::Regions.awaited_level().is_some();
-        self.has(Feature::Regions) && !waits
+        west.map(Tool::Join).collect()
     }
 
     /// Changes the setting for all later starts.
