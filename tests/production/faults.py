@@ -11,7 +11,7 @@ from clients import Client
 from jobs import Queues
 from nodes import Failure, request, wait_until
 from pressure import Pressure, save, save_all
-from standbys import add_lasting_standbys, switch_over_and_back
+from standbys import switch_over_and_back
 from zones import MEMORY_BYTES, MIB, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
 LARGE_BYTES = 4_000_000
@@ -150,7 +150,6 @@ class Scene:
 
     def finish_upgrade(self) -> None:
         self.members[0].succeed("finish-upgrade")
-        add_lasting_standbys(self.zones)
 
     def cut_off(self, nodes: list[Node]) -> None:
         self.lose(nodes)

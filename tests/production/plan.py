@@ -24,7 +24,7 @@ def one_of(*values: object) -> Any:
 class Plan:
     shards: int = one_of(1, 1, 2)
     standbys: bool = one_of(False, False, True)
-    # A held level puts off the standbys and spilling until the operator finishes the upgrade.
+    # True if the cluster holds the level of the last release, until the operator finishes the upgrade.
     held: bool = one_of(False, False, False, True)
     spill: str = one_of("no", "start", "start", "later")
     spill_dir: bool = one_of(False, True)
@@ -53,7 +53,7 @@ class Plan:
 
     @property
     def spills_at_start(self) -> bool:
-        return self.spill == "start" and not self.held
+        return self.spill == "start"
 
     @property
     def evicts(self) -> bool:
@@ -100,13 +100,11 @@ class Step:
 
 
 def is_possible(event: str, plan: Plan, past: Sequence[str]) -> bool:
-    is_held = plan.held and "finish-upgrade" not in past
     spills = plan.spills_at_start or "spill-on" in past
     return {
-        "finish-upgrade": is_held,
-        "spill-on": plan.spill != "no" and not spills and not is_held,
+        "finish-upgrade": plan.held and event not in past,
+        "spill-on": plan.spill != "no" and not spills,
         "less-memory": not plan.spills_at_start and past.count(event) < 4 * plan.shards,
-        "switchover": not is_held,
         "failing-spill-disk": spills,
         # The node must notice this fault, so it needs data on that disk.
         "hung-spill-disk": plan.spills_at_start and plan.bulk != "none",

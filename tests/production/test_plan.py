@@ -37,12 +37,11 @@ class Drawing(unittest.TestCase):
         events = set(itertools.chain(*FAMILIES.values()))
         self.assertEqual(seen, {(event, job) for event in events for job in ["", *JOBS] if not (job and event in ALONE)})
 
-    def test_a_held_level_puts_off_spilling_and_switchovers(self) -> None:
+    def test_a_change_comes_once_and_before_the_faults_that_need_it(self) -> None:
         for seed in range(50):
-            events = [it.event for it in first_steps(seed, Plan(held=True, spill="start"))]
+            events = [it.event for it in first_steps(seed, Plan(held=True, spill="later"))]
             self.assertEqual([events.count(it) for it in ("finish-upgrade", "spill-on", "backlog")], [1, 1, 1])
-            for earlier, later in ("finish-upgrade", "spill-on"), ("finish-upgrade", "switchover"), ("spill-on", "failing-spill-disk"):
-                self.assertLess(events.index(earlier), events.index(later))
+            self.assertLess(events.index("spill-on"), events.index("failing-spill-disk"))
 
     def test_a_job_of_several_commands_is_one_transaction(self) -> None:
         self.assertEqual(requests("SET @ #", "k", "v"), [["SET", "k", "v"]])

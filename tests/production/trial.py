@@ -54,8 +54,7 @@ class Trial:
         plan, nodes = self.zones.plan, self.zones.nodes
         # Until the flood, a bounded disk has the size that the manual asks for, also under the largest load.
         self.zones.start(self.zones.bulk_disk_bytes + 6 * max(backlog_bytes, 256 * MIB) + 1024 * MIB)
-        if not plan.held:
-            add_lasting_standbys(self.zones)
+        add_lasting_standbys(self.zones)
         queues = Queues(nodes, backlog_bytes, self.report)
         applications: list[uses.Application] = [queues]
         if plan.bulk_bytes:

@@ -26,8 +26,8 @@ SETTINGS = {
 }  # fmt: skip
 # The added time of a read in a spill file.
 READ_MS = 1
-# The last level without spilling and standbys.
-HELD_LEVEL = 7
+# The level of the last release.
+HELD_LEVEL = 8
 LOGIN = "shop", "secret"
 
 
