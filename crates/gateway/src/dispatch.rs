@@ -353,6 +353,9 @@ impl Node<'_> {
             // With shards, this node's part of the index stands for the others.
             None if self.outruns_index(client, spec, args) => return Taken::No,
             None => match self.check_state(client, run, spec, args) {
+                ControlFlow::Continue(None) if spec.id == QUORATE_SET => {
+                    self.check_requested_settings(args)
+                }
                 ControlFlow::Continue(refusal) => refusal,
                 ControlFlow::Break(taken) => return taken,
             },

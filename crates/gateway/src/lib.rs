@@ -71,6 +71,7 @@ mod relaying;
 mod reply;
 mod round;
 mod session;
+mod setting_checks;
 mod settings;
 mod sharding;
 mod spilling;

@@ -30,6 +30,7 @@ use crate::session::blocked::{Deferred, Sequel};
 use crate::session::ids::UNNUMBERED;
 use crate::session::output_limits::{OutputLimits, OutputRoom};
 use crate::session::{Multi, Orders, Session, Sessions};
+use crate::setting_checks::Refusal;
 use crate::settings::{ClusterSetting, Settings};
 use crate::sharding::Sharding;
 use crate::stats::Stats;
@@ -115,6 +116,8 @@ pub struct Gateway {
     pub(crate) misled_library: Option<&'static str>,
     /// True once the log has named the configured settings that wait for a higher feature level.
     pub(crate) has_logged_waiting_settings: bool,
+    /// The kinds of refusal of configured values that the log has named.
+    pub(crate) logged_refusals: Vec<std::mem::Discriminant<Refusal>>,
     /// True while the node stops: it takes no more input from clients.
     is_stopping: bool,
     /// The paused script, with the time at which it first paused.
@@ -229,6 +232,7 @@ impl Gateway {
             drain_times: DrainTimes::default(),
             misled_library: None,
             has_logged_waiting_settings: false,
+            logged_refusals: Vec::new(),
             is_stopping: false,
             busy: None,
             script_runs_since_us: None,

@@ -2,7 +2,6 @@
 
 use kv::{SpillFigures, SpillHealth, Store};
 
-use crate::node::Node;
 use crate::record;
 
 record! {
@@ -38,18 +37,5 @@ impl SpillReport {
 
     pub fn has_fault(&self) -> bool {
         self.is_on() && self.state != "ok"
-    }
-}
-
-impl Node<'_> {
-    /// Returns the memory that some member of some shard would lack after `spill no`.
-    pub(crate) fn bytes_lacking_without_spill(&self) -> u64 {
-        let shards = self
-            .gateway
-            .shards_overview()
-            .into_iter()
-            .flat_map(|it| &it.shards);
-        self.group
-            .bytes_lacking_without_spill(shards.map(|it| it.bytes).max().unwrap_or(0))
     }
 }

@@ -140,6 +140,56 @@ fn a_node_holds_more_than_its_memory_and_starts_with_it() {
 }
 
 #[test]
+fn a_smaller_node_loads_a_snapshot_from_before_the_switch_or_says_why_not() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let plan = Plan::of(1)
+        .with_memory(1 << 30)
+        .set("memory-reserve", "24mb");
+    let mut cluster = Cluster::start(&plan.set("request-timeout", "60s").for_large_writes());
+    let push = "for n = 1, 100 do redis.call('rpush', 'list', ARGV[1]:rep(4) .. n) end return 1";
+    let mut connection = cluster.node(1).connect();
+    connection.set_patience(4 * harness::PATIENCE);
+    for row in 0..6 {
+        assert_eq!(
+            text(&connection.call(&["EVAL", push, "0", &payload(row)])),
+            "1"
+        );
+    }
+    wait_until("the snapshot is written", || {
+        text(&connection.call(&["SAVE"])) == "OK"
+    });
+    assert_eq!(
+        text(&connection.call(&["CONFIG", "SET", "spill", "yes"])),
+        "OK"
+    );
+    let restart = |cluster: &mut Cluster| {
+        cluster.node_mut(1).kill();
+        cluster.node(1).machine().limit_memory(128 << 20);
+        cluster.node_mut(1).start();
+    };
+
+    // A link to nothing keeps the node from creating its spill directory.
+    let link = cluster.node(1).data_dir().join("spill");
+    std::os::unix::fs::symlink("missing", &link).unwrap();
+    restart(&mut cluster);
+    let exit = poll("the node has stopped", || cluster.node_mut(1).exit());
+    assert!(
+        exit.stderr.contains("does not fit into the memory"),
+        "{}",
+        exit.stderr
+    );
+
+    fs::remove_file(link).unwrap();
+    restart(&mut cluster);
+    cluster.await_ready(&[1]);
+    let job = text(&cluster.node(1).ask(&["LINDEX", "list", "300"]));
+    assert!(job == payload(3).repeat(4) + "1");
+    assert_eq!(cluster.node(1).machine().memory_kills(), 0);
+}
+
+#[test]
 fn a_damaged_file_ends_its_node_which_then_starts_whole() {
     if lacks(Need::Bed) {
         return;

@@ -41,6 +41,7 @@ mod sentinel;
 mod sessions;
 mod shards;
 mod snapshots;
+mod spill_settings;
 mod stopping;
 mod table;
 mod timing;

@@ -4,20 +4,31 @@ use kv::CONFIGURED_PREFIX;
 
 use crate::audit::AuditKind;
 use crate::node::Node;
+use crate::setting_checks::{HELD_TOGETHER, Refusal};
 use crate::settings::QUORATE_SET;
 use crate::users::shards::owns_common_state;
 
 impl Node<'_> {
-    /// As the leader, writes the changed values. Until they are applied, each tick writes them again.
+    /// As the leader, writes the changed values that pass their check. Until they are applied, each tick tries again.
     pub(super) fn write_configured_settings(&mut self) {
         self.log_waiting_settings();
+        if !self.is_ready() {
+            return;
+        }
+        let refusal = self.check_configured_settings();
+        refusal.into_iter().for_each(|it| self.log_refusal(it));
         let may_write = self.group.raft().is_leader() && !self.group.consensus().disk_full;
-        if !may_write || !self.is_ready() || !owns_common_state(self.group) {
+        if !may_write
+            || !self.group.raft().has_applied_current_term()
+            || !owns_common_state(self.group)
+        {
             return;
         }
         let level = self.group.machine().feature_level();
         let settings = self.gateway.changed_settings(self.group);
         let settings = settings.filter(|it| it.setting.level_of(it.value) <= level);
+        let settings =
+            settings.filter(|it| refusal.is_none() || !HELD_TOGETHER.contains(&it.setting.name));
         let pairs = settings.flat_map(|it| {
             [
                 format!("{CONFIGURED_PREFIX}{}", it.setting.name),
@@ -41,6 +52,15 @@ impl Node<'_> {
                 self.gateway
                     .audit_file(AuditKind::Settings, "config", names);
             }
+        }
+    }
+
+    /// Logs each kind of refusal once, because its figures change with the data.
+    fn log_refusal(&mut self, refusal: Refusal) {
+        let kind = std::mem::discriminant(&refusal);
+        if !self.gateway.logged_refusals.contains(&kind) {
+            self.gateway.logged_refusals.push(kind);
+            tracing::warn!("{}", refusal.of_configuration());
         }
     }
 

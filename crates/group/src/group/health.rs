@@ -163,6 +163,11 @@ impl Group {
         self.health.syncs.slow_us(self.now.mono_us)
     }
 
+    /// Returns true between two probes. The node has then applied all that was committed before the last one.
+    pub(super) fn has_ended_probe(&self) -> bool {
+        self.health.has_served && matches!(self.health.probe, Probe::Resting { .. })
+    }
+
     /// Returns true if a probe waits for its read index in Raft.
     pub fn is_probing(&self) -> bool {
         self.health.probe == Probe::Asked

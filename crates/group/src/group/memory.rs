@@ -6,6 +6,7 @@
 
 mod gauge;
 mod ladder;
+mod overflow;
 mod relief;
 mod sizes;
 mod spilling;

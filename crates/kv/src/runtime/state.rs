@@ -98,6 +98,8 @@ pub(crate) struct State {
     pub(crate) bale_gate: Option<Box<BaleGate>>,
     /// Only passed on to the databases, so that no write can read it.
     spill: Arc<Spill>,
+    /// True if this node spills whatever `spill` says. No write may read it.
+    overflows: bool,
     pub(super) unit: Unit,
     pub(super) memory: MemoryLimit,
     pub(crate) following: Following,
@@ -156,6 +158,7 @@ impl State {
             work: Work::default(),
             bale_gate: None,
             spill,
+            overflows: false,
             scratch: RefCell::default(),
             unit: Unit::default(),
             acting: Acting::default(),
@@ -173,6 +176,7 @@ impl State {
     /// Sets the secret that orders keys. This drops all keys.
     pub(crate) fn set_secret(&mut self, secret: [u8; 16]) {
         (self.databases, self.secret) = (empty_databases(secret), secret);
+        self.follow_spill();
     }
 
     pub(crate) fn set_commands(&mut self, commands: &'static CommandTable) {
@@ -364,9 +368,18 @@ impl State {
         self.drop_unused_hand();
     }
 
-    /// Lets the databases make bales if `spill` is on. The gate stays as long as any exist.
+    pub(crate) fn set_overflow(&mut self, is_on: bool) {
+        self.overflows = is_on;
+        self.follow_spill();
+    }
+
+    pub(crate) fn overflows(&self) -> bool {
+        self.overflows
+    }
+
+    /// Lets the databases make bales if this node spills. The gate stays as long as any exist.
     fn follow_spill(&mut self) {
-        let spill = (self.setting(&SPILL) != 0).then_some(&self.spill);
+        let spill = (self.overflows || self.setting(&SPILL) != 0).then_some(&self.spill);
         for (number, database) in (0..).zip(&mut self.databases) {
             database.set_spill(spill.filter(|_| number != SYSTEM_DATABASE).cloned());
             if spill.is_some() || database.keys().count().baled_bytes > 0 {

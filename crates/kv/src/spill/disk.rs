@@ -33,6 +33,14 @@ pub trait SpillDisk: Debug + Send + Sync + RefUnwindSafe {
 
     /// Measures the memory, for a thread that loads data without a running replica.
     fn is_memory_short(&self) -> bool;
+
+    /// Measures the memory too. Returns true if a load must spill although `spill` is off.
+    fn is_memory_critical(&self) -> bool {
+        false
+    }
+
+    /// Ends the process if its memory is used up. A load calls this when it can spill nothing more.
+    fn stop_if_out_of_memory(&self) {}
 }
 
 /// The condition of a [`SpillDisk`].

@@ -197,6 +197,14 @@ impl Spill {
         self.disk.as_ref().is_some_and(|it| it.is_memory_short())
     }
 
+    pub(crate) fn is_memory_critical(&self) -> bool {
+        self.disk.as_ref().is_some_and(|it| it.is_memory_critical())
+    }
+
+    pub(crate) fn stop_if_out_of_memory(&self) {
+        self.disk.iter().for_each(|it| it.stop_if_out_of_memory());
+    }
+
     pub(crate) fn empty_cache(&self) {
         let mut cache = lock(&self.cache);
         (cache.slots, cache.bytes) = (VecDeque::new(), 0);

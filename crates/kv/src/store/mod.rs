@@ -15,6 +15,7 @@ mod footprint;
 mod limits;
 mod monitoring;
 mod old_keys;
+mod overflow;
 mod parts;
 mod prefetch;
 mod read;
@@ -93,6 +94,8 @@ pub struct Store {
     transit: Transit,
     spill: Arc<Spill>,
     sweeper: Sweeper,
+    /// See [`Store::is_catching_up`].
+    is_catching_up: bool,
     read_cells: RefCell<read_cells::ReadCells>,
     /// True if the last transaction that has begun has a write.
     has_transaction_write: bool,
@@ -133,6 +136,7 @@ impl Store {
             transit: Transit::default(),
             spill,
             sweeper: Sweeper::default(),
+            is_catching_up: true,
             read_cells: RefCell::default(),
             has_transaction_write: false,
         };
@@ -220,7 +224,7 @@ impl Store {
         Frozen::new(
             self.applied(),
             self.time_ms(),
-            (level, self.setting(&SPILL) != 0 || self.baled_bytes() > 0),
+            (level, self.setting(&SPILL) != 0, self.baled_bytes() > 0),
             frozen.collect(),
             view,
         )

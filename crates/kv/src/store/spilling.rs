@@ -10,7 +10,7 @@ use super::Store;
 use crate::data::keyspace::Sweep;
 use crate::data::{Key, Position, Value};
 use crate::spill::{Fetch, Spill};
-use crate::system::{SPILL, SYSTEM_DATABASE, TRANSIT_DATABASE};
+use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE};
 
 /// The work of one step of a sweep, in bytes: from a quarter of a millisecond to four.
 const STEP_BYTES_MIN: u64 = 128 << 10;
@@ -160,6 +160,9 @@ impl Store {
     /// Does all that is due on this thread, for a store that no replica drives.
     pub fn spill_if_short(&mut self) {
         while self.spill.read_next() {}
+        if !self.spills() && self.spill.is_memory_critical() {
+            self.set_overflow(true);
+        }
         if !self.may_sweep() || !self.spills() || !self.spill.is_memory_short() {
             return;
         }
@@ -174,10 +177,7 @@ impl Store {
             self.spill.write_all();
         }
         self.spill.write_all();
-    }
-
-    fn spills(&self) -> bool {
-        self.setting(&SPILL) != 0
+        self.spill.stop_if_out_of_memory();
     }
 
     /// Returns true if enough loose bytes remain beside some that cannot go.

@@ -27,6 +27,9 @@ pub(super) struct Files {
     pub(super) wake_count: usize,
     /// The reads outside of [`Disk::serve`].
     pub(super) stall_count: usize,
+    /// The measurements after which the memory is critical.
+    pub(super) critical_after: Option<usize>,
+    pub(super) is_out_of_memory: bool,
     is_serving: bool,
 }
 
@@ -137,6 +140,19 @@ impl SpillDisk for Disk {
 
     fn is_memory_short(&self) -> bool {
         true
+    }
+
+    fn is_memory_critical(&self) -> bool {
+        let mut files = self.files();
+        let left = files.critical_after;
+        files.critical_after = left.map(|it| it.saturating_sub(1));
+        left == Some(0)
+    }
+
+    fn stop_if_out_of_memory(&self) {
+        if self.files().is_out_of_memory {
+            std::panic::resume_unwind(Box::new(Stopped("out of memory".into())))
+        }
     }
 }
 

@@ -28,15 +28,32 @@ fn rows_of_other_values_do_not_depend_on_bales() {
     check(&Plan::new(48, 1).only(|it| !matches!(it.group, Group::List | Group::Stream)));
 }
 
+#[test]
+fn rows_do_not_depend_on_the_bales_of_a_store_that_overflows() {
+    compare_all(
+        &Plan::new(360, 1).only(|it| matches!(it.group, Group::List | Group::Stream)),
+        true,
+    );
+    compare_all(
+        &Plan::new(48, 1).only(|it| !matches!(it.group, Group::List | Group::Stream)),
+        true,
+    );
+}
+
 fn check(plan: &Plan) {
+    compare_all(plan, false);
+}
+
+fn compare_all(plan: &Plan, overflows: bool) {
     let mut complaints = Vec::new();
     for (group, requests) in plan.requests() {
         let (disk, spill) = Disk::with_spill(0);
         let mut fixtures = [spill, idle_spill()].map(|spill| {
             let mut fixture = Fixture::in_replica(Replica::with_spill(spill), group, plan);
-            fixture.set("spill", "yes");
+            fixture.set("spill", if overflows { "no" } else { "yes" });
             fixture
         });
+        fixtures[0].store().set_overflow(overflows);
         for (at, request) in requests.iter().enumerate() {
             let mut modes = Mode::all_of(request);
             modes.retain(|it| *it != Mode::InTransaction || at % 4 == 0);

@@ -81,6 +81,7 @@ impl Status {
             problems.extend(failed_snapshot(node));
             problems.extend(failed_reloads(node));
             problems.extend(ignored_password(node));
+            problems.extend(refused_setting(node));
             problems.extend(failed_audit_log(node));
             problems.extend(open_fallback(node));
             problems.extend(early_users(node));
@@ -356,6 +357,18 @@ fn ignored_password(node: &NodeInfo) -> Option<Problem> {
         ),
         "Correct or remove that setting. To make it the only password instead",
         "quorate cli config set requirepass PASSWORD",
+    ))
+}
+
+fn refused_setting(node: &NodeInfo) -> Option<Problem> {
+    Some(Severity::Warning.problem(
+        format!(
+            "at node {}, {}",
+            node.id,
+            node.status.refused_setting.as_ref()?
+        ),
+        "The cluster keeps its old value until then. To see the settings, on the node's machine",
+        "quorate serve --print-config",
     ))
 }
 

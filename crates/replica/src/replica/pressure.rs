@@ -9,10 +9,13 @@ impl Replica {
     /// [`tick`](Self::tick). A replica without samples sets no limit for the others.
     pub fn sample_memory(&mut self, now: Now, measure: impl FnOnce() -> MemorySample) {
         self.set_now(now);
+        let is_configured = self.gateway.awaits_spill_yes(&self.group);
+        self.group.end_overflow(is_configured);
         if !self.group.wants_memory_sample() {
             return;
         }
         let sample = measure();
+        self.group.begin_overflow(sample, is_configured);
         let held_bytes = self.node().data_bytes_max();
         (self.group).climb_ladder(sample, held_bytes, self.gateway.is_defragging());
         self.node().set_memory_sample(sample);

@@ -103,9 +103,9 @@ fn open(
     config: Config,
     log: Option<&wal::GroupLog>,
     stored: Option<&Stored>,
+    spill: Arc<Spill>,
     now: Now,
 ) -> Result<Replica, StartError> {
-    let spill = Spill::in_memory();
     Replica::open(Startup {
         output_limits: OutputLimits::new(config.output_bytes_max),
         config,
@@ -155,6 +155,8 @@ pub struct Node {
     pub levels: FeatureLevels,
     /// Its disk, which outlives the process.
     pub vfs: MemVfs,
+    /// Returns the spill of its next process.
+    pub new_spill: fn() -> Arc<Spill>,
     /// Its log, while it runs.
     log: Option<(DataDir, Wal)>,
     /// Writes that have not reached the log.
@@ -352,6 +354,7 @@ impl World {
             config,
             recovery.groups.get(&GROUP),
             node.stored.as_ref(),
+            (node.new_spill)(),
             now,
         ) {
             Ok(replica) => replica,
@@ -512,8 +515,8 @@ impl World {
     /// A node receives a snapshot, keeps and installs it.
     pub fn install(&mut self, id: u64, stored: Stored) {
         let now = self.local_now(id);
+        let loaded = stored.load_with(Arc::clone(self.replica(id).group().store().spill()));
         let node = self.node(id);
-        let loaded = stored.load();
         let held = node.stored.as_ref().map(|held| held.meta.last.index);
         if held.is_none_or(|held| held < stored.meta.last.index) {
             node.stored = Some(stored);
@@ -858,6 +861,7 @@ impl Node {
             incarnation: 0,
             levels,
             vfs: MemVfs::new(id),
+            new_spill: Spill::in_memory,
             log: None,
             pending: VecDeque::new(),
             disk_stalled: false,

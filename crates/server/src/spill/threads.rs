@@ -190,7 +190,10 @@ impl Threads {
     fn exit(&self, reason: &str) -> ! {
         match self.settings.patience {
             Some(_) => error!("{reason}; this node stops, and loses no data"),
-            None => eprintln!("error: {reason}; the command has not finished"),
+            None => {
+                eprintln!("error: {reason}; the command has not finished");
+                let _ = std::fs::remove_dir_all(&self.settings.files.directory);
+            }
         }
         stderr::flush_and_exit(EXIT_FAILURE)
     }
@@ -319,6 +322,21 @@ impl SpillDisk for Threads {
             allocator::purge();
         }
         is_short
+    }
+
+    fn is_memory_critical(&self) -> bool {
+        host::memory_sample(self.settings.reserve_bytes).is_critical()
+    }
+
+    fn stop_if_out_of_memory(&self) {
+        let sample = host::memory_sample(self.settings.reserve_bytes);
+        if sample.is_used_up() {
+            let (mib, path) = (
+                sample.resident_bytes >> 20,
+                self.settings.files.directory.display(),
+            );
+            self.exit(&format!("the data does not fit into the memory: this process has {mib} MiB, and can move no more to {path}; add memory"));
+        }
     }
 }
 

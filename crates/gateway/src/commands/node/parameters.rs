@@ -179,14 +179,7 @@ impl Parameter {
                     settings.hints.insert(self.name, value);
                 }
             }
-            Kind::Shared(setting) => {
-                let ends_spilling = setting.parse(text)? == 0 && setting.name == kv::SPILL.name;
-                if ends_spilling
-                    && let mib @ 1.. = node.bytes_lacking_without_spill().div_ceil(1 << 20)
-                {
-                    return Err(format!("a member lacks {mib} MiB of memory for the data, so nothing was changed; delete data or add memory first").into());
-                }
-            }
+            Kind::Shared(setting) => drop(setting.parse(text)?),
         }
         Ok(())
     }

@@ -154,6 +154,9 @@ record! {
     /// True if the default user does not ask for this node's configured password.
     #[doc(hidden)]
     "requirepass_ignored" pub ignores_requirepass: Option<bool> = node.ignores_requirepass().then_some(true);
+    /// The reason why a setting of the cluster in this node's configuration cannot take effect.
+    #[doc(hidden)]
+    "setting_refused" pub refused_setting: Option<String> = node.check_configured_settings().map(|it| it.of_configuration());
     /// True if a certificate without a user gets all rights.
     #[doc(hidden)]
     "certificate_fallback_open" pub has_open_fallback: Option<bool> = node.has_open_fallback().then_some(true);

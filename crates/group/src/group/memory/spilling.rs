@@ -1,6 +1,7 @@
 //! The part of spilling that concerns the group: its turns, the node's health, and the room in the log.
 
 use kv::{MemoryRoom, SPILL};
+use raft::NodeId;
 
 use super::Pressure;
 use crate::group::Group;
@@ -34,7 +35,7 @@ impl Group {
                 .saturating_sub(self.store().data_bytes());
         let Some(sample) = self
             .memory_sample()
-            .filter(|it| it.is_in_force() && self.spills())
+            .filter(|it| it.is_in_force() && self.store().setting(&SPILL) != 0)
         else {
             return 0;
         };
@@ -51,8 +52,21 @@ impl Group {
         needed_bytes.saturating_sub(own_bytes.min(smallest.unwrap_or(u64::MAX)) + freed_bytes)
     }
 
+    /// Returns a member whose memory [`Group::bytes_lacking_without_spill`] would count, but does not know.
+    pub fn member_of_unknown_memory(&self) -> Option<NodeId> {
+        self.memory_sample()?;
+        let mut peers = self
+            .members
+            .keys()
+            .copied()
+            .filter(|id| *id != self.config.node);
+        peers.find(|id| {
+            self.is_limiting(*id) && self.memories.sizes.smallest(|it| it == id).is_none()
+        })
+    }
+
     pub(super) fn spills(&self) -> bool {
-        self.store().setting(&SPILL) != 0
+        self.store().spills()
     }
 
     /// Returns true if producers must wait for a new room. Spilling renews it, so no write need be refused.

@@ -1,6 +1,7 @@
 //! Building a tree from its elements in order.
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::baled::bale_levels;
 use super::inner::{CHILDREN_MAX, Inner};
@@ -12,6 +13,7 @@ use super::strip::Strip;
 use super::sum::{ByKey, ByPlace, Sum};
 use super::{Tree, record};
 use crate::data::Pool;
+use crate::spill::Spill;
 use crate::work::meter;
 
 /// Builds a [`Tree`] from its elements in order, much faster than inserting them: for snapshots.
@@ -36,6 +38,8 @@ pub struct Builder<L: Layout> {
     levels: Vec<Vec<Child<L>>>,
     /// The leaves before those of `levels`, once [`Builder::share`] has taken some.
     sharer: Option<Box<Sharer<L>>>,
+    /// True once [`Builder::share`] has met a pool that spills.
+    spills: bool,
 }
 
 /// The elements are not in order.
@@ -75,6 +79,7 @@ impl<L: Layout> Builder<L> {
             last: 0,
             levels: Vec::new(),
             sharer: None,
+            spills: false,
         }
     }
 
@@ -82,6 +87,16 @@ impl<L: Layout> Builder<L> {
     /// with [`Builder::finish_shared`].
     pub(crate) fn share(&mut self, pool: &mut Pool) {
         if let Some(spill) = pool.spill.as_ref().filter(|_| L::HAS_BALES) {
+            if !std::mem::replace(&mut self.spills, true) {
+                let shared = self
+                    .sharer
+                    .take()
+                    .map(|it| it.finish(&mut Pool::default()).root);
+                let unshared = std::mem::take(&mut self.levels).into_iter().rev().flatten();
+                for child in shared.into_iter().chain(unshared) {
+                    self.add_again(child, spill);
+                }
+            }
             bale_levels(&mut self.levels, spill);
         }
         if !pool.is_open() {
@@ -123,6 +138,21 @@ impl<L: Layout> Builder<L> {
             }
         }
         Tree::new()
+    }
+
+    /// Adds the leaves of a subtree that was built before the load began to spill. They go to the disk in the order
+    /// of their allocation, so their pages become free before the bales need more.
+    fn add_again(&mut self, child: Child<L>, spill: &Arc<Spill>) {
+        let Node::Inner(inner) = child.node else {
+            return self.add_child(0, child);
+        };
+        for child in Arc::unwrap_or_clone(inner).into_children() {
+            self.add_again(child, spill);
+        }
+        bale_levels(&mut self.levels, spill);
+        if spill.figures().memory_bytes > 4 * spill.end_bytes as u64 {
+            spill.write_all();
+        }
     }
 
     fn add(&mut self, element: L::Element<'_>) {

@@ -20,7 +20,9 @@ pub struct Frozen {
     applied: u64,
     time_ms: u64,
     feature_level: u32,
+    /// The value of `spill`.
     spills: bool,
+    has_bales: bool,
     databases: VecDeque<FrozenKeyspace>,
     /// Tells the store that there is a view.
     view: Arc<()>,
@@ -30,7 +32,7 @@ impl Frozen {
     pub(crate) fn new(
         applied: u64,
         time_ms: u64,
-        (feature_level, spills): (u32, bool),
+        (feature_level, spills, has_bales): (u32, bool, bool),
         databases: VecDeque<FrozenKeyspace>,
         view: Arc<()>,
     ) -> Self {
@@ -39,6 +41,7 @@ impl Frozen {
             time_ms,
             feature_level,
             spills,
+            has_bales,
             databases,
             view,
         }
@@ -100,7 +103,7 @@ impl Frozen {
             rank: 0,
             mark: None,
             keys_left: self.key_count(),
-            ahead: Fetch::default(),
+            ahead: self.has_bales.then(Fetch::default),
             segments: VecDeque::new(),
             databases: self.databases,
             _view: self.view,
@@ -134,8 +137,8 @@ pub struct Blocks {
     /// The position within that entry, if it is partly encoded.
     mark: Option<u64>,
     keys_left: usize,
-    /// The bales of the next blocks.
-    ahead: Fetch,
+    /// The bales of the next blocks. `None` if the view has none.
+    ahead: Option<Fetch>,
     databases: VecDeque<FrozenKeyspace>,
     _view: Arc<()>,
 }
@@ -178,8 +181,8 @@ impl Blocks {
 
     fn encode_next(&mut self) -> Option<Vec<u8>> {
         let mut block = self.block.take()?;
-        if self.encoding == Encoding::Three {
-            self.ahead = self.read_ahead();
+        if self.ahead.is_some() {
+            self.ahead = Some(self.read_ahead());
         }
         while !self.databases.is_empty() {
             let (mut rank, mut mark) = (self.rank, self.mark);

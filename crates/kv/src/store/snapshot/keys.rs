@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::block::{DecodedBlock, HEADER_BYTES, OpenEntry};
+use super::gauge::Gauge;
 use super::loader::LoadError;
 use crate::data::{Entry, EntryRef, Pool};
 use crate::spill::Spill;
@@ -13,6 +14,7 @@ use crate::system::TRANSIT_DATABASE;
 pub struct KeyReader {
     open: Option<OpenEntry>,
     spill: Arc<Spill>,
+    gauge: Gauge,
 }
 
 /// The keys that end in one block.
@@ -33,7 +35,11 @@ impl KeyReader {
     /// Creates a reader that can move the middle of a long list or stream to `spill`.
     #[doc(hidden)]
     pub fn with_spill(spill: Arc<Spill>) -> Self {
-        KeyReader { open: None, spill }
+        KeyReader {
+            open: None,
+            spill,
+            gauge: Gauge::default(),
+        }
     }
 
     /// Returns the database of a block and the number of keys that begin in it, without decoding it. A reader may
@@ -46,6 +52,9 @@ impl KeyReader {
     /// Decodes the next block.
     pub fn block(&mut self, block: &[u8]) -> Result<BlockKeys, LoadError> {
         let block = DecodedBlock::new(block)?;
+        if self.open.is_some() && self.gauge.shortage(&block, &self.spill).is_some() {
+            self.spill.write_all();
+        }
         let (database, mut entries) = (block.database, block.entries);
         if database > TRANSIT_DATABASE {
             return Err(LoadError::Database { database });
@@ -54,10 +63,7 @@ impl KeyReader {
             (None, None) => self.open = block.open,
             (Some(open), Some(pieces)) => {
                 let mut pool = Pool::default();
-                pool.spill = block.spills.then(|| Arc::clone(&self.spill));
-                if let Some(spill) = pool.spill.as_ref().filter(|it| it.is_memory_short()) {
-                    spill.write_all();
-                }
+                pool.spill = self.gauge.spills.then(|| Arc::clone(&self.spill));
                 if let Some(entry) = open.resume(&pieces, &mut self.open, &mut pool)? {
                     entries.insert(0, entry);
                     self.open = block.open;

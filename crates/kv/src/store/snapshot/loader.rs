@@ -5,6 +5,7 @@ use std::sync::Arc;
 use thiserror::Error;
 
 use super::block::{DecodedBlock, OpenEntry};
+use super::gauge::{Gauge, MEASURED_BYTES};
 use crate::data::keyspace::{Builder, PushError, Sweep};
 use crate::data::{Database, Due, Entry, ExpiriesBuilder, Placement, Pool, Position};
 use crate::runtime::VERSION_OPERATION_BITS;
@@ -12,10 +13,7 @@ use crate::spill::Spill;
 use crate::store::Store;
 use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE, counter_of, is_bookkeeping};
 
-/// The loaded bytes between two measurements of the memory.
-const MEASURED_BYTES: usize = 1 << 20;
-
-/// While memory is short, a loader bales this multiple of those bytes. So it overtakes the new data.
+/// While memory is short, a loader bales this multiple of the loaded bytes. So it overtakes the new data.
 const SWEPT_FACTOR: usize = 4;
 
 /// A failure to load a block. The loader must not be used afterwards.
@@ -93,8 +91,7 @@ pub struct SnapshotLoader {
     key_count: usize,
     pool: Pool,
     spill: Arc<Spill>,
-    /// The bytes since the last measurement of the memory.
-    unmeasured_bytes: usize,
+    gauge: Gauge,
     /// The database and the position of the first key that no sweep has passed.
     swept: (usize, Position),
 }
@@ -121,7 +118,7 @@ impl SnapshotLoader {
             key_count: 0,
             pool: Pool::open(secret),
             spill,
-            unmeasured_bytes: 0,
+            gauge: Gauge::default(),
             swept: (0, Position::FIRST),
             placement,
         }
@@ -150,10 +147,13 @@ impl SnapshotLoader {
         while self.databases.len() < usize::from(database) {
             self.close_database();
         }
-        if block.spills {
+        let shortage = self.gauge.shortage(&block, &self.spill);
+        if self.gauge.spills {
             self.pool = Pool::default();
             self.pool.spill = (database != SYSTEM_DATABASE).then(|| Arc::clone(&self.spill));
-            self.make_room(block.uncompressed_bytes());
+        }
+        if let Some(loaded_bytes) = shortage {
+            self.make_room(loaded_bytes);
         }
         if let Some((open, pieces)) = self.open.take().zip(block.continuation) {
             match open.resume(&pieces, &mut self.open, &mut self.pool)? {
@@ -179,12 +179,14 @@ impl SnapshotLoader {
         while self.databases.len() <= usize::from(TRANSIT_DATABASE) {
             self.close_database();
         }
-        Store::from_parts(
+        let mut store = Store::from_parts(
             self.databases,
             self.secret,
             (self.applied, self.time_ms),
             self.spill,
-        )
+        );
+        store.set_overflow(self.gauge.overflows);
+        store
     }
 
     fn add(&mut self, database: u8, mut entry: Entry) -> Result<(), LoadError> {
@@ -205,17 +207,9 @@ impl SnapshotLoader {
         Ok(())
     }
 
-    /// Moves loaded data to the disk if memory is short.
-    fn make_room(&mut self, added_bytes: usize) {
-        self.unmeasured_bytes += added_bytes;
-        if self.unmeasured_bytes < MEASURED_BYTES.min(4 * self.spill.end_bytes) {
-            return;
-        }
-        let work_bytes =
-            SWEPT_FACTOR * std::mem::take(&mut self.unmeasured_bytes).max(MEASURED_BYTES);
-        if !self.spill.is_memory_short() {
-            return;
-        }
+    /// Moves loaded data to the disk.
+    fn make_room(&mut self, loaded_bytes: usize) {
+        let work_bytes = SWEPT_FACTOR * loaded_bytes.max(MEASURED_BYTES);
         let (mut sweep, (number, from)) =
             (Sweep::new(Some(&self.spill), work_bytes), &mut self.swept);
         while !sweep.is_over()
@@ -230,6 +224,9 @@ impl SnapshotLoader {
             *from = self.keys.sweep(*from, &mut sweep);
         }
         self.spill.write_all();
+        if !sweep.is_over() || !self.spill.health().state.takes_writes() {
+            self.spill.stop_if_out_of_memory();
+        }
     }
 
     fn close_database(&mut self) {

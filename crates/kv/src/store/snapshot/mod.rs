@@ -40,8 +40,8 @@
 //! value. A string has one of three forms: 1 is an 8-byte integer, 2 is text, and 3 is text with
 //! spare capacity.
 //!
-//! Encoding 3 is encoding 2 of a store that spills. It tells a loader to make bales, long before that reaches the
-//! settings in the system database. After `spill no`, a node writes it until its last bale is gone.
+//! Encoding 3 is encoding 2 of a state with `spill yes`. It tells a loader to make bales, long before that reaches the
+//! settings in the system database.
 //!
 //! Encoding 1 is used below feature level 2. It has only strings, each in one piece, and no
 //! compression or block flags. An integer's piece has no length. Blocks are compressed only from
@@ -52,6 +52,7 @@
 
 mod block;
 mod frozen;
+mod gauge;
 mod keys;
 mod loader;
 

@@ -114,6 +114,8 @@ impl Touched {
 /// The keys and libraries that the commands have touched.
 pub(super) struct Replay {
     store: Store,
+    /// The data in memory after the last measurement, or less if it has shrunk since.
+    measured_bytes: u64,
     /// The database of the last SELECT.
     database: u32,
     /// The distance from the store's clock to the present.
@@ -146,9 +148,10 @@ impl Replay {
     pub(super) fn new(selection: Selection) -> Self {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let mut replay = Replay {
-            store: Store::new()
+            store: Store::with_spill(crate::spill::temporary())
                 .with_commands(&replica::COMMANDS)
                 .replaying_redis(),
+            measured_bytes: 0,
             database: 0,
             shift_ms: (now.as_millis() as u64).saturating_sub(CLOCK_MS),
             selection,
@@ -449,20 +452,31 @@ impl Replay {
         database: u8,
         args: &[&[u8]],
     ) -> Result<Vec<u8>, String> {
+        self.make_room();
         let mut reply = Vec::new();
         let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
         let store = &mut self.store;
         let is_done = match spec.handler {
             Handler::Write(_) => {
                 store.begin_entry(store.applied() + 1, CLOCK_MS);
-                store.write(spec, database, args, &mut NoListeners, out) == WriteOutcome::Done
+                loop {
+                    match store.write(spec, database, args, &mut NoListeners, out) {
+                        WriteOutcome::Paused if store.uses_bales() => read_bales(store),
+                        outcome => break outcome == WriteOutcome::Done,
+                    }
+                }
             }
             Handler::Read(_) => {
                 let env = ReadEnv {
                     wall_ms: CLOCK_MS,
                     seed: 0,
                 };
-                store.read(spec, database, args, &env, out) == ReadOutcome::Done
+                loop {
+                    match store.read(spec, database, args, &env, out) {
+                        ReadOutcome::Paused if store.uses_bales() => read_bales(store),
+                        outcome => break outcome == ReadOutcome::Done,
+                    }
+                }
             }
             _ => return Err("it is no command on data".to_owned()),
         };
@@ -471,6 +485,27 @@ impl Replay {
             false => Err(store.take_stop_error()),
         }
     }
+
+    /// Moves data to the disk if it has grown, and the memory is short.
+    fn make_room(&mut self) {
+        const STEP_BYTES: u64 = 1 << 20;
+        let resident_bytes = |store: &Store| match store.uses_bales() {
+            true => store.data_bytes().saturating_sub(store.spilled_bytes()),
+            false => store.data_bytes(),
+        };
+        let bytes = resident_bytes(&self.store);
+        self.measured_bytes = self.measured_bytes.min(bytes);
+        if bytes > self.measured_bytes + STEP_BYTES {
+            self.store.spill_if_short();
+            self.measured_bytes = resident_bytes(&self.store);
+        }
+    }
+}
+
+/// Lets a command go on that has paused for data on the disk.
+fn read_bales(store: &mut Store) {
+    while store.spill().read_next() {}
+    store.begin_turn(u64::MAX);
 }
 
 fn parse<T: std::str::FromStr>(digits: &[u8]) -> Option<T> {

@@ -1,0 +1,36 @@
+//! Lets a store spill although its state says `spill no`. Such a store *overflows*.
+//!
+//! A snapshot and the entries after it can be older than `spill yes`, and still exceed the node's memory. Residency
+//! is not state, so the node decides alone. Charges and the encoding of snapshots follow only the setting.
+
+use super::Store;
+use crate::system::SPILL;
+
+#[doc(hidden)]
+impl Store {
+    pub fn set_overflow(&mut self, is_on: bool) {
+        self.state.set_overflow(is_on);
+    }
+
+    /// Notes that the store has caught up with its cluster.
+    pub fn end_catch_up(&mut self) {
+        self.is_catching_up = false;
+    }
+
+    /// Returns true if this node makes bales.
+    #[inline]
+    pub fn spills(&self) -> bool {
+        self.overflows() || self.setting(&SPILL) != 0
+    }
+
+    #[inline]
+    pub fn overflows(&self) -> bool {
+        self.state.overflows()
+    }
+
+    /// Returns true if the store may still lack a `spill yes` that is in the log.
+    #[inline]
+    pub fn is_catching_up(&self) -> bool {
+        self.is_catching_up
+    }
+}
