@@ -37,7 +37,7 @@ record! {
     /// The number of that step, from 0 for none.
     "mem_pressure_step" pub pressure_step: u64 = node.group.pressure() as u64;
     #[doc(hidden)]
-    "" pub spill: SpillReport = SpillReport::of_store(node.group.store());
+    "" pub spill: SpillReport = SpillReport::of_group(node.group);
 }
 
 impl MemoryReport {

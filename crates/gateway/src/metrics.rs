@@ -74,7 +74,7 @@ metrics! {
         let (consensus, store, stats) = (group.consensus(), group.store(), &gateway.stats);
         let (keyspace, last) = (store.stats(), group.compaction().last());
         let (loans, indexes) = (store.loan_figures(), store.index_totals());
-        let spill = SpillReport::of_store(store);
+        let spill = SpillReport::of_group(group);
         let standby = group.standby_lag().unwrap_or_default();
         let relay = gateway.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
     }

@@ -72,7 +72,7 @@ pub use self::install::KEYS_LOST;
 pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
-pub use self::memory::{MemorySample, Pressure};
+pub use self::memory::{DiskSample, MemorySample, Pressure};
 pub use self::regions::{RegionRole, StandbyLag};
 pub use self::start::StartError;
 
@@ -484,6 +484,7 @@ impl Group {
             Notice::Snapshotting => self.compaction.turns.note_other(self.now.mono_us),
             Notice::Demand(demand) => self.on_demand(from, demand),
             Notice::MemorySize(bytes) => self.on_memory_size(from, bytes),
+            Notice::Capacity(capacity) => self.on_capacity(from, capacity),
             Notice::AwaitedKeys(keys) => {
                 (keys.iter()).for_each(|key| self.store().renew_loan(key, self.due_ms()));
             }

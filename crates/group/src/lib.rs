@@ -76,6 +76,6 @@ pub use state::{Admission, LastBatch, Machine};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::entry::fork::Fork;
-    pub use crate::group::{RegionRole, StandbyLag};
-    pub use crate::notice::{Demand, Lineage, Received};
+    pub use crate::group::{DiskSample, RegionRole, StandbyLag};
+    pub use crate::notice::{Capacity, Demand, Lineage, Received};
 }

@@ -21,6 +21,7 @@ const PLACEMENT: u8 = 2;
 const AWAITED_KEYS: u8 = 3;
 const LINEAGE: u8 = 4;
 const SNAPSHOTTING: u8 = 5;
+const CAPACITY: u8 = 6;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -75,6 +76,20 @@ pub enum Notice {
     /// A voter repeats this while it writes a snapshot.
     #[doc(hidden)]
     Snapshotting,
+    /// A member tells all others what it can take. The bytes are Borsh.
+    #[doc(hidden)]
+    Capacity(Capacity),
+}
+
+/// The data that a member's disks can still take, and its need for a pause.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Capacity {
+    /// The free space of the spill disk; 0 if it takes no writes.
+    pub(crate) spill_free_bytes: u64,
+    /// The growth for which the data disk has room.
+    pub(crate) data_room_bytes: u64,
+    /// True if a passing shortage of memory or space is about to refuse writes.
+    pub(crate) stops_producers: bool,
 }
 
 /// A node's region, and the branch of the log that it knows of.
@@ -161,6 +176,7 @@ impl Notice {
                     .map(|it| Notice::Placement(it, ids.collect()))
             }
             [TAG, SNAPSHOTTING] => Some(Notice::Snapshotting),
+            [TAG, CAPACITY, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Capacity),
             [TAG, LINEAGE, rest @ ..] => {
                 let lineage: Lineage = borsh::from_slice(rest).ok()?;
                 Placement::new(&lineage.region, 0).map(|_| Notice::Lineage(lineage))
@@ -222,6 +238,12 @@ impl From<Notice> for PeerMessage {
                     .expect("a vector takes all bytes");
             }
             Notice::Snapshotting => out.extend([TAG, SNAPSHOTTING]),
+            Notice::Capacity(capacity) => {
+                out.extend([TAG, CAPACITY]);
+                capacity
+                    .serialize(&mut out)
+                    .expect("a vector takes all bytes");
+            }
             Notice::Demand(demand) => {
                 let rest = (demand.growth_bytes + Demand::GROWTH_BYTES_MAX).cast_unsigned();
                 return match demand.holds_producers {
@@ -256,6 +278,19 @@ mod tests {
         let notice = Notice::AwaitedKeys(vec![b"ab".to_vec(), Vec::new()]);
         let message = PeerMessage::from(notice.clone());
         let bytes = Bytes::from_static(b"\xff\x03\x02\0\0\0ab\0\0\0\0");
+        assert_eq!(message, PeerMessage::ArchiveReport(bytes));
+        assert_eq!(Notice::of(&message), Some(notice));
+    }
+
+    #[test]
+    fn a_capacity_has_fixed_bytes() {
+        let notice = Notice::Capacity(Capacity {
+            spill_free_bytes: 2,
+            data_room_bytes: 3,
+            stops_producers: true,
+        });
+        let message = PeerMessage::from(notice.clone());
+        let bytes = Bytes::from_static(b"\xff\x06\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x01");
         assert_eq!(message, PeerMessage::ArchiveReport(bytes));
         assert_eq!(Notice::of(&message), Some(notice));
     }

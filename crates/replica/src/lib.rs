@@ -95,7 +95,7 @@ pub mod internal {
         AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, RegionReport, Rejoin,
         SpillReport, StandbyReport,
     };
-    pub use group::internal::RegionRole;
+    pub use group::internal::{DiskSample, RegionRole};
 
     pub use crate::failover::{
         Failover, FailoverError, Region, fail_over, parse_report, rehearse_failover,

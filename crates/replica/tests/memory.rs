@@ -1,5 +1,7 @@
 //! Members with little free memory.
 
+mod disks;
+
 use crate::common::{TICK_MS, World};
 use replica::{FeatureLevels, MemorySample};
 
@@ -12,6 +14,8 @@ struct Machines {
     total_bytes: Vec<u64>,
     /// The memory of each process, if it does not follow the data.
     resident_bytes: Option<u64>,
+    /// The memory that each process takes beside its data.
+    other_bytes: [u64; 3],
     reserve_bytes: u64,
 }
 
@@ -21,6 +25,7 @@ impl Machines {
             world,
             total_bytes: vec![100 * MIB; 3],
             resident_bytes: None,
+            other_bytes: [0; 3],
             reserve_bytes: MIB,
         };
         machines.run_ms(100);
@@ -34,7 +39,12 @@ impl Machines {
                 let Some(replica) = &mut self.world.node(id).replica else {
                     continue;
                 };
-                let resident_bytes = self.resident_bytes.unwrap_or(replica.metrics().data_bytes);
+                let store = replica.store();
+                while store.spill().read_next() || store.spill().write_next() {}
+                let data_bytes = store.data_bytes() - store.spilled_bytes();
+                let resident_bytes = self
+                    .resident_bytes
+                    .unwrap_or(data_bytes + self.other_bytes[id as usize - 1]);
                 replica.sample_memory(now, || MemorySample {
                     total_bytes,
                     free_bytes: total_bytes.saturating_sub(resident_bytes),
@@ -293,6 +303,33 @@ fn producers_wait_while_a_member_frees_memory_and_deletions_do_not() {
             .relief()
             .holds_producers
     );
+}
+
+#[test]
+fn a_passing_shortage_stops_all_producers_and_only_a_lasting_one_evicts() {
+    let (mut machines, small) = full_cache();
+    let (leader, write) = (machines.world.leader(), ["SETRANGE", "399", "0", "x"]);
+    machines.run_ms(8_000);
+    let key_count = machines.ask(1, &["DBSIZE"]);
+    machines.other_bytes[small as usize - 1] = 750 << 10;
+    let is_stopped = (0..110).any(|_| {
+        machines.run_ms(TICK_MS);
+        machines.world.replica(leader).group().holds_producers()
+    });
+    assert!(is_stopped);
+    let client = machines.world.client(6 - leader - small);
+    machines.world.send(client, &[&write]);
+    machines.run_ms(500);
+    assert_eq!(machines.world.replies(client), [""; 0]);
+    machines.other_bytes = [0; 3];
+    machines.run_ms(200);
+    assert_eq!(machines.world.replies(client), ["20000"]);
+    assert_eq!(machines.ask(1, &["DBSIZE"]), key_count);
+
+    machines.other_bytes[small as usize - 1] = 750 << 10;
+    machines.run_ms(10_000);
+    assert_ne!(machines.ask(1, &["DBSIZE"]), key_count);
+    assert_eq!(machines.ask(1, &["SET", "k", "v"]), "OK");
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! The ways in which `spill` and `maxmemory` change, and nodes that spill before the log says so.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use kv::{FileRange, SPILL, Spill, SpillDisk, SpillHealth, Store};
+use kv::{SPILL, Store};
 use replica::{ClusterSetting, MemorySample};
 
 use crate::common::{TICK_MS, World};
@@ -13,43 +12,6 @@ const LARGE: u64 = 100 << 20;
 
 /// Half of the data that [`Machines::fill`] writes.
 const SMALL: u64 = 500 * KIB;
-
-#[derive(Debug, Default)]
-struct Disk(Mutex<BTreeMap<(u32, u32), Vec<u8>>>);
-
-impl SpillDisk for Disk {
-    fn write(&self, blocks: &[(FileRange, &[u8])]) -> bool {
-        let blocks = blocks
-            .iter()
-            .map(|(at, it)| ((at.file, at.offset), it.to_vec()));
-        self.0.lock().unwrap().extend(blocks);
-        true
-    }
-
-    fn read(&self, range: FileRange, _: Vec<u8>) -> Result<Vec<u8>, String> {
-        Ok(self.0.lock().unwrap()[&(range.file, range.offset)].clone())
-    }
-
-    fn remove(&self, _: u32) {}
-
-    fn wake_reader(&self) {}
-
-    fn wake_reactor(&self) {}
-
-    fn wake_writer(&self) {}
-
-    fn stop(&self, _: FileRange, reason: &str) -> ! {
-        panic!("{reason}")
-    }
-
-    fn health(&self) -> SpillHealth {
-        SpillHealth::default()
-    }
-
-    fn is_memory_short(&self) -> bool {
-        false
-    }
-}
 
 /// Three nodes that need one byte of memory for each byte of data that has not spilled.
 struct Machines {
@@ -61,7 +23,7 @@ impl Machines {
     fn new() -> Self {
         let mut world = World::new(3);
         for id in 1..=3 {
-            world.node(id).new_spill = || Spill::with_ends(Some(Arc::new(Disk::default())), 256);
+            world.node(id).spill_disk = Some(Arc::default());
             world.node(id).snapshots_stalled = true;
             world.kill(id);
             world.start(id);

@@ -103,6 +103,7 @@ impl Group {
             && self.request_delay_us() < self.patience_us()
             && !self.is_superseded()
             && !self.is_emptied()
+            && !self.is_aside()
             && !self.is_behind_on_full_disk()
             && (self.raft.leader().is_some() || self.reaches_majority())
     }
@@ -127,11 +128,12 @@ impl Group {
     /// Returns false if other shards should turn to another member. They must leave a follower before their requests
     /// fail there. No member is quicker than the leader.
     pub fn keeps_up(&self) -> bool {
-        self.stall_us()
-            < match self.raft.is_leader() {
-                true => self.patience_us(),
-                false => self.config.request_timeout_ms * 1_000 / STALLS_PER_TIMEOUT,
-            }
+        !self.is_aside()
+            && self.stall_us()
+                < match self.raft.is_leader() {
+                    true => self.patience_us(),
+                    false => self.config.request_timeout_ms * 1_000 / STALLS_PER_TIMEOUT,
+                }
     }
 
     /// Returns the delay that still counts as "in time".
@@ -239,7 +241,8 @@ impl Group {
 
     /// A node that is unready only for a moment, as after its start, does not make clients move.
     fn announce_readiness(&mut self) {
-        let is_withdrawn = self.request_delay_us() >= self.patience_us() / 2 && !self.is_ready();
+        let has_lasted = self.is_aside() || self.request_delay_us() >= self.patience_us() / 2;
+        let is_withdrawn = has_lasted && !self.is_ready();
         if std::mem::replace(&mut self.health.is_withdrawn, is_withdrawn) != is_withdrawn {
             self.tell_disk();
         }

@@ -1,15 +1,18 @@
-//! Keeps the data within the memory of the tightest member.
+//! Keeps the data within the memory of the tightest member, and within the [disks](capacity) if it spills.
 //!
 //! Each member finds its place on the [`ladder`], and reports a [room](kv::MemoryRoom) and a demand for
 //! [`relief`] to the leader. The leader writes the tightest of each to the log when it differs much from the
 //! one in force. Every replica then evicts the same keys and refuses the same writes.
 
+mod capacity;
+mod data_disk;
 mod gauge;
 mod ladder;
 mod overflow;
+mod peers;
 mod relief;
-mod sizes;
 mod spilling;
+mod window;
 
 use std::collections::BTreeMap;
 
@@ -19,12 +22,14 @@ use raft::{LogIndex, Message, NodeId, Term};
 use crate::message::PeerMessage;
 use crate::notice::{Demand, Notice};
 
+use self::data_disk::{DataDisk, Outlook};
 use self::ladder::{Holdings, Ladder};
+use self::peers::Peers;
 use self::relief::Demands;
-use self::sizes::Sizes;
 use super::Group;
 use super::disks::without_entries;
 
+pub use self::data_disk::DiskSample;
 pub use self::gauge::MemorySample;
 pub use self::ladder::Pressure;
 
@@ -49,6 +54,9 @@ const WINDOW_BYTES_MIN: u64 = 1 << 20;
 /// Producers that are held back may write during one tick in this time.
 const HOLD_US: u64 = 100_000;
 
+/// The same for producers that are stopped, so that no request times out.
+const STOP_US: u64 = 1_000_000;
+
 /// They then get this part of their window, so that the room outlasts a snapshot.
 const HELD_WINDOW_PARTS: u64 = 16;
 
@@ -63,7 +71,15 @@ pub(crate) struct Memories {
     /// On the leader, each member's room, with the time of its report.
     reports: BTreeMap<NodeId, (MemoryRoom, u64)>,
     demands: Demands,
-    sizes: Sizes,
+    peers: Peers,
+    disk_sample: Option<DiskSample>,
+    data_disk: DataDisk,
+    /// Exists while the store spills.
+    outlook: Option<Outlook>,
+    is_aside: bool,
+    is_short: bool,
+    /// True if this node asks all gateways to stop their producers.
+    stops_producers: bool,
     /// The term that this node leads, and the time at which it began to collect reports.
     leading: Option<(Term, u64)>,
     /// A limit for the bytes of this node's unapplied writes. The count misses their memory.
@@ -92,7 +108,7 @@ struct LastSample {
 impl Group {
     /// Returns true if this node's own memory is nearly full.
     pub fn is_memory_full(&self) -> bool {
-        self.pressure() >= Pressure::Refuse
+        self.pressure() >= Pressure::Refuse && !self.is_aside()
     }
 
     pub fn pressure(&self) -> Pressure {
@@ -150,15 +166,22 @@ impl Group {
     }
 
     pub(super) fn tick_producers(&mut self) {
+        let own = self.memories.stops_producers.then_some(self.config.node);
+        let is_stopped = (self.memories.peers.stopping(self.now.mono_us).chain(own))
+            .any(|id| self.is_limiting(id));
         let (memories, store) = (&mut self.memories, &self.machine.store);
         let is_closed = if store.measured_room().is_some_and(|room| room.bytes == 0) {
             let patience_us = FULL_HOLD_US_MAX.min(self.config.request_timeout_ms * 500);
             self.now.since_us(memories.had_room_us) < patience_us
         } else {
             memories.had_room_us = self.now.mono_us;
-            self.now.since_us(memories.admitted_us) < HOLD_US
+            let closed_us = match is_stopped {
+                true => STOP_US.min(self.config.request_timeout_ms * 250),
+                false => HOLD_US,
+            };
+            self.now.since_us(memories.admitted_us) < closed_us
         };
-        memories.holds_producers = is_closed && store.relief().holds_producers;
+        memories.holds_producers = is_closed && (is_stopped || store.relief().holds_producers);
         if !memories.holds_producers {
             memories.admitted_us = self.now.mono_us;
         }
@@ -190,6 +213,7 @@ impl Group {
             || (elapsed_us >= HOLD_US && self.machine.store.relief().holds_producers)
             || last.leader != (self.consensus.term, self.consensus.leader)
             || self.pauses_apply()
+            || self.memories.stops_producers
             || self.awaits_room()
             // The others use up the room of a member that lags.
             || (self.spills() && self.consensus.applied < self.consensus.commit)
@@ -209,10 +233,16 @@ impl Group {
         held_bytes: Option<u64>,
         is_compacting: bool,
     ) {
+        self.judge_data_disk();
+        let (holdings, is_disk_bad) = self.holdings(sample, held_bytes, is_compacting);
+        let rung = (self.memories.ladder).climb(sample, holdings, self.now.mono_us);
+        self.set_aside(is_disk_bad && holdings.spills && rung.pauses_apply);
+        let disk_stops = self.disk_limit().is_some_and(|it| it.stops_producers);
+        self.memories.stops_producers = (rung.stops_producers || disk_stops) && !self.is_aside();
+        self.memories.is_short = rung.is_short;
+        let (bytes, demand) = self.fit_disks(rung.room_bytes, rung.demand);
         let (store, consensus) = (&self.machine.store, &self.consensus);
-        let holdings = self.holdings(sample, held_bytes, is_compacting);
         let data_bytes = holdings.data_bytes;
-        let rung = self.memories.ladder.climb(sample, holdings);
         if rung.pressure >= Pressure::Drop {
             store.drop_disposable(self.due_ms());
         }
@@ -222,10 +252,9 @@ impl Group {
         if self.memories.spares_cache {
             self.raft.release_cache();
         }
-        let bytes = rung.room_bytes;
         store.fit_indexes(match rung.pressure {
             Pressure::Unload => 0,
-            _ => bytes.max(1),
+            _ => rung.room_bytes.max(1),
         });
         self.memories.last = Some(LastSample {
             at_us: self.now.mono_us,
@@ -252,29 +281,46 @@ impl Group {
         if is_current || holdings.spills || rung.pressure >= Pressure::Hold {
             self.report_room(bytes);
             if self.machine.feature_level() >= levels::RELIEF {
-                let demand = self.fit_smallest_member(rung.demand, sample, holdings);
-                self.report_demand(demand.unless_lagging(is_current));
-                self.announce_size(sample);
+                // A node that replays its log holds the data of the past, which says nothing of a lasting shortage.
+                self.report_demand(match self.store().is_catching_up() {
+                    true => Demand::new(i128::MAX, demand.holds_producers),
+                    false => demand.unless_lagging(is_current),
+                });
             }
+        }
+        if self.machine.feature_level() >= levels::RELIEF {
+            self.announce_capacity(sample);
         }
     }
 
+    /// Also returns true if the spill disk takes no writes.
     fn holdings(
         &self,
         sample: MemorySample,
         held_bytes: Option<u64>,
         is_compacting: bool,
-    ) -> Holdings {
+    ) -> (Holdings, bool) {
         let (store, indexes) = (self.store(), self.store().index_totals());
         let resident_bytes = Some(sample.resident_bytes).filter(|bytes| *bytes > 0);
         let held_bytes = held_bytes.or(resident_bytes).unwrap_or(u64::MAX);
         // After `spill no`, the bales count as promised, because they will return.
         let spilled_bytes = store.spilled_bytes() * u64::from(self.spills());
-        let spills = self.spills() && store.spill().health().state.takes_writes();
+        let fault =
+            (self.spills().then(|| store.spill().health().state)).filter(|it| !it.takes_writes());
+        let spills = self.spills() && fault.is_none_or(|it| self.may_step_aside(it, sample));
+        let has_views = self.compaction().is_running() || store.has_views();
         // Even a deletion can warm a value. Waiting for a failed disk is then better than dying at each replay.
         let is_last_resort = self.spills() && sample.free_bytes <= sample.reserve_bytes() / 2;
         let has_clients = self.raft.is_leader() && self.raft.has_applied_current_term();
-        Holdings {
+        // The bales in memory are a cache, or on their way to a disk that works.
+        let (loose_bytes, movable_bytes) = match spills {
+            true => (
+                store.loose_bytes(),
+                store.loose_bytes() + store.baled_bytes(),
+            ),
+            false => (0, spilled_bytes),
+        };
+        let holdings = Holdings {
             data_bytes: store.data_bytes(),
             evictable_bytes: store.evictable_bytes().unwrap_or(0),
             promised_bytes: store
@@ -283,45 +329,19 @@ impl Group {
             wanted_bytes: indexes.wanted_bytes,
             queued_bytes: indexes.queued_bytes,
             is_compacting,
-            writes_snapshot: self.compaction().is_running(),
+            has_views,
             spilled_bytes,
             spills,
             can_spill_more: (spills || is_last_resort) && store.can_spill_more(),
+            loose_bytes,
+            fixed_bytes: store.data_bytes().saturating_sub(movable_bytes)
+                + (indexes.bytes - indexes.queued_bytes),
+            smallest_bytes: (self.memories.peers)
+                .smallest(|id| self.is_limiting(*id))
+                .filter(|_| self.raft.is_leader() && !self.spills()),
             catches_up: !has_clients,
-        }
-    }
-
-    /// As the leader, limits a demand to the growth that the smallest member's memory would allow.
-    fn fit_smallest_member(
-        &self,
-        demand: Demand,
-        sample: MemorySample,
-        holdings: Holdings,
-    ) -> Demand {
-        match (self.memories.sizes).smallest(|id| self.is_limiting(*id)) {
-            Some(bytes)
-                if self.raft.is_leader()
-                    && !holdings.spills
-                    && sample.is_in_force()
-                    && bytes < sample.total_bytes =>
-            {
-                demand.at_most(ladder::growth_bytes_max(sample.within(bytes), holdings))
-            }
-            _ => demand,
-        }
-    }
-
-    /// In a cache or a store that spills, tells the other members the size of this node's memory.
-    fn announce_size(&mut self, sample: MemorySample) {
-        let bytes = sample.is_in_force().then_some(sample.total_bytes);
-        if (self.spills() || self.machine.store.evictable_bytes().is_some())
-            && self.memories.sizes.begin_announcement(self.now.mono_us)
-        {
-            let notice = Notice::MemorySize(bytes.unwrap_or(u64::MAX));
-            let peers =
-                (self.members.iter()).filter(|(id, it)| **id != self.config.node && it.connected);
-            (self.messages).extend(peers.map(|(id, _)| (*id, notice.clone().into())));
-        }
+        };
+        (holdings, fault.is_some())
     }
 
     fn report_room(&mut self, bytes: u64) {
@@ -369,7 +389,7 @@ impl Group {
 
     pub(super) fn on_memory_size(&mut self, from: NodeId, bytes: u64) {
         if self.members.contains_key(&from) {
-            self.memories.sizes.note(from, bytes);
+            self.memories.peers.note_size(from, bytes);
         }
     }
 

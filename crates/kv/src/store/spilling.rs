@@ -187,7 +187,13 @@ impl Store {
         self.loose_bytes().saturating_sub(held_bytes) > gain_bytes_min.max(16 * end_bytes)
     }
 
-    fn loose_bytes(&self) -> u64 {
+    /// Returns true while a snapshot or an export shares data with this store.
+    pub fn has_views(&self) -> bool {
+        self.state.has_views()
+    }
+
+    /// Returns the size of the values in memory that could be cold.
+    pub fn loose_bytes(&self) -> u64 {
         let databases = (0..).zip(self.databases());
         let swept = databases.filter(|(number, _)| *number != SYSTEM_DATABASE);
         swept.map(|(_, it)| it.keys().count().loose_bytes).sum()

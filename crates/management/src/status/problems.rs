@@ -73,7 +73,11 @@ impl Status {
         let mut problems = self.unreachable_nodes();
         for node in self.nodes() {
             problems.extend(differences(node));
-            problems.extend(full_disk(node).or_else(|| low_disk(node)));
+            problems.extend(
+                full_disk(node)
+                    .or_else(|| super::spill::full_data_disk(node))
+                    .or_else(|| low_disk(node)),
+            );
             problems.extend(full_memory(node));
             problems.extend(super::spill::problem(node));
             problems.extend(super::indexes::problems(node));

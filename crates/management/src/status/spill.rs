@@ -45,11 +45,39 @@ pub(super) fn to_json(report: &SpillReport) -> Value {
         "waits": report.wait_count,
         "stalls": report.stall_count,
         "read_us": report.read_us,
+        "aside": report.is_aside,
+        "data_disk_full": report.lacks_snapshot_space,
+    })
+}
+
+impl NodeInfo {
+    pub(super) fn lacks_snapshot_space(&self) -> bool {
+        self.status
+            .memory
+            .iter()
+            .any(|it| it.spill.lacks_snapshot_space)
+    }
+}
+
+pub(super) fn full_data_disk(node: &NodeInfo) -> Option<Problem> {
+    node.lacks_snapshot_space().then(|| {
+        Severity::Alarm.problem(
+            format!("the data disk of node {} has no room for larger snapshots, so the cluster refuses new data", node.id),
+            "Drain a queue, delete keys, or add space. Writes resume by themselves. On its machine",
+            "df -h",
+        )
     })
 }
 
 pub(super) fn problem(node: &NodeInfo) -> Option<Problem> {
-    let (severity, fault, advice, command) = match &*node.status.memory.as_ref()?.spill.state {
+    let report = &node.status.memory.as_ref()?.spill;
+    let (severity, fault, advice, command) = match &*report.state {
+        _ if report.is_aside => (
+            Severity::Alarm,
+            "takes no writes, so that node serves no clients",
+            "Add space, or repair that disk. The node resumes by itself, and loses no data. On its machine",
+            "df -h",
+        ),
         "full" => (
             Severity::Alarm,
             "is full, so new data stays in memory",

@@ -87,6 +87,9 @@ impl Status {
                 "Refusing writes while the cluster follows {source}"
             ));
         }
+        if self.nodes().any(super::NodeInfo::lacks_snapshot_space) {
+            return Some("Refusing new data for lack of disk space".to_owned());
+        }
         if authority.status.refuses_data || self.nodes().any(super::NodeInfo::limits_memory) {
             return Some("Refusing new data for lack of memory".to_owned());
         }

@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
+pub mod spill_disk;
 mod timed;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -155,8 +156,8 @@ pub struct Node {
     pub levels: FeatureLevels,
     /// Its disk, which outlives the process.
     pub vfs: MemVfs,
-    /// Returns the spill of its next process.
-    pub new_spill: fn() -> Arc<Spill>,
+    /// The spill disk of its next process, whose bales are then small.
+    pub spill_disk: Option<Arc<spill_disk::Disk>>,
     /// Its log, while it runs.
     log: Option<(DataDir, Wal)>,
     /// Writes that have not reached the log.
@@ -354,7 +355,8 @@ impl World {
             config,
             recovery.groups.get(&GROUP),
             node.stored.as_ref(),
-            (node.new_spill)(),
+            (node.spill_disk.clone())
+                .map_or_else(Spill::in_memory, |it| Spill::with_ends(Some(it), 256)),
             now,
         ) {
             Ok(replica) => replica,
@@ -861,7 +863,7 @@ impl Node {
             incarnation: 0,
             levels,
             vfs: MemVfs::new(id),
-            new_spill: Spill::in_memory,
+            spill_disk: None,
             log: None,
             pending: VecDeque::new(),
             disk_stalled: false,

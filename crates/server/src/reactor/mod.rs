@@ -562,6 +562,7 @@ impl Reactor {
             return;
         }
         self.next_publish_us = now.mono_us + PUBLISH_INTERVAL_US;
+        self.sample_disk();
         self.judge_urgency();
         let mut metrics = self.parts.replica.all_metrics();
         self.reclaim_space(now, metrics.applied_index);

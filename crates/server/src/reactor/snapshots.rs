@@ -2,6 +2,7 @@
 
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot};
 use replica::Now;
+use replica::internal::DiskSample;
 
 use super::{Parts, Reactor};
 use crate::snapshots::{Completion, Memory};
@@ -90,7 +91,7 @@ impl Reactor {
                 None => _ = answer.send(false),
             },
             Completion::InstallFailed => replica.install_failed(now),
-            Completion::Received { loaded, answer } => {
+            Completion::Received { loaded, answer, .. } => {
                 let last = loaded.meta.last;
                 let retired = replica.install(now, *loaded);
                 self.parts.snapshots.installed(retired, last);
@@ -142,6 +143,21 @@ impl Reactor {
         }
     }
 
+    /// Tells the replica how the log and the snapshots use their disk.
+    pub(super) fn sample_disk(&mut self) {
+        let Some(free_bytes) = self.parts.observer.disk_free_bytes() else {
+            return;
+        };
+        let snapshots = self.parts.snapshots.statistics();
+        self.parts.replica.sample_disk(DiskSample {
+            free_bytes: free_bytes.saturating_add(snapshots.disposal_bytes),
+            log_bytes: self.parts.disk.log_bytes(),
+            snapshot_bytes: snapshots.disk_bytes,
+            last_file_bytes: snapshots.last_bytes,
+            last_uncompressed_bytes: snapshots.uncompressed_bytes,
+        });
+    }
+
     /// Checks if the log or the memory grows too much while a snapshot is written.
     pub(super) fn judge_urgency(&mut self) {
         let Parts {
@@ -157,7 +173,8 @@ impl Reactor {
         let memory = Memory {
             resident_bytes: self.host.rss_bytes,
             data_bytes: store.data_bytes().saturating_sub(store.spilled_bytes()),
-            is_short: replica.group().pressure() >= replica::Pressure::Compact,
+            is_short: replica.group().pressure() >= replica::Pressure::Compact
+                || replica.group().is_log_crowding_snapshot(),
         };
         let repairs = replica.group().repair_needs_snapshot();
         snapshots.judge_urgency(self.snapshot_state.is_disk_low, log_bytes, memory, repairs);

@@ -35,6 +35,15 @@ impl Disposal {
         self.files.last().map(|_| self.pause)
     }
 
+    /// Returns the space that is not free yet.
+    pub(super) fn bytes(&self) -> u64 {
+        self.files
+            .iter()
+            .flat_map(File::metadata)
+            .map(|it| it.len())
+            .sum()
+    }
+
     /// Frees one piece. The removal of the names must be durable.
     pub(super) fn step(&mut self) {
         let started = Instant::now();

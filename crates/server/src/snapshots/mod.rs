@@ -145,6 +145,7 @@ pub(crate) enum Completion {
     /// A snapshot has been received, is durable under its final name, and loaded.
     Received {
         loaded: Box<LoadedSnapshot>,
+        file_bytes: u64,
         /// Signalled when the node has installed the state.
         answer: SyncSender<()>,
     },
@@ -162,6 +163,8 @@ pub(crate) struct SnapshotStatistics {
     pub(crate) last_index: u64,
     pub(crate) is_writing: bool,
     pub(crate) disk_bytes: u64,
+    /// The space that removed snapshots have yet to return.
+    pub(crate) disposal_bytes: u64,
     pub(crate) sent: u64,
     pub(crate) send_failures: u64,
     pub(crate) sent_bytes: u64,
@@ -179,6 +182,7 @@ struct Outbox {
     waker: Arc<Waker>,
     /// The last measured size of the snapshot directory.
     disk_bytes: AtomicU64,
+    disposal_bytes: AtomicU64,
 }
 
 impl Outbox {
@@ -187,6 +191,7 @@ impl Outbox {
             completions: Mutex::default(),
             waker,
             disk_bytes: AtomicU64::new(0),
+            disposal_bytes: AtomicU64::new(0),
         }
     }
 
@@ -292,7 +297,11 @@ impl Snapshots {
                 writing.serve(todo, Scrub::new(directory, rate, Instant::now()));
             })?;
         let (newest, uncompressed_bytes) = loaded.unzip();
+        let path = newest.map(|last| directory.finished_path(last.index.0, last.term.0));
         let statistics = SnapshotStatistics {
+            last_bytes: path
+                .and_then(|it| it.metadata().ok())
+                .map_or(0, |it| it.len()),
             uncompressed_bytes: uncompressed_bytes.unwrap_or(0),
             last_index: newest.map_or(0, |last| last.index.0),
             ..SnapshotStatistics::default()
@@ -500,6 +509,7 @@ impl Snapshots {
             scrubbed_bytes: self.scrubbed_bytes.load(Ordering::Relaxed),
             sending: self.sending.len() as u64,
             disk_bytes: self.outbox.disk_bytes.load(Ordering::Relaxed),
+            disposal_bytes: self.outbox.disposal_bytes.load(Ordering::Relaxed),
             ..self.statistics
         }
     }
@@ -615,8 +625,11 @@ impl Snapshots {
             | Completion::Sending { .. }
             | Completion::Arrived { .. }
             | Completion::InstallFailed => {}
-            Completion::Received { loaded, .. } => {
+            Completion::Received {
+                loaded, file_bytes, ..
+            } => {
                 statistics.received += 1;
+                statistics.last_bytes = *file_bytes;
                 statistics.uncompressed_bytes = loaded.bytes;
                 self.set_newest(loaded.meta.last);
             }

@@ -249,7 +249,11 @@ impl Receiving {
             Err(ReceiveError::File(SnapshotError::Stopped)) => return Err(TransferError::Stopped),
             Err(error) => return Err(receive_error(error)),
         };
-        let received = |answer| Completion::Received { loaded, answer };
+        let received = |answer| Completion::Received {
+            loaded,
+            file_bytes: offer.bytes,
+            answer,
+        };
         self.ask(received, || goes_on(offer.bytes, offer.bytes))
     }
 

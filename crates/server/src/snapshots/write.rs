@@ -82,9 +82,7 @@ impl Writing {
             };
             match job {
                 Ok(job) => return Some(job),
-                Err(RecvTimeoutError::Timeout) if self.disposal.wait().is_some() => {
-                    self.disposal.step()
-                }
+                Err(RecvTimeoutError::Timeout) if self.disposal.wait().is_some() => self.dispose(),
                 Err(RecvTimeoutError::Timeout) => {
                     let step = scrub.step(Instant::now());
                     self.scrubbed_bytes.fetch_add(step.bytes, Ordering::Relaxed);
@@ -99,6 +97,11 @@ impl Writing {
                 Err(RecvTimeoutError::Disconnected) => return None,
             }
         }
+    }
+
+    fn dispose(&mut self) {
+        self.disposal.step();
+        (self.outbox.disposal_bytes).store(self.disposal.bytes(), Ordering::Relaxed);
     }
 
     fn carry_out(&mut self, job: Job, scrub: &mut Scrub) {
@@ -148,7 +151,7 @@ impl Writing {
     fn write_and_tell(&mut self, snapshot: Snapshot) {
         // The new file may need the space.
         while self.disposal.wait().is_some() && !self.stop.is_raised() {
-            self.disposal.step();
+            self.dispose();
         }
 
         let started = Instant::now();

@@ -69,6 +69,10 @@ impl Observer {
         }
     }
 
+    pub(crate) fn disk_free_bytes(&self) -> Option<u64> {
+        self.free_space.bytes()
+    }
+
     pub(crate) fn note_times(&mut self, now: Now, replica: &mut Replica, disk: (u64, u64)) {
         self.model.note_times(now, replica, disk);
     }

@@ -37,15 +37,6 @@ impl MemorySample {
         }
     }
 
-    /// Returns the sample as it would be if the process were alone in a memory of this size.
-    pub(super) fn within(self, total_bytes: u64) -> MemorySample {
-        MemorySample {
-            total_bytes,
-            free_bytes: total_bytes.saturating_sub(self.resident_bytes),
-            ..self
-        }
-    }
-
     /// Returns false if the memory is unknown, or its check is off.
     pub(super) fn is_in_force(self) -> bool {
         self.total_bytes > 0 && self.reserve_bytes() > 0

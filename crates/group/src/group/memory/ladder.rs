@@ -4,14 +4,22 @@
 //! it free, and producers are held back in its lower half. The steps that cost no data come earlier still.
 //!
 //! Spilling comes before all of them, and is the ordinary state of its node. So it is no [`Pressure`].
+//!
+//! Eviction destroys data, so it goes by the *lasting* free memory: the amount that will be free once snapshots, bursts
+//! and spilling have ended. All other steps go by the memory that is free now. A passing shortage therefore holds
+//! producers back, and then stops them. It may use a quarter of the reserve before any write is refused.
 
 use kv::MemoryRoom;
 
 use crate::notice::Demand;
 
 use super::gauge::{Gauge, MemorySample, SPILL_RESERVES};
+use super::window::Window;
 
-/// The last step that a node's memory calls for. Each includes the earlier ones.
+/// Memory beyond the data's usual share is passing until it has stayed for one or two of these periods.
+const PERIOD_US: u64 = 2_000_000;
+
+/// The last step that a node's memory calls for. Each includes the earlier ones, except that a passing shortage evicts nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Pressure {
@@ -21,7 +29,7 @@ pub enum Pressure {
     Compact,
     /// It drops what is disposable, such as idle cursors.
     Drop,
-    /// It has the leader evict, if the policy allows that.
+    /// It has the leader evict, if the policy allows that and the shortage would last.
     Evict,
     /// It has all gateways slow their producers, while an earlier step is freeing memory.
     Hold,
@@ -58,12 +66,19 @@ pub(super) struct Holdings {
     /// The changes that wait for indexes. They keep evicted documents alive.
     pub(super) queued_bytes: u64,
     pub(super) is_compacting: bool,
-    pub(super) writes_snapshot: bool,
+    /// True while a snapshot or an export keeps old values alive.
+    pub(super) has_views: bool,
     /// The part of the data that takes no memory, because it is compressed or on the disk.
     pub(super) spilled_bytes: u64,
     /// True if new data can go to the disk, and true if some of the present data still can.
     pub(super) spills: bool,
     pub(super) can_spill_more: bool,
+    /// The values in memory that can spill, though not while a view shares them.
+    pub(super) loose_bytes: u64,
+    /// The data and the indexes that must stay in memory.
+    pub(super) fixed_bytes: u64,
+    /// The memory of the smallest member, if the leader must keep a cache small enough for it.
+    pub(super) smallest_bytes: Option<u64>,
     /// True if the node follows or replays, so that a refusal of clients may not slow its entries.
     pub(super) catches_up: bool,
 }
@@ -77,6 +92,10 @@ pub(super) struct Rung {
     pub(super) demand: Demand,
     /// The memory that the data may take before it spills. It is negative if that much must spill now.
     pub(super) spare_bytes: i64,
+    /// True if the margin is in use, so that no value should return from the disk.
+    pub(super) is_short: bool,
+    /// True if a passing shortage is about to use the reserve.
+    pub(super) stops_producers: bool,
     /// True if apply must wait for work that is freeing memory.
     pub(super) pauses_apply: bool,
 }
@@ -85,10 +104,25 @@ pub(super) struct Rung {
 pub(super) struct Ladder {
     gauge: Gauge,
     pressure: Pressure,
-    /// The size of the data when evictions last freed their memory at once.
-    settled_bytes: u64,
-    /// The size of the process at the last sample without a snapshot.
+    leanest: Window<Footprint>,
+    /// The size of the process at the last sample without a view.
     plain_resident_bytes: u64,
+}
+
+/// The size of the process without its loose values, and the counted size of the data that must stay in it.
+#[derive(Clone, Copy, Debug)]
+struct Footprint {
+    resident_bytes: u64,
+    counted_bytes: u64,
+}
+
+/// The amounts of free memory at which the steps begin.
+#[derive(Clone, Copy, Debug)]
+struct Marks {
+    full: u64,
+    margin: u64,
+    /// The free memory that eviction aims for.
+    goal: u64,
 }
 
 impl Ladder {
@@ -96,63 +130,66 @@ impl Ladder {
         self.pressure
     }
 
-    pub(super) fn climb(&mut self, sample: MemorySample, holdings: Holdings) -> Rung {
-        let reserve = sample.reserve_bytes();
+    pub(super) fn climb(&mut self, sample: MemorySample, holdings: Holdings, now_us: u64) -> Rung {
         if !sample.is_in_force() {
             self.pressure = Pressure::None;
-            return Rung {
-                pressure: Pressure::None,
-                room_bytes: MemoryRoom::UNLIMITED_BYTES,
-                demand: Demand::NONE,
-                spare_bytes: i64::MAX,
-                pauses_apply: false,
-            };
+            return Rung::UNLIMITED;
         }
         let is_outrun = self.is_outrun(sample, holdings);
         let sample = sample.with_promised(holdings.promised_bytes);
-        let measured = self.gauge.usable_bytes(
-            sample,
-            holdings.data_bytes.saturating_sub(holdings.spilled_bytes),
-        );
-        let was_full = self.pressure >= Pressure::Refuse;
-        let (full_at, margin) = thresholds(reserve, was_full, holdings);
-        let goal = (full_at + margin).saturating_add(holdings.wanted_bytes);
+        let (reserve, was_full) = (sample.reserve_bytes(), self.pressure >= Pressure::Refuse);
+        let marks @ Marks { full, margin, goal } = Marks::of(reserve, was_full, holdings);
+        let resident_data_bytes = holdings.data_bytes.saturating_sub(holdings.spilled_bytes);
+        let measured = self.gauge.usable_bytes(sample, resident_data_bytes);
+        let passing_bytes = self.passing_bytes(sample, holdings, marks, now_us);
+        let lasting = match holdings.spills && holdings.can_spill_more {
+            true => u64::MAX,
+            false => measured.max(sample.free_bytes.saturating_add(passing_bytes)),
+        };
+        let is_passing = lasting >= full + margin / 2;
+        let lent_bytes = u64::from(is_passing) * reserve / 4;
         // This node waits for its own disk, and asks nothing of the cluster unless it is full already.
-        let awaits_disk = holdings.can_spill_more && measured < full_at + margin;
-        let usable = match holdings.can_spill_more && measured > full_at {
-            true => measured.max(full_at + margin),
+        let awaits_disk = holdings.can_spill_more && measured < full + margin;
+        let usable = match awaits_disk && measured + lent_bytes > full {
+            true => full + margin,
             false => measured,
         };
         let steps = [
             (Pressure::Unload, usable <= reserve / 4 * 3),
-            (Pressure::Refuse, usable <= full_at),
-            (Pressure::Hold, usable < full_at + margin / 2),
-            (Pressure::Evict, usable < goal),
-            (Pressure::Drop, sample.free_bytes < full_at + margin / 4 * 5),
-            (Pressure::Compact, sample.free_bytes < full_at + margin * 2),
+            (Pressure::Refuse, usable <= full - lent_bytes),
+            (Pressure::Hold, usable < full + margin / 2),
+            (Pressure::Evict, lasting < goal),
+            (
+                Pressure::Drop,
+                sample.free_bytes < (full + margin / 4 * 5).max(goal),
+            ),
+            (Pressure::Compact, sample.free_bytes < full + margin * 2),
         ];
         let step = steps.into_iter().find(|(_, is_due)| *is_due);
-        let pressure = step.map_or(Pressure::None, |(step, _)| step);
-        self.pressure = pressure;
-        let is_full = pressure >= Pressure::Refuse;
+        self.pressure = step.map_or(Pressure::None, |(step, _)| step);
+        let is_full = self.pressure >= Pressure::Refuse;
         if is_full != was_full {
             log_change(is_full, sample, holdings);
         }
         // New data fills the gaps. If it does not, they stop counting before the costly steps begin.
-        let kept_bytes = match pressure {
-            Pressure::None | Pressure::Compact => {
-                sample.free_bytes.saturating_add(self.gauge.gap_bytes)
-            }
-            _ => measured,
+        let kept_bytes = match self.pressure <= Pressure::Compact {
+            true => sample.free_bytes.saturating_add(self.gauge.gap_bytes),
+            false => measured,
         };
         let wanted_bytes = (SPILL_RESERVES * reserve).saturating_add(holdings.wanted_bytes);
+        let demand = self.demand((usable, lasting), marks, holdings);
         Rung {
-            pressure,
-            room_bytes: if is_full { 0 } else { (usable - reserve) / 2 },
-            demand: self.demand(usable, (full_at, margin, goal), holdings),
+            pressure: self.pressure,
+            room_bytes: match is_full {
+                true => 0,
+                false => (usable.saturating_sub(reserve) / 2).max(lent_bytes / 4),
+            },
+            demand: fit_smallest(demand, sample, passing_bytes, holdings),
             spare_bytes: 0_i64
                 .saturating_add_unsigned(kept_bytes)
                 .saturating_sub_unsigned(wanted_bytes),
+            is_short: usable < goal,
+            stops_producers: is_passing && !is_full && usable < full + margin / 4,
             pauses_apply: awaits_disk || is_outrun,
         }
     }
@@ -160,7 +197,7 @@ impl Ladder {
     /// Returns true if catching up is using the reserve, for copies or gaps that will soon be freed.
     fn is_outrun(&mut self, sample: MemorySample, holdings: Holdings) -> bool {
         let reserve = sample.reserve_bytes();
-        if !holdings.writes_snapshot {
+        if !holdings.has_views {
             self.plain_resident_bytes = sample.resident_bytes;
         }
         let has_copies = sample.resident_bytes > self.plain_resident_bytes + reserve / 8;
@@ -169,55 +206,114 @@ impl Ladder {
             && (has_copies || holdings.is_compacting)
     }
 
-    /// Returns the eviction and the delays that the present step calls for.
-    fn demand(
+    /// Estimates the memory that will return without any eviction. It needs no list of holders: the process could
+    /// lately hold as much data in less memory.
+    fn passing_bytes(
         &mut self,
-        usable: u64,
-        (full_at, margin, goal): (u64, u64, u64),
+        sample: MemorySample,
         holdings: Holdings,
-    ) -> Demand {
-        let (pressure, is_full) = (self.pressure, self.pressure >= Pressure::Refuse);
-        // Other processes may have taken more than all evictions could give back.
-        let can_evict = holdings.evictable_bytes > full_at.saturating_sub(usable);
-        // A snapshot or a lagging index keeps evicted keys alive, so their effect shows only later.
-        let has_backlog = holdings.queued_bytes > margin / 4;
-        let is_deferred = holdings.writes_snapshot || has_backlog;
-        self.settled_bytes = match is_deferred {
-            true => self.settled_bytes.max(holdings.data_bytes),
-            false => holdings.data_bytes,
+        marks: Marks,
+        now_us: u64,
+    ) -> u64 {
+        let now = Footprint {
+            resident_bytes: sample.resident_bytes.saturating_sub(holdings.loose_bytes),
+            counted_bytes: holdings.fixed_bytes,
         };
-        let frees_soon = is_deferred || holdings.is_compacting;
-        let waits = (frees_soon && pressure < Pressure::Hold)
-            || holdings.data_bytes < self.settled_bytes / 4 * 3;
-        let growth_bytes = match usable.checked_sub(goal) {
-            Some(_) if holdings.spills => return Demand::NONE,
+        let has_passing_work = holdings.has_views || holdings.has_backlog(marks);
+        let cost = |it: &Footprint| it.resident_bytes_with(now.counted_bytes);
+        let leanest = (self.leanest).note(now, (now_us, PERIOD_US), has_passing_work, cost);
+        now.resident_bytes - cost(&leanest) + holdings.loose_bytes * u64::from(holdings.has_views)
+    }
+
+    /// Returns the eviction that the lasting free memory calls for, and the delays that the usable memory does.
+    fn demand(&self, (usable, lasting): (u64, u64), marks: Marks, holdings: Holdings) -> Demand {
+        let Marks { full, margin, goal } = marks;
+        // Other processes may have taken more than all evictions could give back.
+        let can_evict = holdings.evictable_bytes > full.saturating_sub(lasting);
+        let is_passing = lasting >= full + margin / 2;
+        // A paused node would not see the effect of an eviction.
+        let waits = (holdings.is_compacting && is_passing) || holdings.can_spill_more;
+        let growth_bytes = match lasting.checked_sub(goal) {
+            Some(_) if holdings.spills => Demand::GROWTH_BYTES_MAX.into(),
             Some(bytes) => i128::from(bytes / 2),
-            None if can_evict && !waits && !holdings.can_spill_more => -i128::from(goal - usable),
+            None if can_evict && !waits => -i128::from(goal - lasting),
             None => 0,
         };
         // A backlog turns into more of its index, so it must not grow until the last moment.
-        let held_from = if has_backlog {
-            Pressure::Evict
-        } else {
-            Pressure::Hold
-        };
-        let is_freeing = can_evict || holdings.can_spill_more || (frees_soon && !is_full);
-        Demand::new(growth_bytes, pressure >= held_from && is_freeing)
+        let has_backlog = holdings.has_backlog(marks);
+        let is_due = self.pressure >= Pressure::Hold || (has_backlog && usable < goal);
+        let frees_soon = holdings.has_views || has_backlog || holdings.is_compacting;
+        let is_freeing = can_evict
+            || is_passing
+            || holdings.can_spill_more
+            || (frees_soon && self.pressure < Pressure::Refuse);
+        Demand::new(growth_bytes, is_due && is_freeing)
     }
 }
 
-/// Returns the growth that a cache with this sample would be allowed.
-pub(super) fn growth_bytes_max(sample: MemorySample, holdings: Holdings) -> u64 {
-    let (full_at, margin) = thresholds(sample.reserve_bytes(), false, holdings);
-    let free_bytes = sample.with_promised(holdings.promised_bytes).free_bytes;
-    free_bytes.saturating_sub(full_at + margin) / 2
+impl Holdings {
+    fn has_backlog(self, marks: Marks) -> bool {
+        self.queued_bytes > marks.margin / 4
+    }
 }
 
-/// Returns the free memory at which growth is refused, and the margin.
-fn thresholds(reserve: u64, was_full: bool, holdings: Holdings) -> (u64, u64) {
-    let full_at = reserve + reserve / if was_full { 4 } else { 8 };
-    // A small cache on a busy machine must not vanish for the margin's sake.
-    (full_at, (reserve / 8 * 5).min(holdings.data_bytes / 2))
+impl Rung {
+    /// The rung of a node that does not measure its memory.
+    const UNLIMITED: Rung = Rung {
+        pressure: Pressure::None,
+        room_bytes: MemoryRoom::UNLIMITED_BYTES,
+        demand: Demand::NONE,
+        spare_bytes: i64::MAX,
+        is_short: false,
+        stops_producers: false,
+        pauses_apply: false,
+    };
+}
+
+impl Footprint {
+    /// Returns the size that this process would have with another amount of data. New bytes take what the old ones
+    /// did, and old ones free at least their count.
+    fn resident_bytes_with(self, counted_bytes: u64) -> u64 {
+        let Some(growth) = counted_bytes.checked_sub(self.counted_bytes) else {
+            return (self.resident_bytes).saturating_sub(self.counted_bytes - counted_bytes);
+        };
+        let scaled = u128::from(growth) * u128::from(self.resident_bytes)
+            / u128::from(self.counted_bytes.max(1));
+        self.resident_bytes + scaled.clamp(growth.into(), (2 * growth).into()) as u64
+    }
+}
+
+impl Marks {
+    fn of(reserve: u64, was_full: bool, holdings: Holdings) -> Marks {
+        let full = reserve + reserve / if was_full { 4 } else { 8 };
+        // A small cache on a busy machine must not vanish for the margin's sake.
+        let margin = (reserve / 8 * 5).min(holdings.data_bytes / 2);
+        let goal = (full + margin).saturating_add(holdings.wanted_bytes);
+        Marks { full, margin, goal }
+    }
+}
+
+/// Limits a demand to the growth that this process would be allowed in the smallest member's memory.
+fn fit_smallest(
+    demand: Demand,
+    sample: MemorySample,
+    passing_bytes: u64,
+    holdings: Holdings,
+) -> Demand {
+    let Some(total_bytes) = holdings
+        .smallest_bytes
+        .filter(|it| *it < sample.total_bytes)
+    else {
+        return demand;
+    };
+    let reserve = MemorySample {
+        total_bytes,
+        ..sample
+    }
+    .reserve_bytes();
+    let Marks { full, margin, .. } = Marks::of(reserve, false, holdings);
+    let needed_bytes = sample.resident_bytes.saturating_sub(passing_bytes) + full + margin;
+    demand.at_most((total_bytes.saturating_sub(needed_bytes) / 2).into())
 }
 
 fn log_change(is_full: bool, sample: MemorySample, holdings: Holdings) {
@@ -234,158 +330,4 @@ fn log_change(is_full: bool, sample: MemorySample, holdings: Holdings) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the sample of a node with 640 MiB.
-    fn sample(resident_mib: u64) -> MemorySample {
-        MemorySample {
-            total_bytes: 640 << 20,
-            free_bytes: (640 - resident_mib) << 20,
-            resident_bytes: resident_mib << 20,
-            reserve_bytes: None,
-        }
-    }
-
-    fn cache(mib: u64) -> Holdings {
-        Holdings {
-            data_bytes: mib << 20,
-            evictable_bytes: mib << 20,
-            ..Holdings::default()
-        }
-    }
-
-    /// Returns the rooms for resident sizes and counts. All are in MiB.
-    fn rooms<const COUNT: usize>(history: [(u64, u64); COUNT]) -> [u64; COUNT] {
-        let mut ladder = Ladder::default();
-        history.map(|(resident, data)| ladder.climb(sample(resident), cache(data)).room_bytes >> 20)
-    }
-
-    #[test]
-    fn the_steps_come_in_their_order() {
-        let mut ladder = Ladder::default();
-        let mut steps = Vec::from_iter(
-            (400..=640).map(|mib| ladder.climb(sample(mib), cache(400)).pressure.name()),
-        );
-        steps.dedup();
-        assert_eq!(
-            steps.join(" "),
-            "none compact drop evict hold refuse unload"
-        );
-    }
-
-    #[test]
-    fn a_node_that_can_spill_waits_for_its_disk_and_evicts_only_when_it_cannot() {
-        let climb = |resident_mib, can_spill_more| {
-            let holdings = Holdings {
-                spills: true,
-                can_spill_more,
-                ..cache(400)
-            };
-            let rung = Ladder::default().climb(sample(resident_mib), holdings);
-            (
-                rung.spare_bytes >> 20,
-                rung.pressure.name(),
-                rung.pauses_apply,
-                rung.demand == Demand::NONE,
-            )
-        };
-        assert_eq!(climb(440, true), (8, "none", false, true));
-        assert_eq!(climb(460, true), (-12, "none", false, true));
-        assert_eq!(climb(560, true), (-112, "drop", true, true));
-        assert_eq!(climb(560, false), (-112, "hold", false, false));
-        assert_eq!(climb(570, true), (-122, "refuse", true, false));
-    }
-
-    #[test]
-    fn a_follower_pauses_only_for_memory_that_will_be_freed() {
-        let pauses = |before_mib, catches_up, writes_snapshot, is_compacting| {
-            let mut ladder = Ladder::default();
-            ladder.climb(sample(before_mib), cache(400));
-            ladder
-                .climb(
-                    sample(600),
-                    Holdings {
-                        catches_up,
-                        writes_snapshot,
-                        is_compacting,
-                        ..cache(400)
-                    },
-                )
-                .pauses_apply
-        };
-        assert!(pauses(500, true, true, false) && pauses(600, true, false, true));
-        assert!(
-            !pauses(600, true, true, false)
-                && !pauses(500, true, false, false)
-                && !pauses(500, false, true, true)
-        );
-    }
-
-    #[test]
-    fn a_node_asks_for_evictions_and_delays_only_where_they_help() {
-        let changed = |change: fn(&mut Holdings)| {
-            let mut holdings = cache(400);
-            change(&mut holdings);
-            holdings
-        };
-        for (resident_mib, holdings, growth_mib, holds) in [
-            (508, cache(400), 10, false),
-            (538, cache(400), -10, false),
-            (558, cache(400), -30, true),
-            (558, cache(4), 4, false),
-            (600, cache(4), 0, false),
-            (538, changed(|it| it.is_compacting = true), 0, false),
-            (558, changed(|it| it.is_compacting = true), -30, true),
-            (538, changed(|it| it.writes_snapshot = true), 0, false),
-            (538, changed(|it| it.queued_bytes = 20 << 20), 0, true),
-            (558, changed(|it| it.evictable_bytes = 0), 0, false),
-            (508, changed(|it| it.wanted_bytes = 90 << 20), -70, false),
-            (238, changed(|it| it.promised_bytes = 300 << 20), -10, false),
-        ] {
-            let rung = Ladder::default().climb(sample(resident_mib), holdings);
-            assert_eq!(
-                rung.demand,
-                Demand::new(growth_mib << 20, holds),
-                "{resident_mib} {holdings:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn one_snapshot_costs_a_cache_at_most_a_quarter() {
-        let mut ladder = Ladder::default();
-        let evicts =
-            [(400, true), (310, true), (290, true), (290, false)].map(|(mib, writes_snapshot)| {
-                let holdings = Holdings {
-                    writes_snapshot,
-                    ..cache(mib)
-                };
-                ladder.climb(sample(590), holdings).demand != Demand::new(0, true)
-            });
-        assert_eq!(evicts, [true, true, false, true]);
-    }
-
-    #[test]
-    fn a_full_node_needs_more_memory_to_resume_than_to_go_on() {
-        let history = [(76, 0), (564, 0), (570, 0), (564, 0), (556, 0), (564, 0)];
-        assert_eq!(rooms(history), [250, 6, 0, 0, 10, 6]);
-    }
-
-    #[test]
-    fn deletions_make_room_although_the_process_keeps_its_size() {
-        let history = [(570, 500), (570, 300), (570, 450), (570, 500)];
-        assert_eq!(rooms(history), [0, 19, 19, 0]);
-    }
-
-    #[test]
-    fn deleted_bytes_never_stand_for_the_last_half_of_the_reserve() {
-        let history = [(570, 9_000), (570, 400), (604, 430), (570, 430)];
-        assert_eq!(rooms(history), [0, 19, 0, 19]);
-    }
-
-    #[test]
-    fn memory_that_was_returned_counts_once() {
-        assert_eq!(rooms([(570, 500), (376, 310)]), [0, 100]);
-    }
-}
+mod tests;

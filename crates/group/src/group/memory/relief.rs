@@ -28,8 +28,8 @@ impl Demand {
         self
     }
 
-    pub(super) fn at_most(self, growth_bytes: u64) -> Demand {
-        let growth_bytes = i128::from(self.growth_bytes).min(growth_bytes.into());
+    pub(super) fn at_most(self, growth_bytes: i128) -> Demand {
+        let growth_bytes = growth_bytes.min(self.growth_bytes.into());
         Demand::new(growth_bytes, self.holds_producers)
     }
 }

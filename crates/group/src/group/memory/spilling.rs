@@ -3,7 +3,6 @@
 use kv::{MemoryRoom, SPILL};
 use raft::NodeId;
 
-use super::Pressure;
 use crate::group::Group;
 
 #[doc(hidden)]
@@ -12,7 +11,7 @@ impl Group {
     #[inline]
     pub fn step_spilling(&mut self) {
         if self.machine.store.uses_bales() {
-            let has_room = self.pressure() < Pressure::Evict && !self.pauses_apply();
+            let has_room = !self.memories.is_short && !self.pauses_apply();
             self.machine.store.step_spilling(has_room);
         }
     }
@@ -39,7 +38,7 @@ impl Group {
         else {
             return 0;
         };
-        let smallest = self.memories.sizes.smallest(|id| self.is_limiting(*id));
+        let smallest = self.memories.peers.smallest(|id| self.is_limiting(*id));
         let is_smallest = smallest.is_none_or(|bytes| bytes >= sample.total_bytes);
         if baled_bytes == 0 && is_smallest {
             return 0;
@@ -61,7 +60,7 @@ impl Group {
             .copied()
             .filter(|id| *id != self.config.node);
         peers.find(|id| {
-            self.is_limiting(*id) && self.memories.sizes.smallest(|it| it == id).is_none()
+            self.is_limiting(*id) && self.memories.peers.smallest(|it| it == id).is_none()
         })
     }
 

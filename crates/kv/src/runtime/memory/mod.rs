@@ -50,7 +50,7 @@ use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
     DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
-    Relief, System, tables,
+    Relief, SPILL, System, tables,
 };
 
 pub use self::chooser::VictimChooser;
@@ -62,6 +62,10 @@ pub const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'max
 /// The reply to a write that is refused because the data has used up the room.
 pub const OUT_OF_ROOM: &str = "OOM a node of the cluster has too little free memory, nothing was written; \
     try again, delete keys, or add memory to the node that `quorate status` names";
+
+/// The same in a store that spills, whose room also depends on the disks.
+const OUT_OF_SPACE: &str = "OOM a node of the cluster has too little free memory or disk space, nothing was written; \
+    try again, delete keys, or enlarge the node that `quorate status` names";
 
 const SET: CommandId = CommandId(101);
 
@@ -183,6 +187,9 @@ impl State {
     pub(crate) fn memory_error(&self) -> &'static str {
         let limit = self.data_limit();
         match limit == 0 || (self.memory_room() == Some(0) && self.data_bytes() <= limit) {
+            true if self.setting(&SPILL) != 0 && self.feature_level() >= levels::CAPACITY => {
+                OUT_OF_SPACE
+            }
             true => OUT_OF_ROOM,
             false => OUT_OF_MEMORY,
         }

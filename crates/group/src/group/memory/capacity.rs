@@ -1,0 +1,162 @@
+//! Decides whether this node's disks limit the cluster, and tells the other members what they can take.
+//!
+//! Equal disks fill together, and then each limits the cluster. A minority with much worse disks limits nobody.
+//! If such a node's memory fills, it *steps aside*: it applies nothing until its spill disk takes writes again.
+//! It still stores the log and votes, so it costs the cluster neither keys nor durability.
+
+use kv::{MemoryRoom, SpillState};
+use raft::NodeId;
+
+use super::MemorySample;
+use super::data_disk::{Contents, DiskSample, Outlook};
+use crate::group::Group;
+use crate::notice::{Capacity, Demand, Notice};
+
+/// Another member's disk is much better if it can take this part of the data more. Spill files of equal disks differ less.
+const AMPLE_PARTS: u64 = 8;
+
+#[doc(hidden)]
+impl Group {
+    /// Takes a sample of the data disk. Without samples, that disk sets no limit.
+    pub fn set_disk_sample(&mut self, sample: DiskSample) {
+        self.memories.disk_sample = Some(sample);
+    }
+
+    /// Returns true if this node applies nothing, because its spill disk is bad and the others' are not.
+    pub fn is_aside(&self) -> bool {
+        self.memories.is_aside
+    }
+
+    /// Returns true if the cluster refuses new data because of this node's data disk.
+    pub fn lacks_snapshot_space(&self) -> bool {
+        self.is_limiting(self.config.node) && self.disk_limit().is_some_and(|it| it.room_bytes == 0)
+    }
+
+    /// Returns true if the running snapshot must end soon, because the log is using up its space.
+    pub fn is_log_crowding_snapshot(&self) -> bool {
+        self.memories.outlook.is_some_and(|it| it.wants_snapshot)
+    }
+
+    pub(in crate::group) fn on_capacity(&mut self, from: NodeId, capacity: Capacity) {
+        if self.members.contains_key(&from) {
+            (self.memories.peers).note_capacity(from, capacity, self.now.mono_us);
+        }
+    }
+
+    /// Judges the data disk of a store that spills, and begins a snapshot if the log needs one.
+    pub(super) fn judge_data_disk(&mut self) {
+        let contents = Contents {
+            data_bytes: self.store().data_bytes(),
+            new_log_bytes: self.compaction.log_bytes(),
+            writes_snapshot: self.compaction.is_running(),
+            sends_snapshot: !self.sending.is_empty(),
+        };
+        let sample = self.memories.disk_sample.filter(|_| self.spills());
+        self.memories.outlook = sample.map(|it| {
+            self.memories
+                .data_disk
+                .judge(it, contents, self.now.mono_us)
+        });
+        if self.is_log_crowding_snapshot() {
+            self.compaction.request_after_delay(self.now);
+        }
+    }
+
+    /// Returns the outlook of the data disk, if that disk limits the cluster.
+    pub(super) fn disk_limit(&self) -> Option<Outlook> {
+        self.memories.outlook.filter(|own| {
+            let ample_bytes = own.room_bytes + self.store().data_bytes() / AMPLE_PARTS;
+            !self.is_behind_on_full_disk()
+                && !self.is_short_alone(|it| it.data_room_bytes > ample_bytes)
+        })
+    }
+
+    /// Narrows the room and the demand of this node's memory to those of its data disk.
+    pub(super) fn fit_disks(&self, room_bytes: u64, demand: Demand) -> (u64, Demand) {
+        if self.is_aside() {
+            return (MemoryRoom::UNLIMITED_BYTES, Demand::NONE);
+        }
+        let Some(outlook) = self.disk_limit() else {
+            return (room_bytes, demand);
+        };
+        let store = self.store();
+        let is_near = outlook.growth_bytes < store.data_bytes().cast_signed();
+        // Other files may have taken more than all evictions could give back.
+        let has_cure = outlook.growth_bytes > -store.evictable_bytes().unwrap_or(0).cast_signed();
+        let demand = match is_near && has_cure {
+            true => demand.at_most(outlook.growth_bytes.into()),
+            false => demand,
+        };
+        (room_bytes.min(outlook.room_bytes), demand)
+    }
+
+    /// Returns true if this node must wait for its bad spill disk, instead of limiting the cluster.
+    pub(super) fn may_step_aside(&self, state: SpillState, sample: MemorySample) -> bool {
+        let ample_bytes = match state {
+            SpillState::Full => self.store().data_bytes() / AMPLE_PARTS + sample.reserve_bytes(),
+            _ => 0,
+        };
+        // A node that has fallen behind cannot apply the evictions that it would ask for.
+        self.is_aside() || self.is_short_alone(|it| it.spill_free_bytes > ample_bytes)
+    }
+
+    pub(super) fn set_aside(&mut self, is_aside: bool) {
+        match (
+            std::mem::replace(&mut self.memories.is_aside, is_aside),
+            is_aside,
+        ) {
+            (false, true) => tracing::warn!(
+                "this node's spill disk takes no writes and its memory is full, so it serves no clients until that disk \
+                 works; the other nodes go on, and no data is lost"
+            ),
+            (true, false) => tracing::info!("this node applies the log again"),
+            _ => {}
+        }
+    }
+
+    /// Tells the other members of this node's memory and disks: regularly in a cache or a store that spills, and else
+    /// only to stop producers.
+    pub(super) fn announce_capacity(&mut self, sample: MemorySample) {
+        let health = self.spills().then(|| self.store().spill().health());
+        let memories = &self.memories;
+        let own = Capacity {
+            spill_free_bytes: (health.filter(|it| it.state.takes_writes()))
+                .map_or(0, |it| it.free_bytes),
+            data_room_bytes: memories.outlook.map_or(u64::MAX, |it| it.room_bytes),
+            stops_producers: memories.stops_producers,
+        };
+        let repeats = self.spills() || self.store().evictable_bytes().is_some();
+        if !(self.memories.peers).begin_announcement(own, repeats, self.now.mono_us) {
+            return;
+        }
+        let size_bytes = sample.is_in_force().then_some(sample.total_bytes);
+        for (&id, member) in &self.members {
+            if id == self.config.node || !member.connected {
+                continue;
+            }
+            self.messages.push((
+                id,
+                Notice::MemorySize(size_bytes.unwrap_or(u64::MAX)).into(),
+            ));
+            if member.feature_level >= levels::CAPACITY {
+                self.messages.push((id, Notice::Capacity(own).into()));
+            }
+        }
+    }
+
+    /// Returns true if the voters that are short, as this node is, are a minority. One that is down counts as it last
+    /// was, so its restart evicts nothing.
+    fn is_short_alone(&self, has_ample: impl Fn(Capacity) -> bool) -> bool {
+        let voters = &self.raft.conf().voters;
+        let is_ample = |id: NodeId| match id == self.config.node {
+            true => Some(false),
+            false => self.memories.peers.capacity(id).map(&has_ample),
+        };
+        let short_count = voters
+            .iter()
+            .filter(|id| is_ample(**id) == Some(false))
+            .count();
+        2 * short_count < voters.len()
+            && (voters.iter()).any(|id| is_ample(*id) == Some(true) && self.is_connected(*id))
+    }
+}
