@@ -228,7 +228,7 @@ fn propagate_piece(changes: &mut ChangeWriter<'_>, key: &[u8], payload: Payload<
         }
         // No command can make a deleted entry pending, so a piece with groups sends the whole value.
         Value::Stream(stream) if stream.groups().len() == 0 => entries_from(changes, key, count),
-        Value::Stream(_) | Value::String(_) | Value::Json(_) | Value::Bloom(_) | Value::Cold(_) => {
+        Value::Stream(_) | Value::String(_) | Value::Json(_) | Value::Bloom(_) => {
             return changes.value(key);
         }
     }

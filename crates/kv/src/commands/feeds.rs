@@ -321,9 +321,7 @@ fn delete(context: &mut WriteContext<'_>, name: &[u8]) -> bool {
 fn describe(state: &State, feed: &Feed, out: &mut Encoder<'_>) {
     let (definition, empty) = (feed.definition(), Stream::default());
     let entry = state.database(definition.database).raw(feed.name());
-    let stream = entry
-        .and_then(|it| it.value.whole::<Stream>())
-        .unwrap_or(&empty);
+    let stream = entry.and_then(|it| it.value.stream()).unwrap_or(&empty);
     let numbers = [
         ("maxlen", definition.length_max),
         ("maxage", definition.age_seconds_max),

@@ -134,7 +134,7 @@ pub(crate) fn move_(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         return out.integer(0);
     }
     if let Some(entry) = context.take(KeyEvent::Generic("move_from"), key) {
-        let expiry = expiry_of(entry.view());
+        let expiry = expiry_of(entry.as_entry_ref());
         let event = KeyEvent::Generic("move_to");
         let mut target = context.in_database(database);
         target.set(event, key, entry.value, expiry);
@@ -181,7 +181,7 @@ fn expiry_of(entry: EntryRef<'_>) -> Expiry {
 /// Moves a key's value and expiry to `destination`.
 fn move_key(context: &mut WriteContext<'_>, source: &[u8], destination: &[u8]) {
     if let Some(entry) = context.take(KeyEvent::Generic("rename_from"), source) {
-        let expiry = expiry_of(entry.view());
+        let expiry = expiry_of(entry.as_entry_ref());
         context.set(
             KeyEvent::Generic("rename_to"),
             destination,

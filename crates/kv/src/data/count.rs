@@ -99,7 +99,9 @@ impl Count {
                 apply(&mut self.whole_bytes, bytes);
                 return apply(&mut self.bytes, bytes);
             }
-            (ValueRef::Whole(value), _) if !entry.is_small() => Count::of_whole(entry, value),
+            (ValueRef::Whole(_) | ValueRef::Cold(_), _) if !entry.is_small() => {
+                Count::of_whole(entry)
+            }
             _ => {
                 let bytes = entry_bytes(entry);
                 if entry.expire_at.is_some() {
@@ -120,19 +122,21 @@ impl Count {
         apply(&mut self.volatile_bytes, count.volatile_bytes);
     }
 
-    fn of_whole(entry: EntryRef<'_>, value: &Value) -> Count {
+    fn of_whole(entry: EntryRef<'_>) -> Count {
         let (key, bytes) = (entry.key, entry_bytes(entry));
-        let (overhead_bytes, reserve_bytes) = match value {
-            Value::Hash(hash) if hash.has_times() => (128 + EXPIRY_BYTES + key.len(), 0),
-            Value::SortedSet(zset) if zset.is_large() => (64, 0),
-            Value::Stream(stream) => {
+        let (overhead_bytes, reserve_bytes) = match entry.value {
+            ValueRef::Whole(Value::Hash(hash)) if hash.has_times() => {
+                (128 + EXPIRY_BYTES + key.len(), 0)
+            }
+            ValueRef::Whole(Value::SortedSet(zset)) if zset.is_large() => (64, 0),
+            ValueRef::Whole(Value::Stream(stream)) => {
                 let groups = stream.group_bytes();
                 let heads = 32 * stream.name_list_count() + groups.map_or(0, |_| 384);
                 (heads, groups.unwrap_or(0) as u64)
             }
             _ => (0, 0),
         };
-        let (baled_bytes, loose_bytes) = value.baled_and_loose_bytes();
+        let (baled_bytes, loose_bytes) = entry.value.baled_and_loose_bytes();
         Count {
             bytes,
             baled_bytes: baled_bytes as u64,

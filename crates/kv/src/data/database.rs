@@ -13,7 +13,7 @@ use super::keyspace::{Entry, EntryRef, Keeps, Key, Keyspace, NewEntry, Place, Po
 use super::noted::NotedKeys;
 use super::recent::RecentKeys;
 use super::tree::Garbage;
-use super::values::{DataType, HashValue, JsonValue, NewValue, Value, ValueRef};
+use super::values::{DataType, HashValue, JsonValue, NewValue, StoredValue, ValueRef};
 use crate::spill::Spill;
 
 /// The effect on a key's expiry when its value is set.
@@ -148,7 +148,7 @@ impl Database {
             let (result, event) = change(&mut value);
             let event = event.filter(|_| !value.is_absent());
             if event.is_some() {
-                let value = NewValue::Value(value.into());
+                let value = NewValue::Value(StoredValue::Resident(value.into()));
                 self.set(key, value, Expiry::Clear, version, time_ms);
             }
             return Some(Updated {
@@ -161,8 +161,7 @@ impl Database {
         let mut grown_bytes = 0;
         self.keys.entry(place).value.is::<T>().then_some(())?;
         let (result, event, is_removed) = self.change(place, |entry| {
-            entry.value.warm();
-            let value = T::of_mut(&mut entry.value).expect("the type was checked");
+            let value = T::of_mut(entry.value.warm()).expect("the type was checked");
             let before = cfg!(debug_assertions).then(|| value.rolling_hash());
             let bytes_before = value.data_bytes();
             let (result, event) = change(value);
@@ -257,7 +256,7 @@ impl Database {
         }
         let (key, count) = self.change(place, |entry| {
             entry.version = version;
-            let count = entry.value.remove_expired(time_ms, count_max);
+            let count = entry.value.warm().remove_expired(time_ms, count_max);
             (entry.key.clone(), count)
         });
         Some(ExpiredFirst {
@@ -338,7 +337,7 @@ impl Database {
     }
 
     /// Queues a value to be freed later.
-    pub(crate) fn discard_value(&mut self, value: Value) {
+    pub(crate) fn discard_value(&mut self, value: StoredValue) {
         self.garbage.add_value(value);
     }
 
@@ -383,7 +382,7 @@ impl Database {
         {
             // An index then drops its own copy.
             self.noted.note(key, || is_document(value));
-            self.keys.change(place, |entry| entry.value.warm());
+            self.keys.change(place, |entry| _ = entry.value.warm());
         } else if self.spill.is_none() {
             self.keys.change(place, |entry| entry.value.rebale(None));
         }
@@ -518,7 +517,7 @@ fn is_document(value: ValueRef<'_>) -> bool {
 }
 
 fn is_new_document(entry: &NewEntry<'_>) -> bool {
-    matches!(&entry.value, NewValue::Value(value) if is_document(ValueRef::Whole(value)))
+    matches!(&entry.value, NewValue::Value(value) if is_document(value.view()))
 }
 
 impl Defrag for Database {

@@ -30,7 +30,7 @@ impl Due {
     pub(super) fn of_new(entry: &NewEntry<'_>) -> Option<Due> {
         let of_value = match &entry.value {
             NewValue::Bytes(_) => None,
-            NewValue::Value(value) => value.next_expiry(0),
+            NewValue::Value(value) => value.view().next_expiry(0),
         };
         Due::new(entry.expire_at.map(NonZeroU64::get), of_value)
     }

@@ -8,7 +8,7 @@ use std::fmt;
 use super::expiries::Expiries;
 use super::keyspace::DetachedSegment;
 use super::tree::Garbage;
-use super::values::Value;
+use super::values::StoredValue;
 
 /// The cost of freeing a segment of about a thousand keys, in tree nodes.
 const NODES_PER_SEGMENT: usize = 125;
@@ -30,7 +30,7 @@ enum Part {
 
 impl GarbageQueue {
     /// Adds a value. A small one is freed at once.
-    pub(crate) fn add_value(&mut self, value: Value) {
+    pub(crate) fn add_value(&mut self, value: StoredValue) {
         self.add(value.into_garbage());
     }
 

@@ -46,6 +46,6 @@ pub use self::skew::Skew;
 pub(crate) use self::skew::{Clock, Origin};
 pub(crate) use self::tree::Garbage;
 pub(crate) use self::values::{
-    BloomValue, DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue, Stream,
-    StringValue, Value, ValueDecoder, ValueRef, Variant, ZSetValue,
+    BloomValue, DataType, HashValue, JsonValue, List, MalformedPiece, NewValue, SetValue,
+    StoredValue, Stream, StringValue, Value, ValueDecoder, ValueRef, Variant, ZSetValue,
 };

@@ -557,16 +557,14 @@ impl<'a> WriteContext<'a> {
     }
 
     /// Removes a key and returns its entry.
-    pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry> {
+    pub(crate) fn take(&mut self, event: KeyEvent, key: &[u8]) -> Option<Entry<Value>> {
         let time_ms = self.expired_by_ms();
-        let mut taken = self.changing(key).take(key, time_ms);
+        let taken = self.changing(key).take(key, time_ms);
         self.note_use(key, false);
         self.changed(key, taken.is_some().then_some(Change::Value));
-        if let Some(entry) = &mut taken {
-            entry.value.warm();
-            self.notify(event, key);
-        }
-        taken
+        let entry = taken?.into_open();
+        self.notify(event, key);
+        Some(entry)
     }
 
     /// Queues a removed part of a collection to be freed in small steps.

@@ -27,6 +27,7 @@ impl Unpacked {
         let address = match value {
             ValueRef::Whole(value) if !value.has_bales() => return value,
             ValueRef::Whole(value) => std::ptr::from_ref(value).addr(),
+            ValueRef::Cold(cold) => std::ptr::from_ref(cold).addr(),
             ValueRef::Packed(packed) => packed.bytes.as_ptr().addr(),
         };
         let copy = || value.unpack().into_owned();

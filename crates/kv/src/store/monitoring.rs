@@ -85,9 +85,7 @@ impl Store {
     fn measure_feed(&self, number: u64, feed: &Feed) -> FeedFigures {
         let (database, empty) = (feed.definition().database, Stream::default());
         let entry = self.state.database(database).raw(feed.name());
-        let stream = entry
-            .and_then(|it| it.value.whole::<Stream>())
-            .unwrap_or(&empty);
+        let stream = entry.and_then(|it| it.value.stream()).unwrap_or(&empty);
         let (groups, progress) = (stream.groups(), Progress::of(stream, self.feature_level()));
         let measured = || groups.iter_from(0).take(GROUPS_MAX).map(|(_, group)| group);
         let lags = measured().filter_map(|group| progress.lag(&group));

@@ -54,7 +54,7 @@ impl Store {
         let entry = tables::PARTS.entry(self.state.system(), &gateway)?;
         entry
             .value
-            .whole::<StringValue>()
+            .system_record()
             .filter(|_| !entry.is_expired(self.time_ms()))
     }
 }

@@ -36,7 +36,7 @@ fn count(entry: EntryRef<'_>) -> Option<Count> {
             ..Count::default()
         });
     }
-    let record = entry.value.whole::<StringValue>()?;
+    let record = entry.value.system_record()?;
     if is_bookkeeping(entry.key) {
         return Some(Count::default());
     }

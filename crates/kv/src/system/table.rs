@@ -49,7 +49,7 @@ impl<S, K: TableKey + ?Sized, V: TableValue + ?Sized> Table<S, K, V> {
     }
 
     pub(crate) fn decode(&self, entry: EntryRef<'_>) -> Option<V::Owned> {
-        V::decode(entry.value.whole::<StringValue>()?)
+        V::decode(entry.value.system_record()?)
     }
 
     /// Returns the encoded key and the value of an entry, if it belongs to this table.

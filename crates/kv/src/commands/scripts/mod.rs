@@ -5,7 +5,7 @@ mod sources;
 use resp::Encoder;
 use script::Flags;
 
-use crate::data::{DataType, StringValue};
+use crate::data::DataType;
 use crate::runtime::users::supplied;
 use crate::runtime::{Limits, ReadContext, Run, Runner, State, WriteContext};
 use crate::syntax::{errors, is_flush_mode, or_reply, parse_integer};
@@ -142,7 +142,7 @@ pub(crate) fn exists(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encode
 /// `SCRIPT SHOW sha1`
 pub(crate) fn show(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let entry = tables::SCRIPTS.entry(context.state().system(), &digest_of(args[2]));
-    match entry.and_then(|entry| entry.value.whole::<StringValue>()) {
+    match entry.and_then(|entry| entry.value.system_record()) {
         Some(source) if args[0] == supplied::MARKED_SCRIPT => {
             let count = context.state().script_flush_count();
             out.bulk(&supplied::with_flush_count(

@@ -46,7 +46,7 @@ pub(super) fn keep_evaluated(context: &mut WriteContext<'_>, digest: &Digest, so
 /// Returns the source of a script, and records its use unless that was done a short while ago.
 pub(super) fn use_source(context: &mut WriteContext<'_>, digest: &Digest) -> Option<StringValue> {
     let entry = tables::SCRIPTS.entry(context.state().system(), digest)?;
-    let value = entry.value.whole::<StringValue>()?.clone();
+    let value = entry.value.system_record()?.clone();
     let entries = context.version().saturating_sub(entry.version) >> VERSION_OPERATION_BITS;
     if entries >= NOTED_EVERY_ENTRIES {
         note_use(context, digest, &value.with_bytes(<[u8]>::to_vec));

@@ -7,13 +7,13 @@ use super::record::Record;
 use crate::data::count::SMALL_KEY_BYTES_MAX;
 use crate::data::defrag::{Defrag, Mover};
 use crate::data::rolling::{SEEDS, mix, of_bytes};
-use crate::data::values::{Buffer, NewValue, Packed, Value, ValueRef};
+use crate::data::values::{Buffer, NewValue, Packed, StoredValue, Value, ValueRef};
 
-/// A key with its value, version and expiry.
+/// A key with its value, version and expiry. An `Entry<Value>` is never cold.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct Entry<V = StoredValue> {
     pub(crate) key: Key,
-    pub(crate) value: Value,
+    pub(crate) value: V,
     /// The log position of the last change, never 0.
     pub(crate) version: u64,
     /// The expiry in log time, in milliseconds since the epoch.
@@ -24,16 +24,26 @@ impl Entry {
     /// The placeholder in unused slots of a page.
     pub(super) const EMPTY: Entry = Entry {
         key: Key::EMPTY,
-        value: Value::EMPTY,
+        value: StoredValue::Resident(Value::EMPTY),
         version: 0,
         expire_at: None,
     };
+
+    /// Opens a cold value, which may wait for the disk.
+    pub(crate) fn into_open(self) -> Entry<Value> {
+        Entry {
+            key: self.key,
+            value: self.value.into_open(),
+            version: self.version,
+            expire_at: self.expire_at,
+        }
+    }
 
     #[inline]
     pub(crate) fn view(&self) -> EntryRef<'_> {
         EntryRef {
             key: &self.key,
-            value: ValueRef::Whole(&self.value),
+            value: self.value.view(),
             version: self.version,
             expire_at: self.expire_at,
         }
@@ -43,12 +53,26 @@ impl Entry {
     #[inline]
     pub(super) fn pack<'a>(&'a self, buffer: &'a mut Buffer) -> Option<Record<'a>> {
         (self.key.len() <= SMALL_KEY_BYTES_MAX).then_some(())?;
+        let StoredValue::Resident(value) = &self.value else {
+            return None;
+        };
         Some(Record {
             key: &self.key,
-            value: Packed::of_value(&self.value, buffer)?,
+            value: Packed::of_value(value, buffer)?,
             version: self.version,
             expire_at: self.expire_at,
         })
+    }
+}
+
+impl Entry<Value> {
+    pub(crate) fn as_entry_ref(&self) -> EntryRef<'_> {
+        EntryRef {
+            key: &self.key,
+            value: ValueRef::Whole(&self.value),
+            version: self.version,
+            expire_at: self.expire_at,
+        }
     }
 }
 
@@ -74,8 +98,9 @@ impl EntryRef<'_> {
         Entry {
             key: Key::new(self.key),
             value: match self.value {
-                ValueRef::Packed(packed) => packed.unpack(),
-                ValueRef::Whole(value) => value.clone(),
+                ValueRef::Packed(packed) => packed.unpack().into(),
+                ValueRef::Whole(value) => value.clone().into(),
+                ValueRef::Cold(cold) => StoredValue::Cold(cold.clone()),
             },
             version: self.version,
             expire_at: self.expire_at,
@@ -153,9 +178,12 @@ impl Defrag for Entry {
     fn defrag(&mut self, mover: &mut Mover<'_>) {
         // A key has no parts, so only the value descends.
         self.key.defrag(mover);
-        match self.value {
-            Value::Hash(_) | Value::Json(_) => mover.document(&self.key, &mut self.value),
-            _ => self.value.defrag(mover),
+        match &mut self.value {
+            StoredValue::Resident(value @ (Value::Hash(_) | Value::Json(_))) => {
+                mover.document(&self.key, value)
+            }
+            StoredValue::Resident(value) => value.defrag(mover),
+            StoredValue::Cold(_) => {}
         }
     }
 }

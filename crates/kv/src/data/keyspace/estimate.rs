@@ -24,10 +24,10 @@ impl Keyspace {
             arrays.add(segment.allocated_bytes(), segment.len() as u64);
             for rank in (0..segment.len()).step_by(segment.len() / entries_max + 1) {
                 let entry = segment.entry(rank);
-                if let ValueRef::Whole(value) = entry.value {
-                    let (baled_bytes, _) = value.baled_and_loose_bytes();
+                if !matches!(entry.value, ValueRef::Packed(_)) {
+                    let (baled_bytes, _) = entry.value.baled_and_loose_bytes();
                     values.add(
-                        whole_bytes(entry.key, value),
+                        whole_bytes(entry.key, entry.value),
                         entry_bytes(entry) - baled_bytes as u64,
                     );
                 }
@@ -60,14 +60,14 @@ impl Ratio {
     }
 }
 
-fn whole_bytes(name: &[u8], value: &Value) -> usize {
+fn whole_bytes(name: &[u8], value: ValueRef<'_>) -> usize {
     let name_bytes = match name.len() {
         ..=INLINE_BYTES_MAX => 0,
         length => block_bytes(length),
     };
     name_bytes
         + match (value, value.heap_bytes()) {
-            (Value::String(_), bytes @ ..=STRING_BLOCK_BYTES_MAX)
+            (ValueRef::Whole(Value::String(_)), bytes @ ..=STRING_BLOCK_BYTES_MAX)
             | (_, bytes @ ..=ONE_BLOCK_BYTES_MAX) => block_bytes(bytes),
             (_, bytes) => bytes,
         }

@@ -40,7 +40,7 @@ use buggify::Point;
 use super::count::{Count, RecordCounter};
 use super::garbage::GarbageQueue;
 use super::tree::Garbage;
-use super::values::{Buffer, Value, ValueRef};
+use super::values::{Buffer, StoredValue, ValueRef};
 use crate::data::defrag::defrag_fields;
 use crate::work::meter;
 
@@ -464,7 +464,7 @@ pub(crate) struct DetachedSegment(Arc<Segment>);
 impl DetachedSegment {
     /// Frees the segment and passes its values to `take`. Data shared with a frozen view stays
     /// alive.
-    pub(crate) fn free(self, take: impl FnMut(Value)) {
+    pub(crate) fn free(self, take: impl FnMut(StoredValue)) {
         if let Some(segment) = Arc::into_inner(self.0) {
             segment.into_values(take);
         }

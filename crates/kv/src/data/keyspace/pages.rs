@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::entry::Entry;
 use crate::data::cache::{prefetch, prefetch_counts};
 use crate::data::defrag::defrag_fields;
-use crate::data::{Garbage, Value};
+use crate::data::{Garbage, StoredValue, Value};
 
 /// Entries per page. With its reference counts, a page is 48 bytes short of the 2 KiB size class.
 /// One more entry would waste a fifth of the next class.
@@ -86,8 +86,9 @@ impl Pages {
     }
 
     /// Drops the list and passes its unshared values to `take`.
-    pub(super) fn into_values(self, mut take: impl FnMut(Value)) {
-        let mut take = |entry: &mut Entry| take(std::mem::replace(&mut entry.value, Value::EMPTY));
+    pub(super) fn into_values(self, mut take: impl FnMut(StoredValue)) {
+        let mut take =
+            |entry: &mut Entry| take(std::mem::replace(&mut entry.value, Value::EMPTY.into()));
         for mut page in self.pages {
             let copies = iter::once(&mut page.entries).chain(&mut page.original);
             for entries in copies.filter_map(Arc::get_mut) {
@@ -258,7 +259,9 @@ impl Page {
 
 /// Replaces an outdated entry, and reuses the memory of its value if possible.
 fn merge(old: &mut Entry, mut new: Entry, garbage: &mut Vec<Garbage>) {
-    if let (Value::String(old), Value::String(new)) = (&mut old.value, &mut new.value) {
+    if let StoredValue::Resident(Value::String(old)) = &mut old.value
+        && let StoredValue::Resident(Value::String(new)) = &mut new.value
+    {
         new.take_memory_of(old);
     }
     let replaced = std::mem::replace(old, new).value.into_garbage();

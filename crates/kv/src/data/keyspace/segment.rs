@@ -19,7 +19,7 @@ use super::record::Record;
 use crate::data::cache::prefetch;
 use crate::data::defrag::{Defrag, Mover};
 use crate::data::tree::size_class;
-use crate::data::{Garbage, Value};
+use crate::data::{Garbage, StoredValue};
 
 /// A segment is split when it reaches this many keys. Their places fill a size class.
 pub(super) const SEGMENT_KEYS_MAX: usize = 1_024;
@@ -168,8 +168,8 @@ impl Segment {
                 let entry = self.entries.get(index);
                 size_of::<Entry>()
                     + entry.key.heap_bytes()
-                    + entry.value.heap_bytes()
-                    + entry.value.baled_and_loose_bytes().0
+                    + entry.value.view().heap_bytes()
+                    + entry.value.view().baled_and_loose_bytes().0
             }
         };
         size_of::<Place>() + entry_bytes
@@ -380,7 +380,7 @@ impl Segment {
     }
 
     /// Frees the segment and passes its values to `take`. See [`Pages::into_values`].
-    pub(super) fn into_values(self, take: impl FnMut(Value)) {
+    pub(super) fn into_values(self, take: impl FnMut(StoredValue)) {
         self.entries.into_values(take);
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::segment::Segment;
 use super::{EntryRef, Key, Keyspace, Position, Totals};
 use crate::data::tree::AHEAD_BYTES;
-use crate::data::values::{ColdValue, Value, ValueRef};
+use crate::data::values::{ColdValue, StoredValue, Value, ValueRef};
 use crate::spill::{Bale, Fetch, Spill};
 
 /// The values of one bale. A read of one value opens all of them.
@@ -55,14 +55,14 @@ impl<'a> Sweep<'a> {
         while rank < segment.len() && !self.is_over() {
             self.spend(VISIT_BYTES);
             // Baling would free nothing of an entry that a frozen view shares.
-            match segment.unshared(rank).map(|it| (&it.key, &it.value)) {
-                Some((_, Value::Cold(cold)))
+            match segment.unshared(rank).map(|it| (&it.key, it.value.view())) {
+                Some((_, ValueRef::Cold(cold)))
                     if self.spill.is_some() && !cold.is_in_sparse_bale() => {}
-                Some((key, Value::Cold(cold))) => {
+                Some((key, ValueRef::Cold(cold))) => {
                     self.spend(cold.bale().bytes() / 4);
                     self.to_warm.push((key.clone(), Arc::clone(cold.bale())));
                 }
-                Some((key, value @ (Value::List(_) | Value::Stream(_)))) => {
+                Some((key, ValueRef::Whole(value @ (Value::List(_) | Value::Stream(_))))) => {
                     if let Some(backlog) = value.backlog().filter(|_| self.spill.is_none())
                         && let Some(bale) = backlog.first_bale(0..backlog.len())
                         && !bale.is_ready()
@@ -76,7 +76,7 @@ impl<'a> Sweep<'a> {
                     rank += usize::from(!has_changed);
                     continue;
                 }
-                Some((key, value))
+                Some((key, ValueRef::Whole(value)))
                     if self.spill.is_some() && value.is_eligible() && !keeps(key, value) =>
                 {
                     let bytes = value.data_bytes();
@@ -111,10 +111,12 @@ impl<'a> Sweep<'a> {
         };
         let values = ranks.iter().map(|rank| match segment.entry(*rank).value {
             ValueRef::Whole(value) => value,
-            ValueRef::Packed(_) => unreachable!("no small value is eligible"),
+            ValueRef::Packed(_) | ValueRef::Cold(_) => {
+                unreachable!("a batch has only whole values")
+            }
         });
         for (cold, rank) in ColdValue::of_all(values, spill).into_iter().zip(ranks) {
-            self.change(segment, totals, *rank, |it| *it = Value::Cold(cold));
+            self.change(segment, totals, *rank, |it| *it = StoredValue::Cold(cold));
         }
     }
 
@@ -129,7 +131,7 @@ impl<'a> Sweep<'a> {
         segment: &mut Segment,
         totals: &mut Totals,
         rank: usize,
-        change: impl FnOnce(&mut Value),
+        change: impl FnOnce(&mut StoredValue),
     ) -> bool {
         let entry = segment.whole_mut(rank).expect("the entry is whole");
         let before = totals.count.baled_bytes;

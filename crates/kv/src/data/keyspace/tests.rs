@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use proptest::prelude::*;
 
 use super::*;
+use crate::data::Value;
 use crate::data::count::SMALL_BYTES_MAX;
 use crate::data::{StringValue, rolling};
 

@@ -1,17 +1,95 @@
 //! A *cold* value: a string, hash or document that lies in a bale, in its snapshot encoding.
 //!
-//! Its type, its counts and its hash stay in memory, so that scans, expiry and deletion read nothing. Handlers
-//! never see it, because their contexts open it.
+//! Its type, its counts and its hash stay in memory, so that scans, expiry and deletion read nothing. It is no
+//! [`Value`], so a reader must open it to reach its contents.
 
+use std::borrow::Cow;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 
 use super::data_type::FORM_BITS;
-use super::{DataType, HashValue, JsonValue, StringValue, Value, ValueDecoder};
-use crate::data::Pool;
+use super::{DataType, HashValue, JsonValue, StringValue, Value, ValueDecoder, ValueRef};
 use crate::data::tree::{BACKLOG_BYTES_MIN, Backlog};
+use crate::data::{Garbage, Pool};
 use crate::spill::{Bale, Spill};
 use crate::work::meter;
+
+/// The value of an entry, in memory or in a bale.
+#[derive(Clone, Debug)]
+pub(crate) enum StoredValue {
+    Resident(Value),
+    Cold(ColdValue),
+}
+
+impl StoredValue {
+    /// Brings a cold value back into memory, which may wait for the disk.
+    #[inline]
+    pub(crate) fn warm(&mut self) -> &mut Value {
+        match self {
+            StoredValue::Resident(value) => value,
+            StoredValue::Cold(cold) => {
+                *self = cold.open().into();
+                self.warm()
+            }
+        }
+    }
+
+    /// See [`Value::rebale`]. A cold value is no backlog.
+    #[inline]
+    pub(crate) fn rebale(&mut self, spill: Option<&Arc<Spill>>) {
+        if let StoredValue::Resident(value) = self {
+            value.rebale(spill);
+        }
+    }
+
+    /// Returns the value in memory, which may wait for the disk.
+    #[inline]
+    pub(crate) fn into_open(self) -> Value {
+        match self {
+            StoredValue::Resident(value) => value,
+            StoredValue::Cold(cold) => cold.open(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn into_garbage(self) -> Garbage {
+        match self {
+            StoredValue::Resident(value) => value.into_garbage(),
+            StoredValue::Cold(_) => Garbage::default(),
+        }
+    }
+
+    /// Like [`StoredValue::into_open`], but leaves a cold value in its bale.
+    pub(crate) fn open(&self) -> Cow<'_, Value> {
+        match self {
+            StoredValue::Resident(value) => Cow::Borrowed(value),
+            StoredValue::Cold(cold) => Cow::Owned(cold.open()),
+        }
+    }
+
+    /// See [`Value::kind`].
+    pub(crate) fn kind(&self) -> u8 {
+        match self {
+            StoredValue::Resident(value) => value.kind(),
+            StoredValue::Cold(cold) => cold.kind(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn view(&self) -> ValueRef<'_> {
+        match self {
+            StoredValue::Resident(value) => ValueRef::Whole(value),
+            StoredValue::Cold(cold) => ValueRef::Cold(cold),
+        }
+    }
+}
+
+impl<V: Into<Value>> From<V> for StoredValue {
+    #[inline]
+    fn from(value: V) -> Self {
+        StoredValue::Resident(value.into())
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct ColdValue {
@@ -136,15 +214,11 @@ impl ColdValue {
         }
     }
 
-    pub(super) fn form(&self) -> u8 {
-        self.head().kind % (1 << FORM_BITS)
-    }
-
-    pub(super) fn data_bytes(&self) -> usize {
+    pub(crate) fn data_bytes(&self) -> usize {
         self.head().data_bytes as usize
     }
 
-    pub(super) fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         size_of::<Head>() + size_of::<([usize; 4], Batch, Bale)>() / self.batch.heads.len()
     }
 
@@ -157,20 +231,11 @@ impl ColdValue {
     }
 }
 
-impl PartialEq for ColdValue {
-    fn eq(&self, other: &Self) -> bool {
-        self.open() == other.open()
-    }
-}
-
-impl Eq for ColdValue {}
-
 impl Value {
-    /// Returns true if the value is or can become cold. That is equal on all replicas.
+    /// Returns true if the value can become cold. That is equal on all replicas.
     #[inline]
     pub(crate) fn is_eligible(&self) -> bool {
         let bytes = match self {
-            Value::Cold(_) => return true,
             Value::String(string) => string.data_bytes(),
             Value::Hash(hash) if !hash.has_times() => hash.data_bytes(),
             Value::Json(json) => json.data_bytes(),
@@ -179,17 +244,10 @@ impl Value {
         ColdValue::BYTES.contains(&bytes) && !self.is_small()
     }
 
-    /// Returns true for a cold value of this type.
-    #[inline]
-    pub(super) fn is_cold<T: DataType>(&self) -> bool {
-        matches!(self, Value::Cold(cold) if cold.type_number() == T::NUMBER)
-    }
-
     /// Returns the counted bytes that are in bales, and those that could be.
     #[inline]
     pub(crate) fn baled_and_loose_bytes(&self) -> (usize, usize) {
         let (baled_bytes, bytes) = match self {
-            Value::Cold(cold) => return (cold.data_bytes(), 0),
             Value::List(list) => (list.baled_bytes(), list.data_bytes()),
             Value::Stream(stream) => stream.baled_and_entry_bytes(),
             _ if self.is_eligible() => return (0, self.data_bytes()),
@@ -214,24 +272,15 @@ impl Value {
     /// Returns true if a reader needs [`Value::for_reader`].
     #[inline]
     pub(crate) fn has_bales(&self) -> bool {
-        matches!(self, Value::Cold(_)) || self.backlog().is_some()
+        self.backlog().is_some()
     }
 
-    /// Returns a copy that is not cold, and that keeps the bales that it opens to itself.
+    /// Returns a copy that keeps the bales that it opens to itself.
     pub(crate) fn for_reader(&self) -> Value {
         match self {
-            Value::Cold(cold) => cold.open(),
             Value::List(list) => list.for_reader().into_owned().into(),
             Value::Stream(stream) => stream.for_reader().into_owned().into(),
             _ => self.clone(),
-        }
-    }
-
-    /// Brings a cold value back into memory.
-    #[inline]
-    pub(crate) fn warm(&mut self) {
-        if let Value::Cold(cold) = self {
-            *self = cold.open();
         }
     }
 

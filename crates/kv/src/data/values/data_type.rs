@@ -144,23 +144,20 @@ pub(crate) trait Variant: Into<Value> {
 /// Defines [`Value`], with a variant for each type.
 macro_rules! data_types {
     ($($(#[$doc:meta])* $variant:ident($data_type:ty),)*) => {
-        /// The value of a key.
+        /// The value of a key, in memory.
         ///
         /// Cloning is cheap, because large contents are shared and copied on write. The keyspace
         /// can therefore change while a snapshot is written.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub(crate) enum Value {
             $($(#[$doc])* $variant($data_type),)*
-            /// A value of one of those types that is in a bale.
-            Cold(ColdValue),
         }
 
-        /// Evaluates an expression on the contents of a value, whatever their type, or else the last arm.
+        /// Evaluates an expression on the contents of a value, whatever their type.
         macro_rules! each_type {
-            ($value:expr, $it:ident => $call:expr, $cold:pat => $of_cold:expr) => {
+            ($value:expr, $it:ident => $call:expr) => {
                 match $value {
                     $(Value::$variant($it) => $call,)*
-                    Value::Cold($cold) => $of_cold,
                 }
             };
         }
@@ -180,14 +177,12 @@ macro_rules! data_types {
             pub(crate) fn type_name(&self) -> &'static str {
                 match self {
                     $(Value::$variant(_) => <$data_type>::NAME,)*
-                    Value::Cold(cold) => cold.type_name(),
                 }
             }
 
             fn type_number(&self) -> u8 {
                 match self {
                     $(Value::$variant(_) => <$data_type>::NUMBER,)*
-                    Value::Cold(cold) => cold.type_number(),
                 }
             }
         }
@@ -247,7 +242,6 @@ macro_rules! data_types {
 
             impl Variant for $data_type {
                 fn of(value: &Value) -> Option<&Self> {
-                    debug_assert!(!value.is_cold::<Self>(), "a reader has not opened a cold value");
                     match value {
                         Value::$variant(value) => Some(value),
                         _ => None,

@@ -111,7 +111,7 @@ macro_rules! if_editable {
             Value::SortedSet($it) => $call,
             Value::Stream($it) => $call,
             Value::Bloom($it) => $call,
-            Value::Json(_) | Value::Cold(_) => $other,
+            Value::Json(_) => $other,
         }
     };
 }
@@ -134,7 +134,6 @@ impl Value {
 
     /// Applies edits up to the first malformed one. Returns their number.
     pub(crate) fn apply_edits(&mut self, mut bytes: &[u8], garbage: &mut Garbage) -> u64 {
-        self.warm();
         let mut count = 0;
         while self.apply_first(&mut bytes, garbage).is_ok() {
             count += 1;

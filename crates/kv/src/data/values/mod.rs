@@ -32,7 +32,7 @@ use crate::data::defrag::{Defrag, Mover};
 use crate::work::{Task, Work};
 
 pub(crate) use self::bloom::BloomValue;
-pub(crate) use self::cold::ColdValue;
+pub(crate) use self::cold::{ColdValue, StoredValue};
 pub(crate) use self::data_type::{DataType, MalformedPiece, Variant};
 pub(crate) use self::edits::{Compared, Cursor, Edits};
 pub(crate) use self::hash::HashValue;
@@ -71,68 +71,68 @@ impl Value {
     pub(crate) const EMPTY: Value = Value::String(StringValue::ZERO);
 
     pub(crate) fn encoding(&self) -> &'static str {
-        each_type!(self, it => it.encoding(), it => it.open().encoding())
+        each_type!(self, it => it.encoding())
     }
 
     pub(crate) fn length(&self) -> usize {
-        each_type!(self, it => DataType::length(it), it => it.open().length())
+        each_type!(self, it => DataType::length(it))
     }
 
     pub(crate) fn data_bytes(&self) -> usize {
-        each_type!(self, it => it.data_bytes(), it => it.data_bytes())
+        each_type!(self, it => it.data_bytes())
     }
 
     #[inline]
     pub(crate) fn prefetch(&self) {
-        each_type!(self, it => it.prefetch(), _ => ())
+        each_type!(self, it => it.prefetch())
     }
 
     pub(crate) fn steps(&self) -> usize {
-        each_type!(self, it => it.steps(), it => it.open().steps())
+        each_type!(self, it => it.steps())
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        each_type!(self, it => DataType::heap_bytes(it), it => it.heap_bytes())
+        each_type!(self, it => DataType::heap_bytes(it))
     }
 
     pub(crate) fn reference_count(&self) -> i64 {
-        each_type!(self, it => it.reference_count(), it => it.open().reference_count())
+        each_type!(self, it => it.reference_count())
     }
 
     pub(crate) fn next_expiry(&self, after_ms: u64) -> Option<u64> {
-        each_type!(self, it => it.next_expiry(after_ms), _ => None)
+        each_type!(self, it => it.next_expiry(after_ms))
     }
 
     pub(crate) fn is_expired(&self, time_ms: u64) -> bool {
-        each_type!(self, it => it.is_expired(time_ms), _ => false)
+        each_type!(self, it => it.is_expired(time_ms))
     }
 
     pub(crate) fn remove_expired(&mut self, time_ms: u64, count_max: usize) -> usize {
-        each_type!(self, it => it.remove_expired(time_ms, count_max), _ => 0)
+        each_type!(self, it => it.remove_expired(time_ms, count_max))
     }
 
     pub(crate) fn into_garbage(self) -> Garbage {
-        each_type!(self, it => it.into_garbage(), _ => Garbage::default())
+        each_type!(self, it => it.into_garbage())
     }
 
     pub(crate) fn share(&mut self, pool: &mut Pool) {
-        each_type!(self, it => it.share(pool), _ => ())
+        each_type!(self, it => it.share(pool))
     }
 
     pub(crate) fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
-        each_type!(self, it => it.encode(mark, bytes_max, out), it => it.open().encode(mark, bytes_max, out))
+        each_type!(self, it => it.encode(mark, bytes_max, out))
     }
 
     pub(crate) fn is_absent(&self) -> bool {
-        each_type!(self, it => it.is_absent(), _ => false)
+        each_type!(self, it => it.is_absent())
     }
 
     pub(crate) fn element_count(&self) -> usize {
-        each_type!(self, it => it.element_count(), it => it.element_count())
+        each_type!(self, it => it.element_count())
     }
 
     pub(crate) fn dump(&self, task: &mut Task, skew: Skew, writer: &mut rdb::Writer) {
-        each_type!(self, it => it.dump(task, skew, writer), it => it.open().dump(task, skew, writer))
+        each_type!(self, it => it.dump(task, skew, writer))
     }
 
     /// Returns the payload of DUMP, without a pause.
@@ -143,33 +143,31 @@ impl Value {
     }
 
     pub(crate) fn restore(&mut self, element: rdb::Element<'_>) -> bool {
-        each_type!(self, it => it.restore(element), _ => unreachable!("a write opens its value"))
+        each_type!(self, it => it.restore(element))
     }
 
     pub(crate) fn rolling_hash(&self) -> u64 {
-        each_type!(self, it => it.rolling_hash(), it => it.rolling_hash())
+        each_type!(self, it => it.rolling_hash())
     }
 
     /// Returns the type's number and the [`DataType::form`] of the value, in one byte.
     pub(crate) fn kind(&self) -> u8 {
-        self.type_number() << FORM_BITS | each_type!(self, it => it.form(), it => it.form())
+        self.type_number() << FORM_BITS | each_type!(self, it => it.form())
     }
 
     /// Feeds the type and the contents to a hash, to compare replicas.
     pub(crate) fn digest(&self, hasher: &mut impl std::hash::Hasher) {
-        if !matches!(self, Value::Cold(_)) {
-            hasher.write_u8(self.type_number());
-        }
-        each_type!(self, it => it.digest(hasher), it => it.open().digest(hasher))
+        hasher.write_u8(self.type_number());
+        each_type!(self, it => it.digest(hasher))
     }
 }
 
 /// A keyspace entry must fit one cache line. That leaves a type room for a pointer and eight more
 /// bytes.
-const _: () = assert!(size_of::<Value>() == 24);
+const _: () = assert!(size_of::<StoredValue>() == 24);
 
 impl Defrag for Value {
     fn defrag(&mut self, mover: &mut Mover<'_>) {
-        each_type!(self, it => it.defrag(mover), _ => ())
+        each_type!(self, it => it.defrag(mover))
     }
 }

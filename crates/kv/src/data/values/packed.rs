@@ -9,7 +9,9 @@ use std::borrow::Cow;
 use resp::Encoder;
 use smallvec::SmallVec;
 
-use super::{ColdValue, DataType, HashValue, List, SetValue, StringValue, Value, ZSetValue};
+use super::{
+    ColdValue, DataType, HashValue, List, SetValue, Stream, StringValue, Value, ZSetValue,
+};
 use crate::data::count::{COLLECTION_BYTES, SMALL_BYTES_MAX};
 use crate::data::tree::{Layout, Strip};
 use crate::data::{cache, rolling};
@@ -104,7 +106,7 @@ impl<'a> Packed<'a> {
             },
             Value::List(list) => pack_strip(Packing::List, &list.to_strip(), buffer),
             Value::SortedSet(zset) => pack_strip(Packing::SortedSet, zset.strip()?, buffer),
-            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) | Value::Cold(_) => return None,
+            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => return None,
         };
         let bytes = buffer;
         Some(Packed { packing, bytes })
@@ -157,8 +159,8 @@ impl<'a> Packed<'a> {
 }
 
 #[cold]
-fn reply_cold(string: &Value, out: &mut Encoder<'_>) {
-    ValueRef::Whole(&string.for_reader()).reply_string(out);
+fn reply_cold(string: &ColdValue, out: &mut Encoder<'_>) {
+    ValueRef::Whole(&string.open()).reply_string(out);
 }
 
 fn pack_strip<L: Layout>(packing: Packing, strip: &Strip<L>, buffer: &mut Buffer) -> Packing {
@@ -184,7 +186,7 @@ impl Value {
             Value::Set(set) => set.tree().is_none(),
             Value::List(_) => true,
             Value::SortedSet(zset) => !zset.is_large(),
-            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) | Value::Cold(_) => false,
+            Value::Stream(_) | Value::Json(_) | Value::Bloom(_) => false,
         };
         has_packing && self.data_bytes() <= SMALL_BYTES_MAX
     }
@@ -195,17 +197,19 @@ impl Value {
 pub(crate) enum ValueRef<'a> {
     Packed(Packed<'a>),
     Whole(&'a Value),
+    Cold(&'a ColdValue),
 }
 
 /// Methods without a comment return the same as those of [`Value`], and unpack nothing.
 impl<'a> ValueRef<'a> {
-    /// Returns the value, as a copy if it is packed or has bales.
+    /// Returns the value, as a copy if it is packed or cold, or has bales.
     #[inline]
     pub(crate) fn unpack(self) -> Cow<'a, Value> {
         match self {
             ValueRef::Packed(packed) => Cow::Owned(packed.unpack()),
             ValueRef::Whole(value) if value.has_bales() => Cow::Owned(value.for_reader()),
             ValueRef::Whole(value) => Cow::Borrowed(value),
+            ValueRef::Cold(cold) => Cow::Owned(cold.open()),
         }
     }
 
@@ -213,7 +217,7 @@ impl<'a> ValueRef<'a> {
     #[inline]
     pub(crate) fn cold(self) -> Option<&'a ColdValue> {
         match self {
-            ValueRef::Whole(Value::Cold(cold)) => Some(cold),
+            ValueRef::Cold(cold) => Some(cold),
             _ => None,
         }
     }
@@ -222,19 +226,28 @@ impl<'a> ValueRef<'a> {
     pub(crate) fn of<T: DataType>(self) -> Option<Cow<'a, T>> {
         match self {
             _ if !self.is::<T>() => None,
-            ValueRef::Whole(Value::Cold(cold)) => T::take(cold.open()).map(Cow::Owned),
+            ValueRef::Cold(cold) => T::take(cold.open()).map(Cow::Owned),
             ValueRef::Packed(packed) => T::take(packed.unpack()).map(Cow::Owned),
             ValueRef::Whole(value) => T::of(value).map(Cow::Borrowed),
         }
     }
 
-    /// Returns a value that is neither packed nor cold. Streams, Bloom filters and the system database's
-    /// records never are.
+    /// Borrows a stream, which is never packed or cold. Returns `None` for another type.
     #[inline]
-    pub(crate) fn whole<T: DataType>(self) -> Option<&'a T> {
+    pub(crate) fn stream(self) -> Option<&'a Stream> {
         match self {
-            ValueRef::Packed(_) => None,
-            ValueRef::Whole(value) => T::of(value),
+            ValueRef::Whole(Value::Stream(stream)) => Some(stream),
+            _ => None,
+        }
+    }
+
+    /// Borrows a record of the system database, which is never packed or cold. Read a client's string with
+    /// [`ValueRef::of`].
+    #[inline]
+    pub(crate) fn system_record(self) -> Option<&'a StringValue> {
+        match self {
+            ValueRef::Whole(Value::String(record)) => Some(record),
+            _ => None,
         }
     }
 
@@ -243,7 +256,8 @@ impl<'a> ValueRef<'a> {
     pub(crate) fn is<T: DataType>(self) -> bool {
         match self {
             ValueRef::Packed(packed) => packed.packing.data_type().0 == T::NUMBER,
-            ValueRef::Whole(value) => value.is_cold::<T>() || T::of(value).is_some(),
+            ValueRef::Whole(value) => T::of(value).is_some(),
+            ValueRef::Cold(cold) => cold.type_number() == T::NUMBER,
         }
     }
 
@@ -256,7 +270,7 @@ impl<'a> ValueRef<'a> {
                 out.bulk(bytes);
             }
             ValueRef::Whole(Value::String(string)) => string.reply(out),
-            ValueRef::Whole(value) if value.is_cold::<StringValue>() => reply_cold(value, out),
+            ValueRef::Cold(cold) if self.is::<StringValue>() => reply_cold(cold, out),
             _ => return false,
         }
         true
@@ -266,6 +280,7 @@ impl<'a> ValueRef<'a> {
         match self {
             ValueRef::Packed(packed) => packed.packing.data_type().1,
             ValueRef::Whole(value) => value.type_name(),
+            ValueRef::Cold(cold) => cold.type_name(),
         }
     }
 
@@ -275,6 +290,7 @@ impl<'a> ValueRef<'a> {
             ValueRef::Packed(packed) if packed.packing.is_string() => packed.bytes.len(),
             ValueRef::Packed(packed) => COLLECTION_BYTES + packed.bytes.len() - HEAD_BYTES,
             ValueRef::Whole(value) => value.data_bytes(),
+            ValueRef::Cold(cold) => cold.data_bytes(),
         }
     }
 
@@ -283,6 +299,7 @@ impl<'a> ValueRef<'a> {
             ValueRef::Packed(packed) if packed.packing.is_string() => 1,
             ValueRef::Packed(packed) => packed.collection().0,
             ValueRef::Whole(value) => value.element_count(),
+            ValueRef::Cold(cold) => cold.element_count(),
         }
     }
 
@@ -291,6 +308,7 @@ impl<'a> ValueRef<'a> {
         match self {
             ValueRef::Packed(packed) => packed.rolling_hash(),
             ValueRef::Whole(value) => value.rolling_hash(),
+            ValueRef::Cold(cold) => cold.rolling_hash(),
         }
     }
 
@@ -299,13 +317,42 @@ impl<'a> ValueRef<'a> {
         match self {
             ValueRef::Packed(_) => true,
             ValueRef::Whole(value) => value.is_small(),
+            ValueRef::Cold(_) => false,
+        }
+    }
+
+    /// Returns true if the value is or can become cold. That is equal on all replicas.
+    #[inline]
+    pub(crate) fn is_eligible(self) -> bool {
+        match self {
+            ValueRef::Packed(_) => false,
+            ValueRef::Whole(value) => value.is_eligible(),
+            ValueRef::Cold(_) => true,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn baled_and_loose_bytes(self) -> (usize, usize) {
+        match self {
+            ValueRef::Packed(_) => (0, 0),
+            ValueRef::Whole(value) => value.baled_and_loose_bytes(),
+            ValueRef::Cold(cold) => (cold.data_bytes(), 0),
+        }
+    }
+
+    /// A packed value has no allocation of its own.
+    pub(crate) fn heap_bytes(self) -> usize {
+        match self {
+            ValueRef::Packed(_) => 0,
+            ValueRef::Whole(value) => value.heap_bytes(),
+            ValueRef::Cold(cold) => cold.heap_bytes(),
         }
     }
 
     #[inline]
     pub(crate) fn next_expiry(self, after_ms: u64) -> Option<u64> {
         match self {
-            ValueRef::Packed(_) => None,
+            ValueRef::Packed(_) | ValueRef::Cold(_) => None,
             ValueRef::Whole(value) => value.next_expiry(after_ms),
         }
     }
@@ -320,6 +367,7 @@ impl<'a> ValueRef<'a> {
         match self {
             ValueRef::Packed(packed) => cache::prefetch(packed.bytes),
             ValueRef::Whole(value) => value.prefetch(),
+            ValueRef::Cold(_) => {}
         }
     }
 }

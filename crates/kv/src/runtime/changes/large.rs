@@ -143,7 +143,7 @@ impl LargeChange {
                 command(out, &[b"ZADD", key], words);
                 pairs.len()
             }
-            Value::Json(_) | Value::Cold(_) => unreachable!("such a value is sent whole"),
+            Value::Json(_) => unreachable!("such a value is sent whole"),
         };
         Some(first + count).filter(|next| *next < self.value.element_count())
     }

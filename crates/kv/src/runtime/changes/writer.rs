@@ -167,7 +167,7 @@ impl<'a> ChangeWriter<'a> {
 
     /// Like [`ChangeWriter::lookup`], for a stream.
     pub(crate) fn stream(&self, key: &[u8]) -> Option<&'a Stream> {
-        self.database.live(key, self.time_ms)?.value.whole()
+        self.database.live(key, self.time_ms)?.value.stream()
     }
 
     /// Sends the removal that [`Database::remove_first_expired`] is about to make.

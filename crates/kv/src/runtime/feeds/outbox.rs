@@ -85,7 +85,7 @@ pub(super) fn append_to_outbox(
 
 pub(super) fn outbox(state: &State, feed: FeedId) -> Option<&Stream> {
     let entry = state.database(SYSTEM_DATABASE).raw(&outbox_name(feed))?;
-    entry.value.whole::<Stream>()
+    entry.value.stream()
 }
 
 /// Calls `change` on an outbox. It returns the number of old entries to drop.

@@ -64,7 +64,7 @@ fn is_overrun(state: &State, added_bytes: u64, slack_parts: u64) -> bool {
 fn feed_bytes(state: &State, feeds: &[Feed]) -> u64 {
     let streams = feeds.iter().filter_map(|feed| {
         let entry = state.database(feed.definition.database).raw(&feed.name)?;
-        entry.value.whole::<Stream>()
+        entry.value.stream()
     });
     let outboxes = feeds
         .iter()

@@ -41,9 +41,7 @@ impl DiskCharges {
                     let reads = seeks(spec) && value.data_bytes() > BACKLOG_BYTES_MIN;
                     self.steps += u64::from(reads) * READ_STEPS;
                 }
-                Some(ValueRef::Whole(value))
-                    if value.is_eligible() && opens_value(spec, flags, args) =>
-                {
+                Some(value) if value.is_eligible() && opens_value(spec, flags, args) => {
                     self.charge_value(rolling::of_bytes(database.into(), key), value.data_bytes());
                 }
                 _ => {}
@@ -78,7 +76,7 @@ impl DiskCharges {
 /// Charges for the copy that a context holds if a value is cold, so that no command opens more than fits.
 #[inline]
 pub(crate) fn charge_opening(state: &State, budget: Option<&Budget>, value: ValueRef<'_>) {
-    if let ValueRef::Whole(value) = value
+    if !matches!(value, ValueRef::Packed(_))
         && state.setting(&SPILL) != 0
         && value.is_eligible()
         && let Some(budget) = budget

@@ -14,7 +14,7 @@ pub(super) use self::charges::{DiskCharges, charge_opening};
 use self::uses::Uses;
 use super::command::{CommandSpec, Group, actual_flags};
 use super::state::State;
-use crate::data::{Database, Value, ValueRef};
+use crate::data::{Database, ValueRef};
 use crate::spill::Fetch;
 use crate::syntax::KeyFlags;
 use crate::work::{Task, meter};
@@ -75,7 +75,7 @@ pub(crate) fn request(state: &State, (spec, number, args): Call<'_>) -> Fetch {
     visit_keys(spec, args, |at, flags| {
         let key = args[at];
         match database.raw(key).map(|entry| entry.value) {
-            Some(ValueRef::Whole(Value::Cold(cold))) => {
+            Some(ValueRef::Cold(cold)) => {
                 // Feeds and indexes read the values of changed keys.
                 let is_followed = || !state.feeds.is_empty() || database.noted().covers(key);
                 if opens_value(spec, flags, args) || (spec.is_write() && is_followed()) {

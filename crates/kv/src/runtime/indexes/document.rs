@@ -5,7 +5,7 @@ use std::sync::Arc;
 use search::{Budget, Definition, Document, Error, Item, Path, SharedDocument, Source};
 
 use crate::data::values::json::{Children, Json, Stop};
-use crate::data::{Entry, EntryRef, HashValue, JsonValue, Value, entry_bytes};
+use crate::data::{Entry, EntryRef, HashValue, JsonValue, StoredValue, Value, entry_bytes};
 use crate::runtime::json_path::Selector;
 use crate::work::{Meter, Resource, meter};
 
@@ -24,17 +24,16 @@ pub(crate) fn is_path(text: &[u8]) -> bool {
 }
 
 /// Opens a cold value, which may wait for the disk.
-pub(super) fn to_document(mut entry: Entry) -> SharedDocument {
-    if entry.view().value.cold().is_none() {
-        return Arc::new(IndexedEntry::<false>(entry));
+pub(super) fn to_document(entry: Entry) -> SharedDocument {
+    match entry.value {
+        StoredValue::Resident(_) => Arc::new(IndexedEntry::<false>(entry.into_open())),
+        StoredValue::Cold(_) => Arc::new(IndexedEntry::<true>(entry.into_open())),
     }
-    entry.value.warm();
-    Arc::new(IndexedEntry::<true>(entry))
 }
 
 /// An entry in an index. A field for `WAS_COLD` would enlarge every document.
 #[derive(Debug)]
-struct IndexedEntry<const WAS_COLD: bool>(Entry);
+struct IndexedEntry<const WAS_COLD: bool>(Entry<Value>);
 
 impl<const WAS_COLD: bool> Document for IndexedEntry<WAS_COLD> {
     fn key(&self) -> &[u8] {
@@ -46,11 +45,11 @@ impl<const WAS_COLD: bool> Document for IndexedEntry<WAS_COLD> {
     }
 
     fn is_expired(&self, time_ms: u64) -> bool {
-        self.0.view().is_expired(time_ms)
+        self.0.as_entry_ref().is_expired(time_ms)
     }
 
     fn next_expiry(&self, time_ms: u64) -> Option<u64> {
-        let of_key = self.0.view().expire_at().filter(|it| *it > time_ms);
+        let of_key = self.0.as_entry_ref().expire_at().filter(|it| *it > time_ms);
         of_key
             .into_iter()
             .chain(self.0.value.next_expiry(time_ms))
@@ -59,8 +58,8 @@ impl<const WAS_COLD: bool> Document for IndexedEntry<WAS_COLD> {
 
     fn own_bytes(&self) -> usize {
         size_of::<Entry>()
-            + match WAS_COLD || self.0.view().is_small() {
-                true => entry_bytes(self.0.view()) as usize,
+            + match WAS_COLD || self.0.as_entry_ref().is_small() {
+                true => entry_bytes(self.0.as_entry_ref()) as usize,
                 false => self.0.key.heap_bytes(),
             }
     }

@@ -9,7 +9,7 @@ use shards::loans::{Access, Anchor, Lives};
 use shards::{ShardId, SlotSet};
 
 use super::Loan;
-use crate::data::{Entry, Key, MalformedPiece, Pool, Value, ValueDecoder};
+use crate::data::{Entry, Key, MalformedPiece, Pool, StoredValue, ValueDecoder};
 use crate::spill::Fetch;
 
 /// The size of a part of a value. All replicas cut a value alike.
@@ -101,9 +101,9 @@ impl Head {
 #[derive(Debug, Default)]
 pub(crate) struct Packer {
     /// The items that are not encoded yet, each with the value that follows it.
-    queue: VecDeque<(Item, Option<Value>)>,
+    queue: VecDeque<(Item, Option<StoredValue>)>,
     /// The value that is being encoded, and the mark of its next part.
-    open: Option<(Value, u64)>,
+    open: Option<(StoredValue, u64)>,
     /// The encoded bytes that no piece has taken.
     pub(crate) bytes: Vec<u8>,
     /// True once a piece has taken some.
@@ -138,8 +138,8 @@ impl Packer {
         const AHEAD_ITEMS: usize = 16;
         let mut fetch = Fetch::default();
         match &self.open {
-            Some((Value::Cold(cold), _)) => _ = fetch.add(cold.bale()),
-            Some((value, mark)) => {
+            Some((StoredValue::Cold(cold), _)) => _ = fetch.add(cold.bale()),
+            Some((StoredValue::Resident(value), mark)) => {
                 if let Some(backlog) = value.backlog() {
                     backlog.fetch_pieces(*mark, 2 * PART_BYTES, &mut fetch);
                 }
@@ -148,7 +148,7 @@ impl Packer {
         }
         if !fetch.is_ready() {
             for (_, value) in self.queue.iter().take(AHEAD_ITEMS) {
-                if let Some(Value::Cold(cold)) = value {
+                if let Some(StoredValue::Cold(cold)) = value {
                     fetch.add(cold.bale());
                 }
             }
@@ -157,7 +157,7 @@ impl Packer {
     }
 
     /// Encodes one item. Returns a value whose last part that was.
-    pub(crate) fn step(&mut self) -> Option<Value> {
+    pub(crate) fn step(&mut self) -> Option<StoredValue> {
         let Some((value, mark)) = self.open.take() else {
             let (item, value) = self.queue.pop_front()?;
             self.open = value.map(|value| (value, 0));
@@ -165,7 +165,7 @@ impl Packer {
             return None;
         };
         let mut part = Vec::new();
-        let Some(next) = value.encode(mark, PART_BYTES, &mut part) else {
+        let Some(next) = value.open().encode(mark, PART_BYTES, &mut part) else {
             self.write(&Item::LastPart(part));
             return Some(value);
         };
@@ -231,7 +231,7 @@ impl Unpacker {
             (Item::LastPart(part), Some((head, expire_at, value))) => {
                 let entry = Entry {
                     key: Key::new(&head.key),
-                    value: value.finish(&part, &mut Pool::default())?,
+                    value: value.finish(&part, &mut Pool::default())?.into(),
                     version: 0,
                     expire_at,
                 };

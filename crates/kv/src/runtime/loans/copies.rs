@@ -8,7 +8,7 @@
 
 use shards::Route;
 
-use crate::data::{Entry, EntryRef, Key, StringValue, Value, key_slot};
+use crate::data::{Entry, EntryRef, Key, StoredValue, StringValue, Value, key_slot};
 use crate::runtime::{State, VERSION_OPERATION_BITS};
 use crate::system::{SYSTEM_DATABASE, System, tables};
 use crate::work::meter;
@@ -50,7 +50,7 @@ impl EntryRef<'_> {
 
 impl Loan {
     /// Returns the key as it was lent, from the value of its copy.
-    pub(crate) fn entry(&self, key: &[u8], value: Value) -> Entry {
+    pub(crate) fn entry(&self, key: &[u8], value: StoredValue) -> Entry {
         Entry {
             key: Key::new(key),
             value,

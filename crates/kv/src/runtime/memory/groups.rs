@@ -1,7 +1,7 @@
 //! Recognises the commands that enlarge a consumer group without the flag `denyoom`.
 
+use crate::data::Database;
 use crate::data::values::stream::StreamId;
-use crate::data::{Database, Stream};
 use crate::runtime::CommandSpec;
 use crate::syntax::StreamRequest;
 
@@ -15,7 +15,7 @@ pub(super) fn enlarges_group(
     // A command without its group fails, and creates nothing.
     let is_new = |key: &[u8], group: &[u8], consumer: &[u8]| {
         let stream = database.live(key, time_ms);
-        let groups = stream?.value.whole::<Stream>()?.groups();
+        let groups = stream?.value.stream()?.groups();
         Some(
             groups
                 .consumer(groups.get(group)?.number, consumer)

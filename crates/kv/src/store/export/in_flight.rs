@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use shards::ShardId;
 use shards::loans::{Lives, Pair, Piece, takes_return};
 
-use crate::data::{Entry, EntryRef, Value};
+use crate::data::{Entry, EntryRef, StoredValue};
 use crate::runtime::loans::{self, Arrival, Item, Loan, Passage, Unpacker};
 use crate::store::{BlockKeys, Store};
 use crate::system::{SYSTEM_DATABASE, tables};
@@ -30,7 +30,7 @@ pub struct LoanRecords {
     /// The records of [`shards::State`], by name.
     shard: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) loans: BTreeMap<Vec<u8>, Loan>,
-    copies: BTreeMap<Vec<u8>, Value>,
+    copies: BTreeMap<Vec<u8>, StoredValue>,
     /// The borrowed keys whose values have stayed at home.
     stubs: BTreeSet<Vec<u8>>,
     pairs: BTreeMap<ShardId, Pair>,

@@ -330,20 +330,18 @@ impl Survey {
             key_count: 0,
             example: (database, entry.key.to_vec()),
         };
-        // No packed value lacks anything in the file.
-        let ValueRef::Whole(value) = entry.value else {
-            return;
-        };
-        if matches!(value, Value::Stream(stream) if stream.producers().is_some()) {
+        if (entry.value.stream()).is_some_and(|it| it.producers().is_some()) {
             self.producers.get_or_insert_with(first).key_count += 1;
         }
-        let affected = match value {
-            Value::Hash(_) if entry.value.next_expiry(self.time_ms).is_some() => {
+        let affected = match entry.value {
+            ValueRef::Whole(Value::Hash(_)) if entry.value.next_expiry(self.time_ms).is_some() => {
                 &mut self.field_expiries
             }
-            Value::Stream(stream) if has_active_times(stream) => &mut self.active_times,
+            ValueRef::Whole(Value::Stream(stream)) if has_active_times(stream) => {
+                &mut self.active_times
+            }
             _ if entry.value.is::<JsonValue>() => &mut self.json_documents,
-            Value::Bloom(_) => &mut self.bloom_filters,
+            ValueRef::Whole(Value::Bloom(_)) => &mut self.bloom_filters,
             _ => return,
         };
         affected.get_or_insert_with(first).key_count += 1;

@@ -20,7 +20,6 @@ pub(super) fn write(
             file.string(key, string.length());
             string.for_each_slice(0..string.length(), |_, slice| file.extend(slice));
         }
-        Value::Cold(cold) => write(file, key, &cold.open(), time_ms, skew),
         Value::List(list) => {
             file.list(key, list.len(), std::iter::empty());
             list.position(0..list.len(), End::Left, |element| {

@@ -9,7 +9,6 @@ use shards::SlotRange;
 use shards::feeds::Stored;
 
 use crate::commands::adopt_feeds;
-use crate::data::Stream;
 use crate::runtime::{Effects, Propagation, WriteContext, feeds};
 use crate::store::Store;
 use crate::system::{SourceFeed, TRANSIT_DATABASE};
@@ -56,7 +55,7 @@ impl Store {
             // The stream departs with the last slot of a leaving shard.
             let mut databases = [feed.definition().database, TRANSIT_DATABASE].into_iter();
             let entry = databases.find_map(|it| self.state.database(it).raw(feed.name()));
-            if let Some(stream) = entry.and_then(|it| it.value.whole::<Stream>()) {
+            if let Some(stream) = entry.and_then(|it| it.value.stream()) {
                 let source = SourceFeed {
                     stream: feed.name().to_vec(),
                     last_id: stream.counters().last_id.to_string().into_bytes(),

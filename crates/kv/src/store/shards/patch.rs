@@ -117,9 +117,9 @@ impl Change<'_> {
                     entry.value = known.value;
                 }
                 let mut garbage = Garbage::default();
-                let count = meter::free(|| entry.value.apply_edits(edits, &mut garbage));
+                let count = meter::free(|| entry.value.warm().apply_edits(edits, &mut garbage));
                 transit.discard(garbage);
-                if !entry.value.is_absent() {
+                if !entry.value.warm().is_absent() {
                     transit.restore(&entry.key.clone(), Some(entry));
                 }
                 1 + count
@@ -185,7 +185,7 @@ impl Reader {
             (LAST_PIECE, Some((key, expire_at, value))) => {
                 let entry = Entry {
                     key: key.clone(),
-                    value: value.finish(body, &mut Pool::default())?,
+                    value: value.finish(body, &mut Pool::default())?.into(),
                     version: ARRIVING_VERSION,
                     expire_at,
                 };
@@ -203,7 +203,7 @@ fn read_edits(body: &[u8]) -> Option<Change<'_>> {
     let (key, edits) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     let blank = Entry {
         key: Key::new(key),
-        value: Value::blank(*kind)?,
+        value: Value::blank(*kind)?.into(),
         version: ARRIVING_VERSION,
         expire_at: NonZeroU64::new(u64::from_le_bytes(*expiry)),
     };

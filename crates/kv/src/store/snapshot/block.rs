@@ -344,7 +344,7 @@ impl<'a> BlockReader<'a> {
             if !follows {
                 return Ok(Some(Entry {
                     key: entry.key,
-                    value: entry.value.finish(piece, pool).map_err(malformed)?,
+                    value: entry.value.finish(piece, pool).map_err(malformed)?.into(),
                     version: entry.version,
                     expire_at: entry.expire_at,
                 }));

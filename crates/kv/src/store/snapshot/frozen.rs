@@ -169,7 +169,7 @@ impl Blocks {
             .peekable();
         let backlog = entries.peek().and_then(|entry| match entry.value {
             ValueRef::Whole(value) => value.backlog(),
-            ValueRef::Packed(_) => None,
+            ValueRef::Packed(_) | ValueRef::Cold(_) => None,
         });
         let Some(backlog) = backlog else {
             return fetch_cold(entries);

@@ -194,7 +194,7 @@ impl SnapshotLoader {
         if version == 0 || version >> VERSION_OPERATION_BITS > self.applied {
             return Err(LoadError::Version { version });
         }
-        entry.value.share(&mut self.pool);
+        entry.value.warm().share(&mut self.pool);
         let expiry = Due::of(entry.view()).map(|due| (due, entry.key.clone()));
         self.key_count += usize::from(database != SYSTEM_DATABASE || !is_bookkeeping(&entry.key));
         self.keys.push(entry).map_err(|error| match error {

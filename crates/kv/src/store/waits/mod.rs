@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Store;
 use crate::commands::by_id;
-use crate::data::{Key, StringValue};
+use crate::data::Key;
 use crate::runtime::routing::Reach;
 use crate::runtime::{CommandId, Group, Lane};
 use crate::syntax::member_of;
@@ -167,7 +167,7 @@ impl Store {
         let entry = tables::WAITS.entry(self.state.system(), &wait)?;
         entry
             .value
-            .whole::<StringValue>()?
+            .system_record()?
             .with_bytes(|bytes| Record::decode(bytes).as_ref().map(look))
     }
 }

@@ -386,7 +386,7 @@ pub(super) fn read_ids_ahead(
 ) {
     let database = context.state().database(context.database_number());
     if database.keys().count().baled_bytes > 0
-        && let Some(stream) = database.raw(key).and_then(|it| it.value.whole::<Stream>())
+        && let Some(stream) = database.raw(key).and_then(|it| it.value.stream())
         && stream.backlog().is_some()
     {
         task.read_each_ahead(count, |at| stream.bale_of(id_at(stream, at)?).cloned());

@@ -234,9 +234,9 @@ impl Store {
             return Passage::Whole;
         };
         // A restored home may lack the copy, and a copy loses its expired fields without events.
-        let is_copy_current = entry
-            .is_some_and(|it| it.version == loan.version && it.value.next_expiry(0).is_none())
-            && hash_of(entry) == terms.hash
+        let is_copy_current = entry.is_some_and(|it| {
+            it.version == loan.version && it.value.view().next_expiry(0).is_none()
+        }) && hash_of(entry) == terms.hash
             && loans::is_agreed(&self.state, loan.home, Role::Borrower);
         // An absent key may have existed during its loan, and a restore may have put that value at its home.
         match is_copy_current || entry.is_some_and(|it| it.view().is_stub()) {
