@@ -37,8 +37,8 @@ impl Refusal {
             ),
             Refusal::UnknownShards => (
                 "spill or maxmemory",
-                "the size of the other shards is unknown".into(),
-                "wait until this shard has a leader",
+                "a shard has not reported its size".into(),
+                "if it is down, start it",
             ),
             Refusal::BelowData {
                 limit_bytes,
@@ -115,9 +115,7 @@ impl Node<'_> {
         let data_bytes = self.shard_bytes_max();
         if !is_limit && setting.name != SPILL.name {
             None
-        } else if self.group.store().shards().is_sharded()
-            && self.gateway.shards_overview().is_none()
-        {
+        } else if !self.knows_all_shards() {
             Some(Refusal::UnknownShards)
         } else if is_limit {
             (value < data_bytes).then_some(Refusal::BelowData {
@@ -127,6 +125,21 @@ impl Node<'_> {
         } else {
             (self.group.member_of_unknown_memory()).map(|id| Refusal::UnknownMemory { node: id.0 })
         }
+    }
+
+    /// Returns true if this node has the size of every other shard that owns slots.
+    fn knows_all_shards(&self) -> bool {
+        let (state, overview) = (self.group.store().shards(), self.gateway.shards_overview());
+        let is_known = |number| {
+            state.number() == Some(number)
+                || overview.is_some_and(|it| it.shards.iter().any(|view| view.number == number))
+        };
+        !state.is_sharded()
+            || state
+                .map()
+                .ranges()
+                .iter()
+                .all(|(_, owner)| is_known(*owner))
     }
 
     /// Returns the size of the data in the largest shard.
