@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import os
+import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -14,7 +15,7 @@ from zones import MIB, Node, Zones
 UNAVAILABLE = "NOQUORUM", "UNCERTAIN", "LOADING", "CLUSTERDOWN", "TRYAGAIN"
 # The time for which it repeats a pipeline, and the time after which it believes that a cluster is full.
 PATIENCE_SECONDS, FULL_SECONDS = 60, 5
-# The room of a flood: the size of a bounded disk, or else `maxmemory`.
+# The least room of a flood: the size of a bounded disk, or else `maxmemory`.
 FLOOD_BYTES = 320 * MIB
 
 
@@ -47,14 +48,16 @@ class Loader:
 
 def flood(zones: Zones, say: Callable[[str], object]) -> Iterator[str]:
     """Fills a queue up to the first limit that the cluster meets, and judges the way out."""
-    plan, loader = zones.plan, Loader(lambda: zones.nodes)
+    plan, loader, room_bytes = zones.plan, Loader(lambda: zones.nodes), FLOOD_BYTES
     if plan.bounded_disk:
-        zones.resize_disks(FLOOD_BYTES)
+        # A disk cannot shrink below its files, and spill files outlast their data for a while.
+        room_bytes = max(room_bytes, *(shutil.disk_usage(it.disk).used + FLOOD_BYTES // 2 for it in zones.nodes))
+        zones.resize_disks(room_bytes)
     elif zones.spills and not plan.maxmemory:
         # Only this machine's own disk would end the flood.
         zones.configure("maxmemory", FLOOD_BYTES)
     jobs = [os.urandom(plan.item_bytes // 2).hex() for _ in range(MIB // plan.item_bytes)]
-    count_max = (2 * FLOOD_BYTES + max(it.memory_limit for it in zones.nodes)) // plan.item_bytes
+    count_max = (2 * room_bytes + max(it.memory_limit for it in zones.nodes)) // plan.item_bytes
     is_drained = False
 
     def push() -> int:
