@@ -193,8 +193,9 @@ fn a_replica_from_a_snapshot_evicts_the_same_keys_and_a_large_batch_is_not_refus
 }
 
 #[test]
-fn an_entry_evicts_a_bounded_number_of_keys_and_writes_are_refused_meanwhile() {
+fn an_entry_evicts_a_bounded_number_of_keys_and_writes_are_refused_meanwhile_below_level_9() {
     let mut replica = Replica::new();
+    replica.store.set_feature_level(8);
     for number in 0..3 * EVICT_PER_ENTRY_MAX {
         replica.run(&format!("SET {{tag}}{number} v"));
     }
@@ -204,6 +205,93 @@ fn an_entry_evicts_a_bounded_number_of_keys_and_writes_are_refused_meanwhile() {
     replica.expect(&[("SET k v", OOM)]);
     assert_eq!(replica.store.take_expired().len(), EVICT_PER_ENTRY_MAX);
     replica.expect(&[("SET k v", "+OK|")]);
+}
+
+/// Returns a store with 6,000 keys that have a time to live, and 1,000 that have none.
+fn large_cache() -> Replica {
+    let mut replica = Replica::new();
+    let script = "for n = 1, 1e3 do redis.call('set', n, 'v') end \
+        for n = 1, 6e3 do redis.call('setex', -n, 999, 'v') end";
+    replica.run_args(&[b"EVAL", script.as_bytes(), b"0"]);
+    replica
+}
+
+#[test]
+fn a_cache_refuses_nothing_while_it_evicts_down_to_a_lowered_limit() {
+    for (policy, first_limit) in [
+        ("allkeys-lru", None),
+        ("volatile-ttl", None),
+        ("allkeys-random", Some("noeviction")),
+    ] {
+        let mut replica = large_cache();
+        // This puts the data beyond the slack that one script has above the limit.
+        replica.run("SETRANGE ballast 20000000 x");
+        let bytes = replica.store.data_bytes();
+        let maxmemory = match policy {
+            "volatile-ttl" => bytes - 450_000,
+            _ => 200_000,
+        };
+        if let Some(policy) = first_limit {
+            limit(&mut replica, maxmemory, policy);
+        }
+        limit(&mut replica, maxmemory, policy);
+        let (mut loaded, mut entry_count) = (replica.reloaded(), 0);
+        while replica.store.needs_eviction() {
+            assert!(!replica.store.stays_full(), "{policy}");
+            let (before, evicted) = (
+                replica.store.data_bytes(),
+                replica.store.stats().evicted_keys,
+            );
+            for replica in [&mut replica, &mut loaded] {
+                replica.begin_entry();
+                for line in [
+                    "SET k# v EX 9999",
+                    "EVAL return(redis.call('setrange',KEYS[1],20000,'x')) 1 long#",
+                    "EXPIRE long# 9999",
+                    "SET k# w EX 9999",
+                ] {
+                    let line = line.replace('#', &entry_count.to_string());
+                    let args = Vec::from_iter(line.split(' ').map(str::as_bytes));
+                    let reply = replica.run_in_entry(&args);
+                    assert!(!reply.starts_with('-'), "{policy}, {line}: {reply}");
+                }
+            }
+            let evicted = replica.store.stats().evicted_keys - evicted;
+            assert!(evicted < 2 * EVICT_PER_ENTRY_MAX as u64, "{evicted}");
+            assert!(replica.store.data_bytes() < before, "{policy}");
+            entry_count += 1;
+        }
+        assert!(entry_count > 0, "{policy}");
+        assert_eq!(replica.store.state_hash(), loaded.store.state_hash());
+    }
+}
+
+#[test]
+fn large_writes_cannot_outrun_the_eviction_for_a_lowered_limit() {
+    let mut replica = large_cache();
+    limit(&mut replica, 100_000, "volatile-ttl");
+    let bytes = replica.store.data_bytes();
+    replica.begin_entry();
+    for key in ["a", "b", "c", "d"] {
+        let reply = replica.run_in_entry(&[b"SETRANGE", key.as_bytes(), b"79999", b"x"]);
+        assert_eq!(reply, ":80000|");
+        assert!(replica.store.data_bytes() < bytes);
+    }
+}
+
+#[test]
+fn a_lowered_limit_refuses_writes_once_eviction_can_do_no_more() {
+    for policy in ["volatile-ttl", "noeviction"] {
+        let mut replica = large_cache();
+        limit(&mut replica, 10_000, "volatile-ttl");
+        replica.expect(&[("SET k v", "+OK|")]);
+        limit(&mut replica, 10_000, policy);
+        while replica.store.needs_eviction() {
+            replica.begin_entry();
+        }
+        assert!(replica.store.stays_full(), "{policy}");
+        replica.expect(&[("SET k v", OOM)]);
+    }
 }
 
 #[test]

@@ -278,3 +278,7 @@ pub const SKETCH_BOUND: u32 = 8;
 /// Members tell each other the space on their disks. A store that spills also names that space when it is full.
 #[doc(hidden)]
 pub const CAPACITY: u32 = 9;
+
+/// A cache accepts writes while it evicts down to a lowered `maxmemory`.
+#[doc(hidden)]
+pub const INTERIM_LIMIT: u32 = 9;

@@ -19,6 +19,7 @@ pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
         || tables::MEMORY_RELIEF.owns(name)
         || tables::MEMORY_CEILING.owns(name)
         || tables::MEMORY_ALLOWANCE.owns(name)
+        || tables::MEMORY_INTERIM_LIMIT.owns(name)
         || tables::VICTIMS.owns(name)
         || tables::NEXT_VICTIM.owns(name)
         || tables::HEAT.owns(name)

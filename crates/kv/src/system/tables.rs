@@ -37,6 +37,8 @@ pub(crate) const MEMORY_RELIEF: Table<Cluster, (), Relief> = Table::new("memory:
 pub(crate) const MEMORY_CEILING: Table<Cluster, (), u64> = Table::new("memory:ceiling");
 /// The size of the data up to which workers may take jobs. It exists while the store is full.
 pub(crate) const MEMORY_ALLOWANCE: Table<Cluster, (), u64> = Table::new("memory:allowance");
+/// The size of the data above which writes are refused. It exists while eviction catches up with a lowered `maxmemory`.
+pub(crate) const MEMORY_INTERIM_LIMIT: Table<Cluster, (), u64> = Table::new("memory:interim-limit");
 /// The keys that an LRU, LFU or LRM policy evicts next.
 pub(crate) const VICTIMS: Table<Slot, (), Victims> = Table::new("memory:victims");
 /// The index of the first of those victims that eviction has not passed.

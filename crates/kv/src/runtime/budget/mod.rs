@@ -149,7 +149,7 @@ impl Budget {
 
     /// Returns the size beyond which no write may enlarge the data.
     pub(crate) fn ceiling_bytes(state: &State) -> u64 {
-        match state.data_limit() {
+        match state.refusal_limit() {
             0 => u64::MAX,
             limit => limit.saturating_add(slack_bytes(limit)),
         }

@@ -2,6 +2,7 @@
 //!
 //! The store is *full* while the data exceeds `maxmemory`, or has used up the room that the members'
 //! memory leaves. A policy evicts above `maxmemory`, and above the limit of the [`relief`].
+//! While it evicts down to a lowered `maxmemory`, an [`interim`] limit decides whether the store is full.
 //!
 //! Every replica must refuse the same writes and evict the same keys. So the count depends only on
 //! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
@@ -24,6 +25,7 @@ mod chooser;
 mod fallback;
 mod groups;
 mod heat;
+mod interim;
 mod jobs;
 mod keys;
 mod queue;
@@ -89,6 +91,8 @@ pub(crate) struct MemoryLimit {
     ceiling: Option<u64>,
     /// A copy of the allowance in the system database: see [`jobs`].
     allowance: Option<u64>,
+    /// A copy of the interim limit in the system database: see [`interim`].
+    interim_limit: Option<u64>,
     queue: Queue,
     heat: HeatMap,
     /// A copy of the hand in the system database: see [`fallback`].
@@ -109,8 +113,8 @@ pub(crate) struct MemoryLimit {
     evictions_left: usize,
     /// The part of [`EVICT_FOR_GROWTH_MAX`] that the current entry has used.
     growth_evictions: usize,
-    /// `maxmemory` at the start of that entry.
-    entry_maxmemory: u64,
+    /// `maxmemory` and its policy at the start of that entry, or when it last began an interim limit.
+    entry_settings: (u64, u64),
 }
 
 impl MemoryLimit {
@@ -120,6 +124,7 @@ impl MemoryLimit {
             relief: tables::MEMORY_RELIEF.get(system, &()).unwrap_or_default(),
             ceiling: tables::MEMORY_CEILING.get(system, &()),
             allowance: tables::MEMORY_ALLOWANCE.get(system, &()),
+            interim_limit: tables::MEMORY_INTERIM_LIMIT.get(system, &()),
             queue: Queue::of(system),
             heat: HeatMap::of(system),
             hand: tables::HAND.get(system, &()),
@@ -136,6 +141,7 @@ impl State {
             + usize::from(self.memory.relief != Relief::default())
             + usize::from(self.memory.ceiling.is_some())
             + usize::from(self.memory.allowance.is_some())
+            + usize::from(self.memory.interim_limit.is_some())
             + self.memory.queue.record_count()
             + self.memory.heat.record_count()
             + usize::from(self.memory.hand.is_some())
@@ -185,7 +191,7 @@ impl State {
     }
 
     pub(crate) fn memory_error(&self) -> &'static str {
-        let limit = self.data_limit();
+        let limit = self.refusal_limit();
         match limit == 0 || (self.memory_room() == Some(0) && self.data_bytes() <= limit) {
             true if self.setting(&SPILL) != 0 && self.feature_level() >= levels::CAPACITY => {
                 OUT_OF_SPACE
@@ -237,9 +243,10 @@ impl State {
         has_room
     }
 
+    /// Returns true if the data exceeds `maxmemory`, and the interim limit too if there is one.
     #[inline]
     pub(crate) fn exceeds_maxmemory(&self) -> bool {
-        let limit = self.data_limit();
+        let limit = self.refusal_limit();
         limit != 0 && self.data_bytes() > limit
     }
 
@@ -293,6 +300,7 @@ impl State {
         if std::mem::take(&mut self.memory.is_in_unit) && self.exceeds_eviction_limit() {
             while self.evict_one(effects).is_some() {}
             if self.memory.evictions_left == 0 {
+                self.begin_interim_limit();
                 self.evict_for_growth(effects);
             }
         }
@@ -303,7 +311,7 @@ impl State {
     #[cold]
     fn evict_for_growth(&mut self, effects: &mut dyn Effects) {
         let has_grown =
-            !self.memory.was_full && self.memory.entry_maxmemory == self.setting(&MAXMEMORY);
+            !self.memory.was_full && self.memory.entry_settings.0 == self.setting(&MAXMEMORY);
         if !has_grown || self.feature_level() < levels::RELIEF {
             return;
         }
@@ -317,13 +325,17 @@ impl State {
     pub(crate) fn evict_before_entry(&mut self) -> Vec<(KeyEvent, u8, Key)> {
         (self.memory.is_in_unit, self.memory.has_room) = (false, false);
         self.memory.evictions_left = EVICT_PER_ENTRY_MAX;
-        (self.memory.growth_evictions, self.memory.entry_maxmemory) = (0, self.setting(&MAXMEMORY));
+        (self.memory.growth_evictions, self.memory.entry_settings) = (0, self.limit_settings());
         let (index, time_ms) = (self.applied(), self.time_ms());
         if let Some(times) = &mut self.memory.write_times {
             times.begin_entry(index, time_ms);
         }
         let mut events = Vec::new();
+        let interim = (self.memory.interim_limit).map(|limit| (limit, self.limited_bytes()));
         while self.evict_one(&mut Listed(&mut events)).is_some() {}
+        if let Some((limit, bytes_before)) = interim {
+            self.lower_interim_limit(limit, bytes_before);
+        }
         events
     }
 
