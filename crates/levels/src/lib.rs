@@ -282,3 +282,7 @@ pub const CAPACITY: u32 = 9;
 /// A cache accepts writes while it evicts down to a lowered `maxmemory`.
 #[doc(hidden)]
 pub const INTERIM_LIMIT: u32 = 9;
+
+/// With `spill yes`, the room also limits the growth of the bytes that cannot spill.
+#[doc(hidden)]
+pub const UNSPILLABLE: u32 = 9;

@@ -135,7 +135,7 @@ impl Replica {
     /// Logs the free memory of the members.
     pub fn set_room(&mut self, bytes: u64) {
         let data_bytes = self.store.data_bytes();
-        let args = kv::MemoryRoom { bytes, data_bytes }.to_args();
+        let args = self.store.room_args(kv::MemoryRoom { bytes, data_bytes });
         let spec = spec_of(&[b"QUORATE", b"SET"]);
         let reply = self.write_as(spec, &args.each_ref().map(Vec::as_slice));
         assert_eq!(reply, "+OK|");

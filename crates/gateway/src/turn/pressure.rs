@@ -17,10 +17,8 @@ impl Node<'_> {
         if is_pending || self.group.consensus().disk_full {
             return;
         }
-        for args in [relief.map(Relief::to_args), room.map(MemoryRoom::to_args)]
-            .iter()
-            .flatten()
-        {
+        let room = room.map(|it| self.group.store().room_args(it));
+        for args in [relief.map(Relief::to_args), room].iter().flatten() {
             gateway.room_sequence = outbox.next_sequence();
             outbox.push_own(QUORATE_SET, args.iter().map(Vec::as_slice));
         }

@@ -4,6 +4,7 @@
 //! value stay below twice its count: `tests/resident.rs` checks that.
 
 use super::keyspace::EntryRef;
+use super::tree::BACKLOG_BYTES_MIN;
 use super::values::{ColdValue, Value, ValueRef};
 
 /// Bytes counted for a key's place in the keyspace.
@@ -44,6 +45,8 @@ pub(crate) struct Count {
     pub(crate) small_count: u64,
     /// The number of small keys with a time to live.
     pub(crate) small_volatile_count: u64,
+    /// The part of `bytes` that any node can spill: see [`spillable_bytes`].
+    pub(crate) spillable_bytes: u64,
     /// The part of `bytes` that belongs to keys that are not small. No entry depends on it.
     pub(crate) whole_bytes: u64,
     /// The part of those that this node has in bales, and the part that it could add to them. Replicas differ in both.
@@ -95,6 +98,7 @@ impl Count {
                 }
                 if ColdValue::BYTES.contains(&length) {
                     apply(&mut self.loose_bytes, length as u64);
+                    apply(&mut self.spillable_bytes, (length - SMALL_BYTES_MAX) as u64);
                 }
                 apply(&mut self.whole_bytes, bytes);
                 return apply(&mut self.bytes, bytes);
@@ -114,6 +118,7 @@ impl Count {
         };
         apply(&mut self.bytes, count.bytes);
         apply(&mut self.whole_bytes, count.bytes);
+        apply(&mut self.spillable_bytes, count.spillable_bytes);
         apply(&mut self.baled_bytes, count.baled_bytes);
         apply(&mut self.loose_bytes, count.loose_bytes);
         apply(&mut self.overhead_bytes, count.overhead_bytes);
@@ -139,6 +144,7 @@ impl Count {
         let (baled_bytes, loose_bytes) = entry.value.baled_and_loose_bytes();
         Count {
             bytes,
+            spillable_bytes: spillable_bytes(entry.value),
             baled_bytes: baled_bytes as u64,
             loose_bytes: loose_bytes as u64,
             overhead_bytes: overhead_bytes as u64,
@@ -156,6 +162,20 @@ pub(crate) fn entry_bytes(entry: EntryRef<'_>) -> u64 {
         .expire_at
         .map_or(0, |_| EXPIRY_BYTES + entry.key.len());
     (KEY_BYTES + entry.key.len() + expiry + entry.value.data_bytes()) as u64
+}
+
+/// Returns the counted bytes of a value that any node can spill, whether this one has or not.
+///
+/// They exclude the size to which a value can shrink before it must stay in memory. So no deletion enlarges the rest.
+#[inline]
+pub(crate) fn spillable_bytes(value: ValueRef<'_>) -> u64 {
+    let (bytes, kept_bytes) = match value {
+        ValueRef::Whole(Value::List(_)) => (value.data_bytes(), BACKLOG_BYTES_MIN),
+        ValueRef::Whole(Value::Stream(it)) => (it.baled_and_entry_bytes().1, BACKLOG_BYTES_MIN),
+        _ if value.is_eligible() => (value.data_bytes(), SMALL_BYTES_MAX),
+        _ => (0, 0),
+    };
+    bytes.saturating_sub(kept_bytes) as u64
 }
 
 /// Returns [`entry_bytes`] of a client's key at a feature level.

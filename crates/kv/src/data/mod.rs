@@ -26,7 +26,7 @@ pub(crate) mod values;
 
 pub(crate) use self::compression::{Compressor, INPUT_BYTES_MAX, decompress};
 pub(crate) use self::count::{
-    Count, RecordCounter, entry_bytes, entry_bytes_at_level, key_bytes_min,
+    Count, RecordCounter, entry_bytes, entry_bytes_at_level, key_bytes_min, spillable_bytes,
 };
 pub(crate) use self::database::{Database, Expiry, Updated};
 pub(crate) use self::defrag::Mover;

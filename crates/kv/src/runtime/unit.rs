@@ -1,6 +1,7 @@
 //! The *unit* that is being applied: a command, a transaction or a script. It is kept or undone whole.
 
 use super::budget::{Budget, Estimate, Limit};
+use super::command::CommandSpec;
 use super::context::Effects;
 use super::feeds;
 use super::journal::Journal;
@@ -112,19 +113,16 @@ impl State {
     }
 
     /// Checks the bytes of the unit after one of its commands: see [`Budget::check`].
-    pub(crate) fn check_bytes(&self, is_single: bool) -> Result<(), Limit> {
-        match (&self.unit.budget, &self.unit.journal) {
-            (Some(budget), Some(journal)) => budget.check(
-                (
-                    self.data_bytes(),
-                    self.feeds.staged_bytes(),
-                    feeds::give_way(self.feature_level()),
-                ),
-                journal,
-                is_single,
-            ),
-            _ => Ok(()),
-        }
+    pub(crate) fn check_bytes(&self, spec: &CommandSpec, is_single: bool) -> Result<(), Limit> {
+        let (Some(budget), Some(journal)) = (&self.unit.budget, &self.unit.journal) else {
+            return Ok(());
+        };
+        let feeds_give_way = feeds::give_way(self.feature_level());
+        let sizes = (self.data_bytes(), self.feeds.staged_bytes(), feeds_give_way);
+        budget.check(sizes, journal, is_single)?;
+        let after = self.split();
+        let change = budget.split.replace(after).zip(after);
+        change.map_or(Ok(()), |change| self.check_unspillable(spec, change))
     }
 
     /// Notes a key that is about to change, if the write can be undone.

@@ -46,6 +46,18 @@ impl Store {
         self.state.data_bytes()
     }
 
+    /// Returns the part of [`Store::data_bytes`] that no node can spill. It is equal on all replicas.
+    #[doc(hidden)]
+    pub fn unspillable_bytes(&self) -> u64 {
+        self.state.unspillable_bytes()
+    }
+
+    /// Returns the arguments of the QUORATE SET that stores a room which was just measured.
+    #[doc(hidden)]
+    pub fn room_args(&self, room: MemoryRoom) -> [Vec<u8>; 4] {
+        room.to_args_with(self.state.next_unspillable_start())
+    }
+
     /// Returns true if writes that can add data are refused.
     pub fn is_full(&self) -> bool {
         self.state.exceeds_maxmemory() || self.memory_room() == Some(0)
@@ -56,7 +68,7 @@ impl Store {
     #[inline]
     pub fn stays_full(&self) -> bool {
         (self.state.exceeds_maxmemory() && !self.is_making_room())
-            || self.measured_room().is_some_and(|room| room.bytes == 0)
+            || self.state.measured_room_bytes() == Some(0)
     }
 
     /// Returns the reply to a write that a full store refuses.
@@ -92,7 +104,8 @@ impl Store {
         self.state.filled_bytes_min()
     }
 
-    /// Returns the last measurement in the log.
+    /// Returns the last measurement in the log. With `spill yes`, its `data_bytes` is lower once the bytes
+    /// that cannot spill use up the room.
     #[inline]
     pub fn measured_room(&self) -> Option<MemoryRoom> {
         self.state.measured_room()

@@ -94,7 +94,7 @@ impl Store {
             }
             return true;
         }
-        self.end_limited(is_metered.then_some(start), ended)
+        self.end_limited(spec, is_metered.then_some(start), ended)
     }
 
     /// Returns the meter at the start of the current command.
@@ -109,7 +109,12 @@ impl Store {
 
     /// Counts a handler's turn against the budget. Returns false if the unit must be stopped.
     #[inline(never)]
-    fn end_limited(&mut self, start: Option<Meter>, ended: Result<Meter, meter::Resource>) -> bool {
+    fn end_limited(
+        &mut self,
+        spec: &CommandSpec,
+        start: Option<Meter>,
+        ended: Result<Meter, meter::Resource>,
+    ) -> bool {
         let Some(budget) = self.state.budget() else {
             return true;
         };
@@ -128,7 +133,9 @@ impl Store {
         budget.spend(steps);
         self.state.work().finish_write(steps);
         let checked = match ended {
-            Ok(_) => self.state.check_bytes(!self.state.is_in_transaction()),
+            Ok(_) => self
+                .state
+                .check_bytes(spec, !self.state.is_in_transaction()),
             Err(resource) => Err(budget.limit(resource)),
         };
         if let Err(limit) = checked {

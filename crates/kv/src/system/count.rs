@@ -4,7 +4,7 @@
 
 use super::wait::Record;
 use super::{SYSTEM_DATABASE, tables};
-use crate::data::{Count, EntryRef, RecordCounter, StringValue, entry_bytes};
+use crate::data::{Count, EntryRef, RecordCounter, StringValue, entry_bytes, spillable_bytes};
 use crate::work::meter;
 
 /// Returns the counter for the keyspace of a database. Only the system database has one.
@@ -16,6 +16,7 @@ pub(crate) fn counter_of(database: u8) -> Option<RecordCounter> {
 /// includes it.
 pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
     tables::MEMORY_ROOM.owns(name)
+        || tables::MEMORY_UNSPILLABLE.owns(name)
         || tables::MEMORY_RELIEF.owns(name)
         || tables::MEMORY_CEILING.owns(name)
         || tables::MEMORY_ALLOWANCE.owns(name)
@@ -34,6 +35,7 @@ fn count(entry: EntryRef<'_>) -> Option<Count> {
         return Some(Count {
             bytes,
             loan_bytes: bytes,
+            spillable_bytes: spillable_bytes(entry.value),
             ..Count::default()
         });
     }

@@ -36,15 +36,31 @@ impl MemoryRoom {
     /// Returns the arguments of the QUORATE SET that stores this room. No client can send its
     /// empty command name.
     pub fn to_args(self) -> [Vec<u8>; 4] {
-        [Vec::new(), b"SET".into(), NAME.into(), self.text()]
+        self.to_args_with(None)
     }
 
-    /// Reverses [`MemoryRoom::to_args`]. Returns `None` for any other QUORATE SET.
-    pub(crate) fn of_args(args: &[&[u8]]) -> Option<MemoryRoom> {
-        match *args {
-            [b"", _, NAME, value] => MemoryRoom::parse(value),
-            _ => None,
+    /// Like [`MemoryRoom::to_args`], with the bytes that could not spill at the time of the measurement.
+    pub(crate) fn to_args_with(self, unspillable_bytes: Option<u64>) -> [Vec<u8>; 4] {
+        let mut text = self.text();
+        text.extend(
+            unspillable_bytes
+                .iter()
+                .flat_map(|it| format!("/{it}").into_bytes()),
+        );
+        [Vec::new(), b"SET".into(), NAME.into(), text]
+    }
+
+    /// Reverses [`MemoryRoom::to_args_with`]. Returns `None` for any other QUORATE SET.
+    pub(crate) fn of_args(args: &[&[u8]]) -> Option<(MemoryRoom, Option<u64>)> {
+        let [b"", _, NAME, value] = *args else {
+            return None;
+        };
+        if let Some(room) = MemoryRoom::parse(value) {
+            return Some((room, None));
         }
+        let (room, unspillable_bytes) = str::from_utf8(value).ok()?.rsplit_once('/')?;
+        let room = MemoryRoom::parse(room.as_bytes())?;
+        Some((room, Some(unspillable_bytes.parse().ok()?)))
     }
 
     fn text(self) -> Vec<u8> {

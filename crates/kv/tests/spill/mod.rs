@@ -2,6 +2,7 @@
 
 mod backlogs;
 mod faults;
+mod full;
 mod loads;
 mod memory;
 mod node;

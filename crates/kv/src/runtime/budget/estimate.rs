@@ -32,6 +32,7 @@ pub struct Estimate {
     pub(super) has_script: bool,
     /// True if a transaction has a write. Only a relayed one has its reads in the log too.
     pub(crate) has_write: bool,
+    pub(super) write_count: u64,
     argument_count: u64,
 }
 
@@ -42,6 +43,7 @@ impl Estimate {
         bytes: u64::MAX,
         has_script: false,
         has_write: true,
+        write_count: 1,
         argument_count: 0,
     };
 
@@ -64,6 +66,7 @@ impl Estimate {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.has_script |= other.has_script;
         self.has_write |= spec.is_write();
+        self.write_count += other.write_count;
         self.argument_count += other.argument_count;
     }
 
@@ -128,6 +131,7 @@ impl Estimate {
             bytes: count * ARGUMENT_BYTES + 2 * bytes,
             has_script: false,
             has_write: true,
+            write_count: 1,
             argument_count: count,
         }
     }

@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use smallvec::SmallVec;
 
 use super::journal::Journal;
+use super::memory::Split;
 use super::state::State;
 use crate::data::{EntryRef, rolling};
 use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX};
@@ -61,6 +62,8 @@ pub(crate) struct Budget {
     charged_bytes: Cell<u64>,
     /// The bytes that the unit held after its last command.
     held: Cell<Held>,
+    /// The parts of the data after that command, if the unspillable one is limited.
+    pub(super) split: Cell<Option<Split>>,
     /// The meter with which the current command began.
     command_start: Cell<Meter>,
     /// The bytes that credit has added to that meter.
@@ -91,6 +94,8 @@ pub(crate) enum Limit {
     Ceiling(u64),
     /// The free memory of the tightest member.
     Room(u64),
+    /// The size that this memory allows the data that cannot spill.
+    Unspillable(u64),
     /// The fixed size of a script's heap.
     ScriptHeap(u64),
     /// The bytes that a script may write below [`levels::BUDGET`].
@@ -110,7 +115,7 @@ impl Budget {
     /// Returns the budget of a read, or `None` below [`levels::BUDGET`].
     #[inline]
     pub(crate) fn of_read(state: &State, has_script: bool) -> Option<Budget> {
-        let room = state.measured_room().map(|room| room.bytes);
+        let room = state.measured_room_bytes();
         (state.feature_level() >= levels::BUDGET).then(|| Budget::new(state, has_script, room))
     }
 
@@ -124,9 +129,26 @@ impl Budget {
     ) -> Option<Budget> {
         let is_small = estimate.steps <= state.setting(&COMMAND_STEPS_MAX)
             && estimate.bytes <= state.setting(&COMMAND_BYTES_MAX).min(SLACK_BYTES_MIN);
-        match is_small || state.feature_level() < levels::BUDGET {
+        let budget = match is_small || state.feature_level() < levels::BUDGET {
             true => None,
             false => Budget::of_large_write(state, estimate, first_version),
+        };
+        match budget {
+            None if state.may_exceed_unspillable(estimate.write_count) => {
+                Some(Budget::of_small_write(state))
+            }
+            budget => budget,
+        }
+    }
+
+    /// Returns the budget of a write that can reach no limit but [`Limit::Unspillable`].
+    #[cold]
+    fn of_small_write(state: &State) -> Budget {
+        Budget {
+            steps: Limit::CommandSteps(u64::MAX),
+            bytes: Limit::CommandBytes(u64::MAX),
+            split: Cell::new(state.split()),
+            ..Budget::new(state, false, None)
         }
     }
 
@@ -139,6 +161,7 @@ impl Budget {
             start_bytes,
             ceiling_bytes: Budget::ceiling_bytes(state),
             first_version,
+            split: Cell::new(state.split()),
             ..Budget::new(state, estimate.has_script, room)
         };
         let fits = estimate.steps <= budget.steps.amount()
@@ -181,6 +204,7 @@ impl Budget {
             steps_taken: Cell::new(0),
             charged_bytes: Cell::new(0),
             held: Cell::default(),
+            split: Cell::new(None),
             command_start: Cell::new(Meter::UNLIMITED),
             command_credit: Cell::new(0),
             command_passing_bytes: Cell::new(0),
@@ -353,6 +377,7 @@ impl Limit {
         | Limit::BytesUnderMaxmemory(amount)
         | Limit::Ceiling(amount)
         | Limit::Room(amount)
+        | Limit::Unspillable(amount)
         | Limit::ScriptHeap(amount)
         | Limit::ScriptWrites(amount)) = self;
         amount
@@ -391,6 +416,13 @@ impl Limit {
                 "OOM",
                 format!("needed more than {bytes} bytes (the free memory of a node)"),
                 "do less at a time, or add memory",
+            ),
+            Limit::Unspillable(bytes) => (
+                "OOM",
+                format!(
+                    "would take the data that cannot spill beyond {bytes} bytes (the free memory of a node)"
+                ),
+                "try again, delete keys, or add memory",
             ),
             Limit::ScriptHeap(bytes) => (
                 "ERR",

@@ -10,7 +10,7 @@ use crate::system::tables;
 use crate::work::meter;
 
 /// Room for the locks and events of about ten thousand jobs at a time.
-const ALLOWANCE_BYTES: u64 = 4 << 20;
+pub(super) const ALLOWANCE_BYTES: u64 = 4 << 20;
 
 impl State {
     /// Grants the allowance when the store has become full, and ends it when that is over.

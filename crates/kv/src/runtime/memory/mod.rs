@@ -3,6 +3,7 @@
 //! The store is *full* while the data exceeds `maxmemory`, or has used up the room that the members'
 //! memory leaves. A policy evicts above `maxmemory`, and above the limit of the [`relief`].
 //! While it evicts down to a lowered `maxmemory`, an [`interim`] limit decides whether the store is full.
+//! With `spill yes`, the room also limits the [`unspillable`] bytes.
 //!
 //! Every replica must refuse the same writes and evict the same keys. So the count depends only on
 //! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
@@ -33,6 +34,7 @@ mod relief;
 mod reserve;
 mod sample;
 mod survey;
+mod unspillable;
 mod usage;
 mod write_times;
 
@@ -56,6 +58,7 @@ use crate::system::{
 };
 
 pub use self::chooser::VictimChooser;
+pub(super) use self::unspillable::Split;
 pub(crate) use self::usage::StatedUse;
 
 /// The reply to a write that is refused because the data exceeds `maxmemory`.
@@ -85,6 +88,8 @@ const SAMPLES_MAX: usize = 4;
 pub(crate) struct MemoryLimit {
     /// A copy of the room in the system database.
     room: Option<MemoryRoom>,
+    /// A copy of the [`unspillable`] bytes at the time of that room.
+    unspillable_start: Option<u64>,
     /// A copy of the relief in the system database.
     relief: Relief,
     /// A copy of the ceiling in the system database: see [`reserve`].
@@ -121,6 +126,7 @@ impl MemoryLimit {
     pub(crate) fn of(system: System<'_>) -> Self {
         MemoryLimit {
             room: tables::MEMORY_ROOM.get(system, &()),
+            unspillable_start: tables::MEMORY_UNSPILLABLE.get(system, &()),
             relief: tables::MEMORY_RELIEF.get(system, &()).unwrap_or_default(),
             ceiling: tables::MEMORY_CEILING.get(system, &()),
             allowance: tables::MEMORY_ALLOWANCE.get(system, &()),
@@ -138,6 +144,7 @@ impl State {
     /// because no client has made them.
     pub(crate) fn bookkeeping_key_count(&self) -> usize {
         usize::from(self.memory.room.is_some())
+            + usize::from(self.memory.unspillable_start.is_some())
             + usize::from(self.memory.relief != Relief::default())
             + usize::from(self.memory.ceiling.is_some())
             + usize::from(self.memory.allowance.is_some())
@@ -148,23 +155,35 @@ impl State {
             + usize::from(self.skew().end_ms() > 0)
     }
 
+    /// Returns the room in the log. Its [`MemoryRoom::left`] also covers the growth of the [`unspillable`] bytes.
+    #[inline]
     pub(crate) fn measured_room(&self) -> Option<MemoryRoom> {
-        self.memory.room
+        let (room, start) = (self.memory.room?, self.memory.unspillable_start);
+        Some(start.map_or(room, |start| self.less_unspillable(room, start)))
+    }
+
+    /// Returns the bytes of that room at the time of the measurement.
+    #[inline]
+    pub(crate) fn measured_room_bytes(&self) -> Option<u64> {
+        self.memory.room.map(|room| room.bytes)
     }
 
     pub(crate) fn memory_room(&self) -> Option<u64> {
-        Some(self.memory.room?.left(self.data_bytes()))
+        Some(self.measured_room()?.left(self.data_bytes()))
     }
 
     /// Stores the room of [`MemoryRoom::to_args`]. Returns false for any other QUORATE SET.
     pub(crate) fn set_room(&mut self, args: &[&[u8]]) -> bool {
-        let room = MemoryRoom::of_args(args);
-        if room.is_none() || self.feature_level() < MEMORY_ROOM_LEVEL {
+        let Some((room, start)) = MemoryRoom::of_args(args) else {
+            return false;
+        };
+        if self.feature_level() < start.map_or(MEMORY_ROOM_LEVEL, |_| levels::UNSPILLABLE) {
             return false;
         }
-        let room = room.filter(|room| room.bytes != MemoryRoom::UNLIMITED_BYTES);
+        let room = Some(room).filter(|room| room.bytes != MemoryRoom::UNLIMITED_BYTES);
         self.memory.room = room;
         self.set_record(&tables::MEMORY_ROOM, &(), room.as_ref());
+        self.set_unspillable_start(start);
         true
     }
 
@@ -330,6 +349,7 @@ impl State {
         if let Some(times) = &mut self.memory.write_times {
             times.begin_entry(index, time_ms);
         }
+        self.follow_spill_setting();
         let mut events = Vec::new();
         let interim = (self.memory.interim_limit).map(|limit| (limit, self.limited_bytes()));
         while self.evict_one(&mut Listed(&mut events)).is_some() {}

@@ -14,7 +14,7 @@ use crate::system::tables;
 const RESERVE_BYTES: u64 = 1 << 20;
 
 /// The bytes by which times to live and longer names may exceed the room: enough for about 100,000 keys.
-const OVERDRAFT_BYTES_MAX: u64 = 8 << 20;
+pub(super) const OVERDRAFT_BYTES_MAX: u64 = 8 << 20;
 
 /// The most entries of one stream that one XREADGROUP makes pending in a full store.
 const DELIVERIES_MAX: usize = 1_000;
@@ -68,13 +68,11 @@ impl State {
 
     /// Returns true if the data has grown far beyond the room. `maxmemory` alone never refuses a time to live.
     fn is_overdrawn(&self) -> bool {
-        let room = self
-            .measured_room()
-            .filter(|_| self.feature_level() >= levels::RELIEF);
+        let room = (self.memory.room).filter(|_| self.feature_level() >= levels::RELIEF);
         room.is_some_and(|it| {
             self.data_bytes().saturating_sub(it.data_bytes)
                 > it.bytes.saturating_add(OVERDRAFT_BYTES_MAX)
-        })
+        }) || self.exceeds_unspillable()
     }
 
     /// Sets the ceiling when the store has become full, and removes it when that is over.

@@ -312,7 +312,7 @@ impl<T: Target> Commands<'_, T> {
         let checked = match ended {
             Ok(end) if spec.is_write() => {
                 budget.spend_bytes(end);
-                state.check_bytes(false).map(|()| end)
+                state.check_bytes(spec, false).map(|()| end)
             }
             Ok(end) => Ok(end),
             Err(Resource::Steps) => Err(self.limits.steps),
