@@ -114,7 +114,8 @@ impl Store {
 
     /// Takes the bytes by which this node's memory may grow. A full node unloads the indexes that go on growing.
     pub fn fit_indexes(&self, room_bytes: u64) {
-        (self.local.workers.borrow_mut()).fit(&self.state, room_bytes);
+        let loose_bytes = self.loose_bytes() * u64::from(self.uses_bales());
+        (self.local.workers.borrow_mut()).fit(&self.state, room_bytes, loose_bytes);
     }
 
     /// Returns true if an index may have grown since [`Store::fit_indexes`].

@@ -3,6 +3,7 @@
 mod backlogs;
 mod faults;
 mod full;
+mod indexes;
 mod loads;
 mod memory;
 mod node;

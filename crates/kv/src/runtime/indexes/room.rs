@@ -21,12 +21,17 @@ const WORK_BYTES_MIN: u64 = 16 << 20;
 /// An index may grow by this much while the node stays full.
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
 
+/// The values in memory that could spill may grow by this much meanwhile. That is more than one turn brings back.
+const LOOSE_GROWTH_BYTES_MAX: u64 = 4 << 20;
+
 #[derive(Debug, Default)]
 pub(super) struct Room {
     /// The bytes by which this node's memory may grow, as of its last sample.
     bytes: Option<u64>,
     /// The size of each worker's index when the node became full.
     full_sizes: BTreeMap<u64, u64>,
+    /// The least size of those values since then.
+    full_loose_bytes: Option<u64>,
     unloaded: BTreeMap<IndexName, Unloaded>,
     /// The estimate with which each index was last built again.
     retried: BTreeMap<IndexName, u64>,
@@ -82,6 +87,14 @@ impl Room {
             let before = *self.full_sizes.entry(worker).or_insert(bytes);
             bytes > if is_building { 0 } else { before } + GROWTH_BYTES_MAX
         }
+    }
+
+    /// Returns true if values keep returning from the spill disk to a full node. An index shares its documents,
+    /// so they stay in memory without enlarging it.
+    pub(super) fn is_exceeded_by_loose(&mut self, bytes: u64) -> bool {
+        let least = self.full_loose_bytes.unwrap_or(bytes).min(bytes);
+        self.full_loose_bytes = (self.bytes == Some(0)).then_some(least);
+        self.bytes == Some(0) && bytes > least + LOOSE_GROWTH_BYTES_MAX
     }
 
     /// Notes an index whose whole size is about `bytes`.

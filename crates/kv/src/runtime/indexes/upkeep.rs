@@ -15,7 +15,10 @@ use crate::system::scripts::guard;
 /// A job begins no further change after this many steps, about 2 ms. So queries and progress do not wait long.
 const JOB_STEPS: u64 = 64_000;
 
-/// The least that one view counts towards that.
+/// A job thus copies about 1 MiB of cold documents. The node checks its memory only between two jobs.
+const OPENED_BYTES_PER_STEP: u64 = 16;
+
+/// The least that one view counts towards a job's steps.
 const VIEW_STEPS: u64 = 1_000;
 
 /// The most views of one index. Each keeps the parts that have changed since.
@@ -205,9 +208,14 @@ impl Upkeep {
         if let Some(entry) = &entry {
             note_size(entry, &mut self.usual_bytes);
         }
+        let cold = entry
+            .as_ref()
+            .map(|it| it.view().value)
+            .filter(|it| it.cold().is_some());
+        let opening_steps = cold.map_or(0, |it| it.data_bytes() as u64 / OPENED_BYTES_PER_STEP);
         let mut budget = self.budget;
         index.set(&key, entry.map(to_document), time_ms, &mut budget);
-        budget.steps_taken()
+        budget.steps_taken().saturating_add(opening_steps)
     }
 
     fn look_at(&self, index: &mut Index, steps: &mut u64) -> Arc<Moment> {

@@ -102,14 +102,16 @@ impl Workers {
     pub(crate) fn align(&mut self, state: &State) {
         let catalogue = &state.indexes.catalogue;
         let is_lost = |number| !state.database(number).noted().is_watching();
-        if !catalogue.is_changed.take() && !self.databases.keys().any(|it| is_lost(*it)) {
+        let mut databases = self.databases.iter();
+        if !catalogue.is_changed.take()
+            && !databases.any(|(number, it)| is_lost(*number) && it.all().next().is_some())
+        {
             return;
         }
         let mut old = std::mem::take(&mut self.current);
         let mut prefixes = vec![Vec::new(); DATABASE_COUNT.into()];
         self.databases.clear();
         for (name, definition) in catalogue.definitions() {
-            prefixes[usize::from(name.database())].extend_from_slice(&definition.prefixes);
             self.databases.entry(name.database()).or_default();
             let kept = (!is_lost(name.database()))
                 .then(|| old.remove(name))
@@ -119,6 +121,8 @@ impl Workers {
                 None if self.room.is_unloaded(name, definition) => continue,
                 replaced => self.start(state, (name, definition), replaced),
             };
+            // Watched documents stay in memory, so those of an unloaded index are not watched.
+            prefixes[usize::from(name.database())].extend_from_slice(&definition.prefixes);
             self.current.insert(name.clone(), id);
             for id in [id].into_iter().chain(self.all[&id].predecessor) {
                 (self.databases.entry(name.database()).or_default()).add(&definition.prefixes, id);
@@ -408,7 +412,8 @@ impl Workers {
     }
 
     /// Takes the bytes by which this node's memory may grow, and unloads or reloads indexes.
-    pub(crate) fn fit(&mut self, state: &State, room_bytes: u64) {
+    /// `loose_bytes` is the size of the values in memory that could spill.
+    pub(crate) fn fit(&mut self, state: &State, room_bytes: u64, loose_bytes: u64) {
         self.has_worked = false;
         if self.room.measure(state, room_bytes) {
             state.indexes.catalogue.is_changed.set(true);
@@ -432,6 +437,13 @@ impl Workers {
         for id in Vec::from_iter(exceeding.map(|(id, _)| *id)) {
             self.unload(state, id, 0);
         }
+        if self.room.is_exceeded_by_loose(loose_bytes) {
+            for id in Vec::from_iter(self.current.values().copied()) {
+                self.unload(state, id, loose_bytes);
+            }
+            // The documents may spill at once, also while a script keeps the workers from being aligned.
+            (self.databases.keys()).for_each(|it| state.database(*it).noted().note_all());
+        }
     }
 
     /// Retires a worker at once. Its index needs `extra_bytes` beyond its own size.
@@ -452,6 +464,7 @@ impl Workers {
                 worker.built.is_some(),
             );
             self.room.unload(state, name, definition, size);
+            state.indexes.catalogue.is_changed.set(true);
             self.retire(id);
         }
     }
