@@ -123,8 +123,10 @@ impl Group {
     pub fn end_entry(&mut self, index: LogIndex) {
         self.check_state(index);
         let store = &self.machine.store;
+        let steps = store.applied_steps() + store.waited_steps();
+        let spilled_bytes = store.uses_bales().then(|| store.spilled_bytes());
         self.compaction
-            .note_steps(store.applied_steps() + store.waited_steps());
+            .note_steps(steps, spilled_bytes.unwrap_or(0));
         self.consensus.applied = index;
     }
 

@@ -7,6 +7,8 @@
 //!
 //! A few bytes of log can hold seconds of work. So a snapshot is also due when the writes since the
 //! last one have taken [`Config::snapshot_steps_min`], and longer than loading that snapshot would.
+//! Their waits for spilled values count too, because a replay would repeat them. But a snapshot must read
+//! and write all spilled data, so the replay must also outlast that.
 //!
 //! Only one snapshot runs at a time. A failed one is retried after a delay. A large one [waits for its turn](turns).
 
@@ -35,6 +37,9 @@ const HELD_PARTS: u64 = 2;
 /// The bytes of a snapshot that are loaded in the time of one step.
 const LOADED_BYTES_PER_STEP: u64 = 16;
 
+/// The spilled bytes that a snapshot reads and writes again in the time of one step. Each direction moves four.
+const SPILLED_BYTES_PER_STEP: u64 = 2;
+
 /// The fewest entries between the extra snapshots that the simulator triggers.
 const ENTRIES_UNASKED: u64 = 5;
 
@@ -47,6 +52,8 @@ pub struct Compaction {
     applied_entries: u64,
     /// The steps of all writes since the state was created or loaded.
     steps: u64,
+    /// The data that a snapshot would have to read from the spill files.
+    spilled_bytes: u64,
     /// The byte positions of entries in the log.
     places: LogPlaces,
     /// Changes of keys by commands since the start.
@@ -105,9 +112,9 @@ impl Compaction {
         self.applied_entries += 1;
     }
 
-    /// Takes the store's [count of steps](kv::Store::applied_steps) at the end of an entry.
-    pub(crate) fn note_steps(&mut self, steps: u64) {
-        self.steps = steps;
+    /// Takes the store's [count of steps](kv::Store::applied_steps) and its spilled data at the end of an entry.
+    pub(crate) fn note_steps(&mut self, steps: u64, spilled_bytes: u64) {
+        (self.steps, self.spilled_bytes) = (steps, spilled_bytes);
     }
 
     /// Accounts for records handed to the disk.
@@ -228,9 +235,10 @@ impl Compaction {
         let load_steps = self
             .last
             .map_or(0, |last| last.bytes / LOADED_BYTES_PER_STEP);
+        let snapshot_steps = load_steps + self.spilled_bytes / SPILLED_BYTES_PER_STEP;
         let steps = self.steps.saturating_sub(self.last_cut().steps);
         exceeds(self.log_bytes(), self.log_bytes_max(config))
-            || exceeds(steps, config.snapshot_steps_min.max(load_steps))
+            || exceeds(steps, config.snapshot_steps_min.max(snapshot_steps))
     }
 
     /// Records the start of a snapshot, which satisfies any pending request.
@@ -527,6 +535,21 @@ mod tests {
         compaction.end_unchanged(NOW);
         assert!(!compaction.is_due(&config, NOW));
         assert!(compaction.cut_to(&config, config.log_tail_bytes, None) >= LogIndex(99));
+    }
+
+    #[test]
+    fn waits_for_cold_values_bring_a_snapshot_only_once_they_outlast_it() {
+        const WAIT_STEPS: u64 = 3_000;
+        let config = config();
+        let mut compaction = after(&config, 100);
+        let mut is_due = |wait_count: u64, spilled_bytes| {
+            compaction.note_steps(wait_count * WAIT_STEPS, spilled_bytes);
+            compaction.is_due(&config, NOW)
+        };
+        assert!(is_due(40_000, 0));
+        // A snapshot would read half a million bales, and write as much.
+        assert!(!is_due(1_000_000, 8 << 30));
+        assert!(is_due(2_000_000, 8 << 30));
     }
 
     #[test]
