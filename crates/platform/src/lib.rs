@@ -7,6 +7,7 @@
 //! - It cannot measure memory, so only `maxmemory` limits a node.
 //! - It has no id of the boot, so a node keeps no receipts of blocking pops.
 //! - It cannot bypass the page cache, so scrubbing may miss damage on the disk.
+//! - It cannot free the middle of a file, so a spill file returns its space only when it is empty.
 //! - It cannot lower the priority of one thread, so snapshots compete with commands.
 //!
 //! Syncs need no form of their own. On macOS, the standard library makes each with `F_FULLFSYNC`.

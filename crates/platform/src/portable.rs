@@ -97,6 +97,12 @@ pub fn is_opened_once(_: &File) -> bool {
     false
 }
 
+/// Fails, because POSIX cannot free the middle of a file.
+#[doc(hidden)]
+pub fn punch_hole(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Leaves the page cache as it is.
 pub fn forget_cached(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Ok(())

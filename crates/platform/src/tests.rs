@@ -26,6 +26,9 @@ macro_rules! tests_of {
                 assert!(!form::is_opened_once(&file));
                 let count = form::UncachedReads::of(&file).read_at(&file, 1, &mut read)?;
                 assert_eq!(&read[..count], b"\0durable");
+                if form::punch_hole(&file, 2, 3).is_ok() {
+                    assert_eq!(std::fs::read(stored.path())?, b"\0\0\0\0\0able");
+                }
                 Ok(())
             }
 

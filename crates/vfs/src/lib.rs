@@ -119,6 +119,12 @@ pub trait File: Send {
     /// next sync at the latest.
     fn truncate(&mut self, len: u64) -> io::Result<()>;
 
+    /// Returns the space of a range to the file system, which some cannot do. The range then reads as zeros.
+    #[doc(hidden)]
+    fn punch_hole(&mut self, _offset: u64, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Advises the kernel to drop a range from its cache, so that the next read reaches the disk.
     /// Unsynced pages stay, and some systems ignore the advice.
     fn forget_cached(&self, _offset: u64, _len: u64) -> io::Result<()> {

@@ -170,6 +170,10 @@ impl File for StdFile {
         }
     }
 
+    fn punch_hole(&mut self, offset: u64, len: u64) -> io::Result<()> {
+        platform::punch_hole(&self.file, offset, len)
+    }
+
     fn forget_cached(&self, offset: u64, len: u64) -> io::Result<()> {
         platform::forget_cached(&self.file, offset, len)
     }

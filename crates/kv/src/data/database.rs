@@ -9,7 +9,9 @@ use super::defrag::{Defrag, Mover};
 use super::events::KeyEvent;
 use super::expiries::{Due, Expiries, Schedule};
 use super::garbage::GarbageQueue;
-use super::keyspace::{Entry, EntryRef, Keeps, Key, Keyspace, NewEntry, Place, Position, Sweep};
+use super::keyspace::{
+    Entry, EntryRef, Keeps, Key, Keyspace, NewEntry, Place, Position, SparseKeys, Sweep,
+};
 use super::noted::NotedKeys;
 use super::recent::RecentKeys;
 use super::tree::Garbage;
@@ -368,6 +370,16 @@ impl Database {
         self.keys.sweep(from, sweep, &mut |key, value| {
             (is_document(ValueRef::Whole(value)) && self.noted.covers(key)) || keeps(key, value)
         })
+    }
+
+    /// See [`Keyspace::find_sparse`].
+    pub(crate) fn find_sparse(&mut self, from: Position) -> (SparseKeys, Option<Position>) {
+        self.keys.find_sparse(from)
+    }
+
+    /// See [`Keyspace::repack`].
+    pub(crate) fn repack(&mut self, sparse: SparseKeys, spill: &Arc<Spill>) {
+        self.keys.repack(sparse, spill);
     }
 
     /// Brings a key's cold value back into memory, unless that would wait for the disk. After `spill no`,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::pages::FileRange;
+use super::pages::{FileRange, PAGE_BYTES};
 use super::{READ_STEPS, Spill, count_uncharged, lock};
 
 /// The bytes that one step compresses. Opening is twice as fast.
@@ -22,7 +22,9 @@ pub(crate) type Contents = Box<dyn Any + Send + Sync>;
 pub(crate) struct Bale {
     spill: Arc<Spill>,
     /// The size before compression.
-    bytes: usize,
+    bytes: u32,
+    /// The size of the compressed block's pages.
+    page_bytes: u32,
     /// The further memory that the contents may take.
     extra_bytes: usize,
     /// The checksum of the compressed block.
@@ -76,7 +78,8 @@ impl Bale {
         let block = lz4_flex::block::compress(bytes);
         let bale = Arc::new(Bale {
             spill: Arc::clone(spill),
-            bytes: bytes.len(),
+            bytes: bytes.len() as u32,
+            page_bytes: (block.len() as u32).next_multiple_of(PAGE_BYTES),
             extra_bytes,
             checksum: xxh3_64(&block),
             decode,
@@ -111,7 +114,13 @@ impl Bale {
 
     /// Returns the size of the contents.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes + self.extra_bytes
+        self.bytes as usize + self.extra_bytes
+    }
+
+    /// Returns the size on the disk or that before compression, whichever is larger. Dead values cost space in the
+    /// first, and time and memory in the second.
+    pub(crate) fn footprint_bytes(&self) -> u64 {
+        self.bytes.max(self.page_bytes).into()
     }
 
     /// Reads the bale for those who still hold its slot.
@@ -190,8 +199,8 @@ impl Bale {
             Source::Opened => return,
         };
         let block = found.unwrap_or_else(|range| self.read(slot, range, Vec::new()));
-        count_uncharged((self.bytes / PACKED_BYTES_PER_STEP / 2) as u64);
-        let bytes = lz4_flex::block::decompress(&block, self.bytes);
+        count_uncharged((self.bytes as usize / PACKED_BYTES_PER_STEP / 2) as u64);
+        let bytes = lz4_flex::block::decompress(&block, self.bytes as usize);
         let contents = (self.decode)(bytes.expect("the block is as it was compressed"));
         let _ = slot.contents.set(AssertUnwindSafe(contents));
         *lock(&slot.source) = Source::Opened;
@@ -219,6 +228,7 @@ impl Bale {
 
 impl Drop for Bale {
     fn drop(&mut self) {
+        (self.spill.footprint_bytes).fetch_sub(self.footprint_bytes(), Relaxed);
         match &lock(&self.state).0 {
             Place::Memory(block) => {
                 (self.spill.unwritten_bytes).fetch_sub(block.len() as u64, Relaxed);

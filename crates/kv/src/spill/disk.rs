@@ -7,11 +7,15 @@ use super::pages::FileRange;
 
 /// Numbered files. Nothing replicated may depend on its answers.
 pub trait SpillDisk: Debug + Send + Sync + RefUnwindSafe {
-    /// Writes blocks, and creates their files. Returns false unless the disk has taken all.
-    fn write(&self, blocks: &[(FileRange, &[u8])]) -> bool;
+    /// Writes blocks, and creates their files. Returns false unless the disk has taken all. Without `grows`, they
+    /// only overwrite pages, and need no free space.
+    fn write(&self, blocks: &[(FileRange, &[u8])], grows: bool) -> bool;
 
     /// Reads a block, into an empty buffer that may have room for it. The caller checks its bytes.
     fn read(&self, range: FileRange, buffer: Vec<u8>) -> Result<Vec<u8>, String>;
+
+    /// Returns the space of unused pages to the file system, if it can.
+    fn punch_holes(&self, ranges: &[FileRange]);
 
     /// Removes a file, if it exists.
     fn remove(&self, file: u32);

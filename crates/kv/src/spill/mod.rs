@@ -63,6 +63,8 @@ pub struct Spill {
     cache: Mutex<Cache>,
     /// The size of all slots, in the cache or not.
     open_bytes: Arc<AtomicU64>,
+    /// The sum of [`Bale::footprint_bytes`].
+    footprint_bytes: AtomicU64,
     read_count: AtomicU64,
     wait_count: AtomicU64,
     written_bytes: AtomicU64,
@@ -115,6 +117,7 @@ impl Spill {
                 ..Cache::default()
             }),
             open_bytes: Arc::default(),
+            footprint_bytes: AtomicU64::new(0),
             read_count: AtomicU64::new(0),
             wait_count: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
@@ -132,7 +135,8 @@ impl Spill {
         true
     }
 
-    /// Removes empty files, and writes some bales if too many are in memory. Returns true if it has written any.
+    /// Returns unused space to the file system, and writes some bales if too many are in memory. Returns true if
+    /// more of that work may be due.
     pub fn write_next(&self) -> bool {
         self.write_some(self.has_excess())
     }
@@ -147,6 +151,10 @@ impl Spill {
         let _writer = lock(&self.writer);
         let empty_files = lock(&self.pages).take_empty_files();
         empty_files.into_iter().for_each(|file| disk.remove(file));
+        let holes = lock(&self.pages).take_new_holes(self.slack_bytes());
+        if !holes.is_empty() {
+            disk.punch_holes(&holes);
+        }
         let (mut taken, mut bytes) = (Vec::new(), 0);
         while is_due && bytes < WRITE_BYTES_MAX {
             // A queue needs its newest bales last.
@@ -160,17 +168,27 @@ impl Spill {
                 taken.push((lock(&self.pages).allocate(block.len()), block, bale));
             }
         }
-        let blocks = Vec::from_iter(taken.iter().map(|(range, block, _)| (*range, &block[..])));
-        let is_written = !blocks.is_empty() && disk.write(&blocks);
-        for (range, _, bale) in taken.iter().rev() {
+        let blocks = Vec::from_iter(
+            taken
+                .iter()
+                .map(|(pages, block, _)| (pages.range, &block[..])),
+        );
+        let grows = taken.iter().any(|(pages, ..)| pages.is_hole);
+        let is_written = !blocks.is_empty() && disk.write(&blocks, grows);
+        for (pages, _, bale) in taken.iter().rev() {
             if is_written {
-                bale.move_to(*range);
+                bale.move_to(pages.range);
             } else {
-                lock(&self.pages).free(*range);
+                lock(&self.pages).give_back(*pages);
                 lock(&self.unwritten).push(Arc::downgrade(bale));
             }
         }
-        is_written
+        is_written || !holes.is_empty()
+    }
+
+    /// Returns the waste that is not worth any work.
+    pub(crate) fn slack_bytes(&self) -> u64 {
+        16 * self.end_bytes as u64 + 2 * u64::from(pages::PAGE_BYTES)
     }
 
     /// Lets the bales in memory grow by these bytes, or has that many written. Returns the bytes that remain to be freed.
@@ -191,6 +209,11 @@ impl Spill {
     /// Returns true if so many bales are open that further reads must take turns.
     pub(crate) fn is_crowded(&self) -> bool {
         self.open_bytes.load(Relaxed) > 64 * END_BYTES as u64
+    }
+
+    /// Returns the [footprint](Bale::footprint_bytes) of all bales.
+    pub(crate) fn footprint_bytes(&self) -> u64 {
+        self.footprint_bytes.load(Relaxed)
     }
 
     pub(crate) fn is_memory_short(&self) -> bool {
@@ -231,6 +254,8 @@ impl Spill {
 
     fn add(&self, bale: &Arc<Bale>, bytes: usize) {
         self.unwritten_bytes.fetch_add(bytes as u64, Relaxed);
+        self.footprint_bytes
+            .fetch_add(bale.footprint_bytes(), Relaxed);
         let mut unwritten = lock(&self.unwritten);
         if unwritten.len() == unwritten.capacity() {
             unwritten.retain(|it| it.strong_count() > 0);
@@ -265,6 +290,12 @@ impl Spill {
     fn disk(&self) -> &dyn SpillDisk {
         self.disk.as_deref().expect("a disk has taken the bale")
     }
+}
+
+/// Returns true if bales of this [footprint](Bale::footprint_bytes) exceed their live data by half.
+/// With the gaps between them, the files then stay below twice that data.
+pub(crate) fn is_sparse(footprint_bytes: u64, live_bytes: u64) -> bool {
+    2 * footprint_bytes > 3 * live_bytes
 }
 
 /// Returns this thread's work on bales since the last call. Replicas differ in it, so it counts for the turn, and for no budget.

@@ -20,6 +20,7 @@ mod parts;
 mod prefetch;
 mod read;
 mod read_cells;
+mod repacking;
 mod routing;
 mod scripts;
 mod search;
@@ -96,6 +97,7 @@ pub struct Store {
     sweeper: Sweeper,
     /// See [`Store::is_catching_up`].
     is_catching_up: bool,
+    repacker: repacking::Repacker,
     read_cells: RefCell<read_cells::ReadCells>,
     /// True if the last transaction that has begun has a write.
     has_transaction_write: bool,
@@ -137,6 +139,7 @@ impl Store {
             spill,
             sweeper: Sweeper::default(),
             is_catching_up: true,
+            repacker: repacking::Repacker::default(),
             read_cells: RefCell::default(),
             has_transaction_write: false,
         };

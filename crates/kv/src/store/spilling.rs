@@ -89,6 +89,7 @@ impl Store {
 
     /// Takes the memory that the data may still use. A negative number asks to free that much.
     pub fn set_spare_memory(&mut self, bytes: i64) {
+        self.plan_repacking();
         let wanted_bytes = self.spill.allow(bytes);
         let (has_views, loose_bytes) = (self.state.has_views(), self.loose_bytes());
         let (is_on, sweeper) = (self.spills(), &mut self.sweeper);
@@ -123,6 +124,7 @@ impl Store {
     pub fn has_spill_work(&self) -> bool {
         match self.sweeper.warming.front() {
             _ if !self.uses_bales() || !self.may_sweep() => false,
+            _ if self.repacker.has_work() => true,
             Some((.., fetch)) => fetch.is_ready(),
             None => {
                 self.sweeper.wanted_bytes > 0
@@ -135,7 +137,11 @@ impl Store {
     /// Does a short step of the work that is due. With `has_room`, that brings back the values that are read often,
     /// and after `spill no` all data.
     pub fn step_spilling(&mut self, has_room: bool) {
-        if !self.may_sweep() || !self.warm_some(has_room) {
+        if !self.may_sweep() {
+            return;
+        }
+        self.step_repacking(has_room);
+        if !self.warm_some(has_room) {
             return;
         }
         let (may_step, wanted_bytes) = (
@@ -148,7 +154,8 @@ impl Store {
         }
         let is_due = match self.spills() {
             true => {
-                self.has_spill_work() || (may_step && wanted_bytes > 0 && self.is_worth_sweep(0))
+                let held_bytes = if may_step { 0 } else { self.sweeper.held_bytes };
+                wanted_bytes > 0 && self.is_worth_sweep(held_bytes)
             }
             false => has_room,
         };

@@ -9,4 +9,5 @@ mod memory;
 mod node;
 mod reads;
 mod rows;
+mod space;
 mod values;

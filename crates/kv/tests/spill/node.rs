@@ -1,6 +1,6 @@
 //! A store with a disk in memory, alone or beside a store that makes no bales.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -14,6 +14,8 @@ use crate::support::Replica;
 /// Work that takes more turns makes no progress.
 pub(super) const TURNS_MAX: usize = 20_000;
 
+const PAGE_BYTES: usize = 4 << 10;
+
 #[derive(Debug, Default)]
 pub(super) struct Disk(Mutex<Files>);
 
@@ -21,6 +23,8 @@ pub(super) struct Disk(Mutex<Files>);
 pub(super) struct Files {
     /// The blocks by file and offset.
     pub(super) blocks: BTreeMap<(u32, u32), Vec<u8>>,
+    /// The pages that take space, by file and offset.
+    pages: BTreeSet<(u32, u32)>,
     pub(super) is_full: bool,
     pub(super) loses_writes: bool,
     pub(super) read_count: usize,
@@ -44,6 +48,11 @@ impl Disk {
 
     pub(super) fn files(&self) -> MutexGuard<'_, Files> {
         self.0.lock().expect("no holder panics")
+    }
+
+    /// Returns the space that the files take.
+    pub(super) fn file_bytes(&self) -> u64 {
+        (self.files().pages.len() * PAGE_BYTES) as u64
     }
 
     /// Does the work of the reading threads.
@@ -91,13 +100,14 @@ impl Disk {
 }
 
 impl SpillDisk for Disk {
-    fn write(&self, blocks: &[(FileRange, &[u8])]) -> bool {
+    fn write(&self, blocks: &[(FileRange, &[u8])], _: bool) -> bool {
         let mut files = self.files();
         if !files.is_full && !files.loses_writes {
             for (range, block) in blocks {
                 files
                     .blocks
                     .insert((range.file, range.offset), block.to_vec());
+                files.pages.extend(pages_of(*range));
             }
         }
         !files.is_full
@@ -113,6 +123,15 @@ impl SpillDisk for Disk {
 
     fn remove(&self, file: u32) {
         self.files().blocks.retain(|place, _| place.0 != file);
+        self.files().pages.retain(|place| place.0 != file);
+    }
+
+    fn punch_holes(&self, ranges: &[FileRange]) {
+        let mut files = self.files();
+        for place in ranges.iter().copied().flat_map(pages_of) {
+            files.blocks.remove(&place);
+            files.pages.remove(&place);
+        }
     }
 
     fn wake_reader(&self) {}
@@ -154,6 +173,11 @@ impl SpillDisk for Disk {
             std::panic::resume_unwind(Box::new(Stopped("out of memory".into())))
         }
     }
+}
+
+fn pages_of(range: FileRange) -> impl Iterator<Item = (u32, u32)> {
+    let offsets = (range.offset..range.offset + range.length).step_by(PAGE_BYTES);
+    offsets.map(move |offset| (range.file, offset))
 }
 
 /// A replica with `spill yes`, and its disk.

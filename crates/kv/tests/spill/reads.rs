@@ -129,34 +129,6 @@ fn a_hot_key_stays_in_memory_and_a_cold_one_returns_when_it_gets_hot() {
 }
 
 #[test]
-fn sparse_bales_are_repacked_without_old_values() {
-    let mut node = Node::new(0);
-    node.fill("SET k# @", 320, 1_000);
-    node.cool();
-    let before = node.disk_bytes();
-    for number in 41..=320 {
-        node.run(&format!("DEL k{number}"));
-    }
-    assert!(node.disk_bytes() > before / 2);
-    // Each write can meet a key that waits for its old bale.
-    for number in 1..=20 {
-        node.run(&format!("SET k{number} {}", text(0, 1_000)));
-        node.step(SHORT);
-    }
-    node.fill("APPEND k# !", 20, 6);
-    node.cool();
-    assert!(
-        node.disk_bytes() <= before / 2,
-        "{} of {before}",
-        node.disk_bytes()
-    );
-    for number in 1..=40 {
-        let expected = text(if number > 20 { number } else { 0 }, 1_000);
-        assert!(node.run(&format!("GET k{number}")).contains(&expected));
-    }
-}
-
-#[test]
 fn spill_no_brings_everything_back_even_without_a_cache() {
     let mut node = Node::new(0);
     for line in ["SET k# @", "RPUSH list @", "XADD stream # f @"] {

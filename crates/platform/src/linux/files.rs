@@ -28,6 +28,12 @@ pub fn allocate(file: &File, len: u64) -> io::Result<bool> {
     }
 }
 
+/// Returns the space of a range to the file system. The range then reads as zeros, and the length stays.
+pub fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    Ok(retry_on_intr(|| fallocate(file, flags, offset, len))?)
+}
+
 /// Turns copy-on-write off for an empty file on Btrfs, where each overwrite would need new space.
 fn overwrite_in_place(file: &File) {
     if fstatfs(file).is_ok_and(|stat| stat.f_type as u32 == BTRFS_MAGIC)

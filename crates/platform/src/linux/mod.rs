@@ -6,9 +6,9 @@ mod memory;
 mod process;
 mod uncached;
 
-#[doc(hidden)]
-pub use files::is_opened_once;
 pub use files::{allocate, forget_cached, is_locked, make_writable, write_vectored_at};
+#[doc(hidden)]
+pub use files::{is_opened_once, punch_hole};
 pub use huge_pages::HugePages;
 pub use memory::{
     anonymous_bytes, cgroup_bytes, machine_bytes, memory, share_libc_arena, usable_bytes,

@@ -26,7 +26,7 @@ impl Disk {
 }
 
 impl SpillDisk for Disk {
-    fn write(&self, blocks: &[(FileRange, &[u8])]) -> bool {
+    fn write(&self, blocks: &[(FileRange, &[u8])], _: bool) -> bool {
         let mut files = self.files();
         let blocks = blocks
             .iter()
@@ -39,6 +39,8 @@ impl SpillDisk for Disk {
     fn read(&self, at: FileRange, _: Vec<u8>) -> Result<Vec<u8>, String> {
         Ok(self.files().blocks[&(at.file, at.offset)].clone())
     }
+
+    fn punch_holes(&self, _: &[FileRange]) {}
 
     fn remove(&self, _: u32) {}
 

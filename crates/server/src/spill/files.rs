@@ -17,7 +17,7 @@ static PADDING: [u8; 4096] = [0; 4096];
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) directory: PathBuf,
-    /// The space that a new file must leave to others.
+    /// The space that growing files must leave to others.
     pub(super) kept_bytes: u64,
 }
 
@@ -39,7 +39,10 @@ impl Files {
 
     /// Writes and syncs blocks. Without the sync, they would stay in the memory of the kernel, and a failure would
     /// show only after their bales have left ours.
-    pub(super) fn write(&self, blocks: &[(FileRange, &[u8])]) -> io::Result<()> {
+    pub(super) fn write(&self, blocks: &[(FileRange, &[u8])], grows: bool) -> io::Result<()> {
+        if grows && self.free_bytes()? == 0 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let mut blocks = blocks.to_vec();
         blocks.sort_by_key(|(range, _)| (range.file, range.offset));
         for of_file in blocks.chunk_by(|left, right| left.0.file == right.0.file) {
@@ -79,6 +82,16 @@ impl Files {
         Ok(())
     }
 
+    pub(super) fn punch_holes(&self, ranges: &[FileRange]) -> io::Result<()> {
+        for of_file in ranges.chunk_by(|left, right| left.file == right.file) {
+            let mut file = StdVfs.open(&self.path(of_file[0].file))?;
+            for range in of_file {
+                file.punch_hole(range.offset.into(), range.length.into())?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn remove(&self, file: u32) {
         // A file that stays is used again, or removed at the next start.
         let _ = StdVfs.remove(&self.path(file));
@@ -89,7 +102,7 @@ impl Files {
         let _ = StdVfs.create(&self.directory.join(DAMAGED_NAME));
     }
 
-    /// Returns the space that further files may take.
+    /// Returns the space by which the files may grow.
     pub(super) fn free_bytes(&self) -> io::Result<u64> {
         StdVfs.create_dir_all(&self.directory)?;
         Ok(StdVfs
@@ -103,10 +116,9 @@ impl Files {
 
     fn open_or_create(&self, file: u32) -> io::Result<Box<dyn File>> {
         match StdVfs.open(&self.path(file)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => match self.free_bytes()? {
-                0 => Err(io::ErrorKind::StorageFull.into()),
-                _ => StdVfs.create(&self.path(file)),
-            },
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                StdVfs.create(&self.path(file))
+            }
             opened => opened,
         }
     }

@@ -200,10 +200,10 @@ impl Threads {
 }
 
 impl SpillDisk for Threads {
-    fn write(&self, blocks: &[(FileRange, &[u8])]) -> bool {
+    fn write(&self, blocks: &[(FileRange, &[u8])], grows: bool) -> bool {
         self.writer();
         lock(&self.calls).write = Some(Instant::now());
-        let written = self.settings.files.write(blocks);
+        let written = self.settings.files.write(blocks, grows);
         let state = match &written {
             Ok(()) => SpillState::Ok,
             Err(error) if vfs::is_no_space(error) => SpillState::Full,
@@ -248,6 +248,13 @@ impl SpillDisk for Threads {
         };
         lock(&self.calls).end_read(number, range);
         read.map(|()| buffer).map_err(|error| error.to_string())
+    }
+
+    fn punch_holes(&self, ranges: &[FileRange]) {
+        lock(&self.calls).write = Some(Instant::now());
+        // Pages that stay are used again, or removed with their file.
+        let _ = self.settings.files.punch_holes(ranges);
+        lock(&self.calls).write = None;
     }
 
     fn remove(&self, file: u32) {

@@ -29,6 +29,7 @@ mod pages;
 mod position;
 mod prefetch;
 mod record;
+mod repack;
 mod segment;
 mod sweep;
 
@@ -52,6 +53,7 @@ pub use key::Key;
 pub(crate) use position::{Placement, Position};
 pub use position::{SLOT_COUNT, key_slot};
 pub(crate) use prefetch::{GROUP_KEYS, Probe, prefetch};
+pub(crate) use repack::SparseKeys;
 use segment::{SEGMENT_KEYS_MAX, Segment, Stored};
 pub(crate) use sweep::{Keeps, Sweep, fetch_cold};
 

@@ -9,7 +9,7 @@ use crate::data::values::{ColdValue, StoredValue, Value, ValueRef};
 use crate::spill::{Bale, Fetch, Spill};
 
 /// The values of one bale. A read of one value opens all of them.
-const BATCH_BYTES: usize = 16 << 10;
+pub(super) const BATCH_BYTES: usize = 16 << 10;
 
 /// The work of passing a key, in bytes that could be baled instead.
 const VISIT_BYTES: usize = 16;
@@ -22,7 +22,7 @@ pub(crate) struct Sweep<'a> {
     work_left: usize,
     /// The counted bytes that it has baled.
     pub(crate) baled_bytes: u64,
-    /// The keys whose data should return to memory from these bales, so that they become free.
+    /// The keys whose data should return to memory from these bales.
     pub(crate) to_warm: Vec<(Key, Arc<Bale>)>,
 }
 
@@ -56,9 +56,7 @@ impl<'a> Sweep<'a> {
             self.spend(VISIT_BYTES);
             // Baling would free nothing of an entry that a frozen view shares.
             match segment.unshared(rank).map(|it| (&it.key, it.value.view())) {
-                Some((_, ValueRef::Cold(cold)))
-                    if self.spill.is_some() && !cold.is_in_sparse_bale() => {}
-                Some((key, ValueRef::Cold(cold))) => {
+                Some((key, ValueRef::Cold(cold))) if self.spill.is_none() => {
                     self.spend(cold.bale().bytes() / 4);
                     self.to_warm.push((key.clone(), Arc::clone(cold.bale())));
                 }

@@ -4,14 +4,16 @@
 //! [`Value`], so a reader must open it to reach its contents.
 
 use std::borrow::Cow;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
 use super::data_type::FORM_BITS;
 use super::{DataType, HashValue, JsonValue, StringValue, Value, ValueDecoder, ValueRef};
 use crate::data::tree::{BACKLOG_BYTES_MIN, Backlog};
 use crate::data::{Garbage, Pool};
-use crate::spill::{Bale, Spill};
+use crate::spill::{self, Bale, Spill};
 use crate::work::meter;
 
 /// The value of an entry, in memory or in a bale.
@@ -91,7 +93,7 @@ impl<V: Into<Value>> From<V> for StoredValue {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct ColdValue {
     batch: Arc<Batch>,
     index: usize,
@@ -102,6 +104,8 @@ pub(crate) struct ColdValue {
 struct Batch {
     bale: Arc<Bale>,
     heads: Box<[Head]>,
+    /// The sum of [`ColdValue::live_bytes`] over all owners.
+    live_bytes: AtomicU64,
 }
 
 /// The encodings in an open bale. A value that is alone is built only once, because it may be large.
@@ -138,19 +142,48 @@ impl ColdValue {
                 kind: value.kind(),
             }
         }));
+        ColdValue::of_pieces(&bytes, heads, spill)
+    }
+
+    /// Copies cold values into one new bale, without building them. This may wait for the disk.
+    pub(crate) fn repack<'a>(
+        values: impl Iterator<Item = &'a ColdValue>,
+        spill: &Arc<Spill>,
+    ) -> Vec<ColdValue> {
+        let mut bytes = Vec::new();
+        let heads = Box::<[Head]>::from_iter(values.map(|cold| {
+            cold.with_piece(|piece| bytes.extend_from_slice(piece));
+            let end = bytes.len() as u32;
+            Head { end, ..cold.head() }
+        }));
+        ColdValue::of_pieces(&bytes, heads, spill)
+    }
+
+    fn of_pieces(bytes: &[u8], heads: Box<[Head]>, spill: &Arc<Spill>) -> Vec<ColdValue> {
         let built_bytes = match &heads[..] {
             [only] => only.data_bytes as usize,
             _ => 0,
         };
-        let bale = Bale::new(spill, &bytes, built_bytes, |bytes| {
+        let bale = Bale::new(spill, bytes, built_bytes, |bytes| {
             Box::<Pieces>::new((bytes, OnceLock::new()))
         });
-        let batch = Arc::new(Batch { bale, heads });
-        let cold = |index| ColdValue {
-            batch: Arc::clone(&batch),
+        let batch = Arc::new(Batch {
+            bale,
+            heads,
+            live_bytes: AtomicU64::new(0),
+        });
+        Vec::from_iter((0..batch.heads.len()).map(|index| ColdValue::new(&batch, index)))
+    }
+
+    fn new(batch: &Arc<Batch>, index: usize) -> ColdValue {
+        let cold = ColdValue {
+            batch: Arc::clone(batch),
             index,
         };
-        (0..batch.heads.len()).map(cold).collect()
+        batch
+            .live_bytes
+            .fetch_add(cold.live_bytes() as u64, Relaxed);
+        cold
     }
 
     /// Builds the value again. This charges nothing, and may wait for the disk.
@@ -183,16 +216,28 @@ impl ColdValue {
         &self.batch.bale
     }
 
-    /// Returns true if most values of the bale are gone.
+    /// Returns true if the bale is too large for the values that remain in it.
     pub(crate) fn is_in_sparse_bale(&self) -> bool {
-        2 * Arc::strong_count(&self.batch) < self.batch.heads.len()
+        spill::is_sparse(
+            self.bale().footprint_bytes(),
+            self.batch.live_bytes.load(Relaxed),
+        )
+    }
+
+    /// Returns the counted size or that of the encoding, whichever is larger.
+    pub(crate) fn live_bytes(&self) -> usize {
+        self.data_bytes().max(self.piece().len())
     }
 
     /// Passes the value's encoding, which is one piece, to `read`.
     pub(crate) fn with_piece<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
-        let start = self.batch.heads[..self.index].last().map_or(0, |it| it.end);
         let slot = self.bale().open();
-        read(&slot.contents::<Pieces>().0[start as usize..self.head().end as usize])
+        read(&slot.contents::<Pieces>().0[self.piece()])
+    }
+
+    fn piece(&self) -> Range<usize> {
+        let start = self.batch.heads[..self.index].last().map_or(0, |it| it.end);
+        start as usize..self.head().end as usize
     }
 
     fn head(&self) -> Head {
@@ -228,6 +273,18 @@ impl ColdValue {
 
     pub(super) fn rolling_hash(&self) -> u64 {
         self.head().hash
+    }
+}
+
+impl Clone for ColdValue {
+    fn clone(&self) -> Self {
+        ColdValue::new(&self.batch, self.index)
+    }
+}
+
+impl Drop for ColdValue {
+    fn drop(&mut self) {
+        (self.batch.live_bytes).fetch_sub(self.live_bytes() as u64, Relaxed);
     }
 }
 

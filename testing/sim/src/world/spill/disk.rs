@@ -91,7 +91,7 @@ impl State {
 }
 
 impl SpillDisk for Disk {
-    fn write(&self, blocks: &[(FileRange, &[u8])]) -> bool {
+    fn write(&self, blocks: &[(FileRange, &[u8])], _: bool) -> bool {
         let mut state = self.state();
         state.write_state = match () {
             () if state.suffers(FaultClass::SpillFull) => SpillState::Full,
@@ -126,6 +126,13 @@ impl SpillDisk for Disk {
         };
         state.has_failed_read |= read != written;
         read
+    }
+
+    fn punch_holes(&self, ranges: &[FileRange]) {
+        let mut state = self.state();
+        for place in ranges.iter().copied().flat_map(places) {
+            state.pages.remove(&place);
+        }
     }
 
     fn remove(&self, file: u32) {
