@@ -3,7 +3,7 @@
 use resp::Encoder;
 
 use crate::data::{EntryRef, Expiry, KeyEvent, Random, Value};
-use crate::runtime::{Propagation, ReadContext, WriteContext};
+use crate::runtime::{Propagation, ReadContext, WriteContext, gate};
 use crate::syntax::{errors, or_reply, parse_integer};
 use crate::system::DATABASE_COUNT;
 use crate::work::steps;
@@ -11,6 +11,12 @@ use crate::work::steps;
 /// `DEL key [key ...]`
 pub(crate) fn del(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (mut task, mut removed) = context.task::<i64>();
+    gate::read_removed_ahead(
+        &mut task,
+        context.state(),
+        context.database_number(),
+        &args[1..],
+    );
     task.repeat(1..args.len(), steps::CHANGE, |part| {
         for key in &args[part] {
             removed += i64::from(context.remove(KeyEvent::DEL, key));

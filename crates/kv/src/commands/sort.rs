@@ -5,20 +5,24 @@
 
 use std::cmp::Ordering;
 use std::ops::Range;
+use std::sync::Arc;
 
 use resp::Encoder;
 
 use crate::data::values::list::End;
-use crate::data::{Expiry, KeyEvent, List, StringValue, Value};
+use crate::data::{Database, Expiry, KeyEvent, List, StringValue, Value};
 use crate::runtime::{ReadContext, State, WriteContext, gate};
+use crate::spill::Bale;
 use crate::syntax::{KeyPattern, errors, or_reply, parse_double, parse_integer, split_pattern};
 use crate::system::SPILL;
-use crate::work::{Row, Rows, Task, steps};
+use crate::work::{Row, Rows, Task, fetch_each, steps};
 
 /// Looks up the keys that BY and GET patterns name.
 #[derive(Clone, Copy)]
 struct Lookup<'f, 's> {
     value_of: &'f dyn Fn(&[u8]) -> Option<&'s Value>,
+    /// The database, if some of its values may be cold.
+    baled_database: Option<&'s Database>,
     /// The time used to check the expiry of hash fields.
     time_ms: u64,
     /// Reads the number by which an element is sorted.
@@ -37,6 +41,7 @@ pub(crate) fn sort(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
                 .get(key)
                 .inspect(|it| gate::charge_unnamed(context.state(), it))
         },
+        baled_database: with_bales(context.state().database(context.database_number())),
         time_ms: context.expired_by_ms(),
         parse_weight: weight_parser(context.state()),
         spills: context.state().setting(&SPILL) != 0,
@@ -73,6 +78,7 @@ pub(crate) fn sort_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mu
                 .get(key)
                 .inspect(|it| gate::charge_unnamed(context.state(), it))
         },
+        baled_database: with_bales(context.database()),
         time_ms: context.now_ms(),
         parse_weight: weight_parser(context.state()),
         spills: context.state().setting(&SPILL) != 0,
@@ -177,8 +183,8 @@ impl<'a> Sort<'a> {
         if lookup.spills && matches!(source, Value::List(_)) {
             task.once(|| rows.reserve(source.data_bytes()));
         }
-        if let Some(backlog) = source.backlog() {
-            backlog.read_ahead(task, 0..source.element_count(), false);
+        if let Some(database) = lookup.baled_database {
+            self.read_source_ahead(task, source, database);
         }
         let mut is_valid = true;
         task.repeat_until(0..source.element_count(), steps::LOOKUP, |part| {
@@ -205,6 +211,28 @@ impl<'a> Sort<'a> {
             rows.sort(task, |left, right| self.compare(left, right));
         }
         Ok(())
+    }
+
+    /// Makes the task's next loop wait for the bales of the elements, and then for those of their weights.
+    fn read_source_ahead(&self, task: &mut Task, source: &Value, database: &Database) {
+        let count = source.element_count();
+        task.read_ahead(count, |part, fetch| {
+            let ready_count = (source.backlog()).map_or(count, |it| {
+                it.fetch_part(0..count, part.clone(), false, fetch)
+            });
+            let Some(by) = self.by.filter(|_| !self.keeps_order) else {
+                return ready_count;
+            };
+            if !fetch.is_ready() {
+                return 0;
+            }
+            fetch_each(part, ready_count, fetch, |at| match source {
+                Value::List(list) => by.bale(list.for_reader().range(at..at + 1).next()?, database),
+                Value::SortedSet(zset) => by.bale(zset.range(at..at + 1).next()?.0, database),
+                Value::Set(set) => by.bale(&set.iter_from(at).next()?, database),
+                _ => None,
+            })
+        });
     }
 
     /// Adds the row of an element. Its tag is the element's length; the text that BY finds follows the element.
@@ -258,7 +286,17 @@ impl<'a> Sort<'a> {
         mut visit: impl FnMut(Option<&[u8]>),
     ) {
         let steps_each = steps::LOOKUP * (1 + self.gets.len() as u64);
-        task.repeat(self.selected(rows), steps_each, |part| {
+        let selected = self.selected(rows);
+        if let Some(database) = lookup.baled_database.filter(|_| !self.gets.is_empty()) {
+            task.read_each_ahead(selected.len(), |at| {
+                let place = selected.start + at;
+                rows.range(place..place + 1).flat_map(move |row| {
+                    let element = &row.bytes[..row.tag as usize];
+                    (self.gets.iter()).filter_map(move |get| get.bale(element, database))
+                })
+            });
+        }
+        task.repeat(selected, steps_each, |part| {
             for row in rows.range(part) {
                 let element = &row.bytes[..row.tag as usize];
                 if self.gets.is_empty() {
@@ -278,6 +316,10 @@ impl<'a> Sort<'a> {
         task.once(|| out.array(self.selected(rows).len() * self.gets.len().max(1)));
         self.visit_results(task, rows, lookup, |result| out.bulk_or_null(result));
     }
+}
+
+fn with_bales(database: &Database) -> Option<&Database> {
+    (database.keys().count().baled_bytes > 0).then_some(database)
 }
 
 /// Redis 8 reads a weight like a score of ZADD.
@@ -322,6 +364,16 @@ impl<'a> Pattern<'a> {
         match self {
             Pattern::Element => Some(Found::Bytes(element)),
             _ => self.find_key(element, lookup),
+        }
+    }
+
+    /// Returns the bale that [`Pattern::find`] would open.
+    fn bale(&self, element: &[u8], database: &Database) -> Option<Arc<Bale>> {
+        match self {
+            Pattern::Key(it) => {
+                gate::cold_bale(database, &[it.before, element, it.behind].concat())
+            }
+            Pattern::Element | Pattern::Nothing => None,
         }
     }
 

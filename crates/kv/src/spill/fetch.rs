@@ -41,13 +41,18 @@ impl Fetch {
         if self.bytes >= FETCH_BYTES_MAX + self.extra_bytes && self.slots.len() >= FETCH_BALES_MIN {
             return false;
         }
+        self.add_always(bale);
+        true
+    }
+
+    /// Requests a bale even if the fetch is full, for a command that will hold it open anyway.
+    pub(crate) fn add_always(&mut self, bale: &Arc<Bale>) {
         let mut latest = self.slots.iter().rev().take(SEARCHED_BALES_MAX);
         if !latest.any(|(known, _)| Arc::ptr_eq(known, bale)) {
             self.bytes += bale.bytes();
             let slot = bale.request(!self.bypasses_cache);
             self.slots.push((Arc::clone(bale), slot));
         }
-        true
     }
 
     /// Returns true if none of the bales needs the disk any longer.

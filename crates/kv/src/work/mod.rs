@@ -14,5 +14,5 @@ mod turn;
 pub(crate) use self::meter::{Meter, Resource, STORED_BYTES_PER_STEP, charge};
 pub(crate) use self::quantum::Quantum;
 pub(crate) use self::rows::{Row, Rows};
-pub(crate) use self::task::{Task, mirror, steps};
+pub(crate) use self::task::{Task, fetch_each, mirror, steps};
 pub(crate) use self::turn::{Held, PausedTask, Work};

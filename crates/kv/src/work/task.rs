@@ -120,6 +120,7 @@ impl Task {
             loops_done,
             elements_done,
             part_length,
+            ..
         } = self.position;
         if self.has_paused() || self.steps_max.is_none() || self.loops_reached < loops_done {
             return;
@@ -139,23 +140,14 @@ impl Task {
         self.fetch = Some(fetch);
     }
 
-    /// Like [`Task::read_ahead`], for a loop in which each element needs at most one bale.
-    pub(crate) fn read_each_ahead(
+    /// Like [`Task::read_ahead`], for a loop in which each element needs its own few bales.
+    pub(crate) fn read_each_ahead<B: IntoIterator<Item = Arc<Bale>>>(
         &mut self,
         count: usize,
-        bale_of: impl Fn(usize) -> Option<Arc<Bale>>,
+        bales_of: impl Fn(usize) -> B,
     ) {
         self.read_ahead(count, |part, fetch| {
-            let end = count.min(part.start + part.len().max(PART_STEPS as usize));
-            let is_beyond = |at: &usize| {
-                bale_of(*at).is_some_and(|bale| {
-                    (*at >= part.end && fetch.bytes() > SCATTERED_BYTES) || !fetch.add(&bale)
-                })
-            };
-            (part.start..end)
-                .find(is_beyond)
-                .unwrap_or(end)
-                .max(part.end)
+            fetch_each(part, count, fetch, bales_of)
         });
     }
 
@@ -187,6 +179,18 @@ impl Task {
         steps_each: u64,
         mut body: impl FnMut(Range<usize>) -> bool,
     ) {
+        self.repeat_parts(range, steps_each, |part, _| Ok(body(part)));
+    }
+
+    /// Like [`Task::repeat_until`], but `body` also gets the meter at the start of its part, and may return bales
+    /// to wait for. It then gets the same part and meter again, so the parts and their charges stay the same.
+    #[inline]
+    pub(super) fn repeat_parts(
+        &mut self,
+        range: Range<usize>,
+        steps_each: u64,
+        mut body: impl FnMut(Range<usize>, Meter) -> Result<bool, Box<Fetch>>,
+    ) {
         if !self.reach_loop() {
             return;
         }
@@ -200,11 +204,17 @@ impl Task {
             if self.steps_max.is_some_and(|max| self.steps_taken >= max)
                 || self.position.elements_done + count > self.ready_count
             {
-                self.paused = Some(Meter::current());
-                return Meter::UNLIMITED.install();
+                return self.pause();
             }
-            let before = Meter::current();
-            let is_done = body(start..start + count);
+            let before = (self.position.part_start.take()).unwrap_or_else(Meter::current);
+            let is_done = match body(start..start + count, before) {
+                Ok(is_done) => is_done,
+                Err(fetch) => {
+                    fetch.count_wait();
+                    (self.position.part_start, self.fetch) = (Some(before), Some(fetch));
+                    return self.pause();
+                }
+            };
             let charged = Meter::current().steps_since(before);
             if is_done {
                 self.steps_taken += charged;
@@ -299,6 +309,15 @@ impl Task {
         self.paused.is_some()
     }
 
+    pub(super) fn may_pause(&self) -> bool {
+        self.steps_max.is_some()
+    }
+
+    fn pause(&mut self) {
+        self.paused = Some(Meter::current());
+        Meter::UNLIMITED.install();
+    }
+
     /// Returns true if the loop that the handler has reached must run.
     fn reach_loop(&mut self) -> bool {
         self.loops_reached += 1;
@@ -316,6 +335,26 @@ impl Task {
             ..Position::default()
         };
     }
+}
+
+/// Requests the bales of a part's elements, and of some after them. Returns the number of the loop's first elements
+/// that then need no further bale, of `count`.
+pub(crate) fn fetch_each<B: IntoIterator<Item = Arc<Bale>>>(
+    part: Range<usize>,
+    count: usize,
+    fetch: &mut Fetch,
+    bales_of: impl Fn(usize) -> B,
+) -> usize {
+    let end = count.min(part.start + part.len().max(PART_STEPS as usize));
+    let bytes_max = fetch.bytes() + SCATTERED_BYTES;
+    let is_beyond = |at: &usize| {
+        let mut bales = bales_of(*at).into_iter();
+        bales.any(|bale| (*at >= part.end && fetch.bytes() > bytes_max) || !fetch.add(&bale))
+    };
+    (part.start..end)
+        .find(is_beyond)
+        .unwrap_or(end)
+        .max(part.end)
 }
 
 /// Returns the number of elements in a part, if each takes `steps_each`.

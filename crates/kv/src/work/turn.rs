@@ -29,6 +29,8 @@ pub(crate) struct Position {
     pub(crate) elements_done: usize,
     /// The number of elements in its next part, or 0 before its first.
     pub(crate) part_length: usize,
+    /// The meter at the start of that part, if it has begun and waits for a bale.
+    pub(crate) part_start: Option<Meter>,
 }
 
 /// A task between two turns, with its handler's variables.

@@ -10,4 +10,5 @@ mod node;
 mod reads;
 mod rows;
 mod space;
+mod stalls;
 mod values;

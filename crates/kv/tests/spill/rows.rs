@@ -119,8 +119,6 @@ pub(super) fn may_stall(request: &Request, has_feed: bool) -> bool {
     match spec.name {
         // These are for tests, and read whole values without a pause.
         "digest" | "digest-value" => true,
-        // A pattern names further keys.
-        "sort" | "sort_ro" if words[2..].iter().any(|it| it.contains(&b'*')) => true,
         // It relies on the cache for the bale of its pivot.
         "linsert" => true,
         // Once the first entry of a bale is gone, a repetition of its id leads to the bale before.

@@ -80,32 +80,43 @@ impl dyn Backlog {
     /// Makes the task's next loop wait for its bales. That loop reads `range` from one end.
     pub(crate) fn read_ahead(&self, task: &mut Task, range: Range<usize>, is_reverse: bool) {
         task.read_ahead(range.len(), |part, fetch| {
-            let rest = range.start + part.start..range.end;
-            let rest = if is_reverse {
-                mirror(rest, &range)
-            } else {
-                rest
-            };
-            let (mut ready_count, mut ahead_bytes) = (range.len(), 0);
-            self.visit_bales(rest, is_reverse, &mut |bale, indexes| {
-                let count_before = match is_reverse {
-                    true => range.end.saturating_sub(indexes.end),
-                    false => indexes.start.saturating_sub(range.start),
-                };
-                if count_before < part.end {
-                    fetch.add(bale);
-                    return true;
-                }
-                // A search that ends among the loose elements reads nothing.
-                let goes_on = fetch.bytes() > 0 && ahead_bytes < 2 * AHEAD_BYTES;
-                ahead_bytes += bale.bytes();
-                if !(goes_on && bale.request(true).is_ready() && fetch.add(bale)) {
-                    ready_count = ready_count.min(count_before);
-                }
-                goes_on
-            });
-            ready_count
+            self.fetch_part(range, part, is_reverse, fetch)
         });
+    }
+
+    /// Makes the request of [`Task::read_ahead`] for that loop.
+    pub(crate) fn fetch_part(
+        &self,
+        range: Range<usize>,
+        part: Range<usize>,
+        is_reverse: bool,
+        fetch: &mut Fetch,
+    ) -> usize {
+        let rest = range.start + part.start..range.end;
+        let rest = if is_reverse {
+            mirror(rest, &range)
+        } else {
+            rest
+        };
+        let (mut ready_count, mut ahead_bytes) = (range.len(), 0);
+        self.visit_bales(rest, is_reverse, &mut |bale, indexes| {
+            let count_before = match is_reverse {
+                true => range.end.saturating_sub(indexes.end),
+                false => indexes.start.saturating_sub(range.start),
+            };
+            if count_before < part.end {
+                fetch.add(bale);
+                return true;
+            }
+            // A search that ends among the loose elements reads nothing.
+            let goes_on = fetch.bytes() > 0 && ahead_bytes < 2 * AHEAD_BYTES;
+            ahead_bytes += bale.bytes();
+            if !(goes_on && bale.request(true).is_ready() && fetch.add(bale)) {
+                ready_count = ready_count.min(count_before);
+            }
+            goes_on
+        });
+        ready_count
     }
 
     /// Cuts some indexes into ranges with at most one bale each, and reads ahead of their reader.

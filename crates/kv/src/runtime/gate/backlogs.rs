@@ -208,7 +208,13 @@ impl StreamNeeds<'_> {
     }
 
     fn places(&mut self, first: StreamId, last: StreamId) -> Option<std::ops::Range<usize>> {
-        self.ids([first, last].into_iter())?;
+        // A read of many streams searches all of them before its first loop.
+        for bale in [first, last]
+            .into_iter()
+            .flat_map(|id| self.stream.bale_of(id))
+        {
+            self.fetch.add_always(bale);
+        }
         (self.fetch.is_ready()).then(|| self.stream.for_reader().places(first, last))
     }
 

@@ -85,7 +85,7 @@ pub(crate) fn charge_opening(state: &State, budget: Option<&Budget>, value: Valu
     }
 }
 
-/// Charges for the read of a key that no argument names. The gate misses those, so a turn must have few.
+/// Charges for the read of a key that no argument names. The estimate of a command misses those.
 pub(crate) fn charge_unnamed(state: &State, value: &Value) {
     if state.setting(&SPILL) != 0 && value.is_eligible() {
         meter::charge(READ_STEPS as usize);

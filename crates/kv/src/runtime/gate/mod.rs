@@ -1,13 +1,14 @@
 //! The *gate*, at which a command pauses until the bales that it will open have been read.
 //!
 //! The gate only saves time, so no result depends on it. A command that opens another bale stalls the reactor for
-//! that read. Loops that read more than one fetch holds use [`Task::read_ahead`].
+//! that read. Loops that read more than one fetch holds use [`Task::read_ahead`] or [`Quantum::wait_for`].
 
 mod backlogs;
 mod charges;
 mod uses;
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
 pub(crate) use self::charges::charge_unnamed;
 pub(super) use self::charges::{DiskCharges, charge_opening};
@@ -15,9 +16,9 @@ use self::uses::Uses;
 use super::command::{CommandSpec, Group, actual_flags};
 use super::state::State;
 use crate::data::{Database, ValueRef};
-use crate::spill::Fetch;
+use crate::spill::{Bale, Fetch};
 use crate::syntax::KeyFlags;
-use crate::work::{Task, meter};
+use crate::work::{Quantum, Task, fetch_each, meter};
 
 /// A command with its database and its arguments.
 pub(crate) type Call<'a> = (&'a CommandSpec, u8, &'a [&'a [u8]]);
@@ -94,13 +95,7 @@ pub(crate) fn request(state: &State, (spec, number, args): Call<'_>) -> Fetch {
 /// Requests the cold values that feeds will show as they expire. Expiry cannot pause, but its reads then overlap.
 pub(super) fn request_expiring(state: &State, count_max: usize) -> Fetch {
     let mut fetch = Fetch::default();
-    if state.bale_gate.is_some()
-        && state
-            .feeds
-            .all()
-            .iter()
-            .any(|it| it.definition().value_bytes_max > 0)
-    {
+    if shows_removed_values(state) {
         for database in state
             .numbered()
             .iter()
@@ -123,10 +118,42 @@ pub(super) fn request_expiring(state: &State, count_max: usize) -> Fetch {
 #[inline]
 pub(crate) fn read_values_ahead(task: &mut Task, database: &Database, keys: &[&[u8]]) {
     if database.keys().count().baled_bytes > 0 {
-        task.read_each_ahead(keys.len(), |at| {
-            Some(database.raw(keys[at])?.value.cold()?.bale().clone())
-        });
+        task.read_each_ahead(keys.len(), |at| cold_bale(database, keys[at]));
     }
+}
+
+/// Makes the task's next loop wait for the cold values that feeds will show as it removes their keys.
+#[inline]
+pub(crate) fn read_removed_ahead(task: &mut Task, state: &State, database: u8, keys: &[&[u8]]) {
+    if shows_removed_values(state) {
+        read_values_ahead(task, state.database(database), keys);
+    }
+}
+
+/// Returns true if the work must pause, because it would wait for the first of its next `count` keys. The reads of
+/// the following ones then overlap with that one.
+#[inline]
+pub(crate) fn waits_for_values<'a>(
+    quantum: &Quantum,
+    database: &Database,
+    count: usize,
+    key_at: impl Fn(usize) -> &'a [u8],
+) -> bool {
+    let bale_of = |at| cold_bale(database, key_at(at));
+    database.keys().count().baled_bytes > 0
+        && bale_of(0).is_some_and(|bale| !bale.is_ready())
+        && quantum.wait_for(|fetch| _ = fetch_each(0..1, count, fetch, bale_of))
+}
+
+/// Returns the bale of a key's value, if that is cold. This charges nothing.
+pub(crate) fn cold_bale(database: &Database, key: &[u8]) -> Option<Arc<Bale>> {
+    Some(Arc::clone(database.raw(key)?.value.cold()?.bale()))
+}
+
+#[inline]
+fn shows_removed_values(state: &State) -> bool {
+    let mut feeds = state.feeds.all().iter();
+    state.bale_gate.is_some() && feeds.any(|it| it.definition().value_bytes_max > 0)
 }
 
 /// Visits the place of each key among the arguments.

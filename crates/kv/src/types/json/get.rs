@@ -5,8 +5,8 @@ use resp::{Encoder, Protocol};
 use super::job::{self, Document, NO_PATH, or_stop};
 use super::reply::{Part, Reply, Style};
 use crate::data::values::json::{Array, Format, Json, ObjectBuilder, Stop, Text};
-use crate::runtime::ReadContext;
 use crate::runtime::json_path::{Path, Rules, Search};
+use crate::runtime::{ReadContext, gate};
 use crate::syntax::errors;
 use crate::work::meter;
 
@@ -112,6 +112,10 @@ pub(super) fn mget(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<
         let parts = &mut state.reply.parts;
         while let Some(key) = keys.get(state.done_count) {
             Stop::check(quantum)?;
+            let rest = &keys[state.done_count..];
+            if gate::waits_for_values(quantum, context.database(), rest.len(), |at| rest[at]) {
+                return Err(Stop::Paused);
+            }
             let value = match state.document.load(|| context.get(key)) {
                 Ok(Some(root)) => {
                     state.search.run(root, &path.segments, quantum)?;

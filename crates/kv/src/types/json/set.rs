@@ -9,8 +9,8 @@ use super::edit::{Edit, Order, Progress, Targets, Update};
 use super::job::{self, NO_KEY, Values, or_stop};
 use super::reply::Part;
 use crate::data::values::json::{Array, ChildKey, Children, Json, Object, Place, Stop};
-use crate::runtime::WriteContext;
 use crate::runtime::json_path::{Path, Segment};
+use crate::runtime::{WriteContext, gate};
 use crate::syntax::errors;
 use crate::work::{Quantum, meter};
 
@@ -249,6 +249,8 @@ pub(super) fn mset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         |context, state: &mut MultiSet, quantum, out| {
             while let Some(&[key, path, text]) = triples.get(state.done_count) {
                 Stop::check(quantum)?;
+                let rest = &triples[state.done_count..];
+                wait_for_documents(context, quantum, rest.len(), |at| rest[at][0])?;
                 let (path, put) = match &mut state.next {
                     Some(next) => next,
                     none => {
@@ -276,6 +278,8 @@ pub(super) fn mset(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
             }
             while let Some(&number) = state.changed.get(state.stored_count) {
                 Stop::check(quantum)?;
+                let rest = &state.changed[state.stored_count..];
+                wait_for_documents(context, quantum, rest.len(), |at| triples[rest[at]][0])?;
                 let [key, ..] = triples[number];
                 let draft = state.drafts.get_mut(key).expect("a changed document");
                 draft.store(context, key, "json.mset");
@@ -349,4 +353,18 @@ pub(super) fn clear(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         out.integer(state.edit.count as i64);
         Ok(())
     });
+}
+
+/// See [`gate::waits_for_values`].
+fn wait_for_documents<'a>(
+    context: &WriteContext<'_>,
+    quantum: &Quantum,
+    count: usize,
+    key_at: impl Fn(usize) -> &'a [u8],
+) -> Result<(), Stop> {
+    let database = context.state().database(context.database_number());
+    match gate::waits_for_values(quantum, database, count, key_at) {
+        true => Err(Stop::Paused),
+        false => Ok(()),
+    }
 }

@@ -113,6 +113,7 @@ pub(super) fn group_position(changes: &mut ChangeWriter<'_>, key: &[u8], name: &
 
 /// Sends the deliveries of some entries to a group, and acknowledges those that are not pending.
 /// A released entry goes to a consumer with an empty name, as delivered at time 0.
+/// The caller must omit deleted entries that are still pending, because XCLAIM would drop them.
 pub(super) fn deliveries(
     changes: &mut ChangeWriter<'_>,
     key: &[u8],
@@ -129,8 +130,6 @@ pub(super) fn deliveries(
     let found = ids
         .into_iter()
         .map(|id| (id, groups.delivery(group.number, id)));
-    // The delivery of a deleted entry never changes, and XCLAIM would drop it.
-    let found = found.filter(|(id, delivery)| delivery.is_none() || stream.contains(*id));
     for run in Vec::from_iter(found).chunk_by(|left, right| left.1 == right.1) {
         let ids = run.iter().map(|(id, _)| id.to_string());
         match run[0].1 {

@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use super::ahead::read_ids_ahead;
 use super::changes;
 use super::xgroup::CONSUMER_CREATED;
 use crate::data::values::stream::{
@@ -292,7 +293,8 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         return out.error("ERR Invalid min-idle-time argument for XCLAIM");
     };
     let now_ms = context.now_ms();
-    let (mut task, (mut ids, mut claimed)) = context.task::<(Vec<StreamId>, Vec<StreamId>)>();
+    let (mut task, (mut ids, mut claimed, mut gone)) =
+        context.task::<(Vec<StreamId>, Vec<StreamId>, Vec<StreamId>)>();
     task.once(|| ids.extend(args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok())));
     let mut claim = Claim::new(idle_ms_min, context);
     or_reply!(
@@ -300,6 +302,9 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         claim.parse_options(&args[5 + ids.len()..], context.clock())
     );
     // The consumer is created even if there are no ids.
+    read_ids_ahead(context, &mut task, (args[1], ids.len().max(1)), |_, at| {
+        ids.get(at).copied()
+    });
     task.repeat(0..ids.len().max(1), 3 * steps::CHANGE, |part| {
         update_as_consumer(context, args, group.number, |stream, consumer| {
             if claim.last_id > group.last_id {
@@ -307,15 +312,17 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
                 stream.groups_mut().set(args[2], group);
             }
             for &id in ids.get(part).unwrap_or_default() {
-                if claim.apply(stream, group.number, consumer, id, now_ms) == Outcome::Claimed {
-                    claimed.push(id);
+                match claim.apply(stream, group.number, consumer, id, now_ms) {
+                    Outcome::Claimed => claimed.push(id),
+                    Outcome::Gone => gone.push(id),
+                    Outcome::Left => {}
                 }
             }
             !claimed.is_empty()
         });
     });
     claim.reply(&mut task, context, args[1], &claimed, out);
-    let Some((ids, claimed)) = task.finish(context.work(), (ids, claimed)) else {
+    let Some((_, claimed, gone)) = task.finish(context.work(), (ids, claimed, gone)) else {
         return;
     };
     if claim.time_ms < now_ms && !claimed.is_empty() && claim.feature_level >= REDIS_8_LEVEL {
@@ -323,9 +330,6 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         context.wake(args[1]);
     }
     context.propagate(|it| {
-        let stream = it.stream(args[1]);
-        let is_gone = |id: &StreamId| stream.is_some_and(|stream| !stream.contains(*id));
-        let gone = ids.into_iter().filter(is_gone);
         changes::deliveries(it, args[1], args[2], claimed.into_iter().chain(gone));
         if claim.last_id > StreamId::MIN {
             changes::group_position(it, args[1], args[2]);
@@ -374,22 +378,6 @@ pub(super) fn xautoclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &m
     if let Some(Walked { claimed, gone, .. }) = task.finish(context.work(), walked) {
         let ids = claimed.into_iter().chain(gone);
         context.propagate(|it| changes::deliveries(it, args[1], args[2], ids));
-    }
-}
-
-/// Makes the task's next loop wait for the bales of the entries that it looks up, one for each of its `count` elements.
-pub(super) fn read_ids_ahead(
-    context: &WriteContext<'_>,
-    task: &mut Task,
-    (key, count): (&[u8], usize),
-    id_at: impl Fn(&Stream, usize) -> Option<StreamId>,
-) {
-    let database = context.state().database(context.database_number());
-    if database.keys().count().baled_bytes > 0
-        && let Some(stream) = database.raw(key).and_then(|it| it.value.stream())
-        && stream.backlog().is_some()
-    {
-        task.read_each_ahead(count, |at| stream.bale_of(id_at(stream, at)?).cloned());
     }
 }
 

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use super::ahead::read_ids_ahead;
 use super::changes;
 use super::idempotence::{count_duplicate, default_limits};
 use super::references::Trimming;
@@ -143,6 +144,9 @@ pub(super) fn xdel(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
     let (mut task, (mut ids, mut removed)) = context.task::<(Vec<StreamId>, i64)>();
     let parse = |id: &&[u8]| StreamId::parse(id, 0).map(|id| ids.push(id));
     or_reply!(out, task.try_each(&args[2..], steps::VISIT, parse));
+    read_ids_ahead(context, &mut task, (args[1], ids.len()), |_, at| {
+        Some(ids[at])
+    });
     let remove = |stream: &mut Stream, part: Range<usize>| {
         removed += ids[part].iter().filter(|id| stream.remove(**id)).count() as i64;
         removed > 0

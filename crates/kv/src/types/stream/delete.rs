@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use super::ahead::read_ids_ahead;
 use super::references::{References, Removed};
 use crate::data::values::stream::StreamId;
 use crate::data::{KeyEvent, Stream};
@@ -82,6 +83,9 @@ fn delete(
         or_reply!(out, task.try_each(request.ids, steps::VISIT, parse));
     }
     task.once(|| out.array(request.ids.len()));
+    read_ids_ahead(context, &mut task, (key, request.ids.len()), |_, at| {
+        ids.get(at).copied()
+    });
     task.repeat(0..request.ids.len(), 2 * steps::CHANGE, |part| {
         if is_missing {
             return part.for_each(|_| out.integer(NOT_FOUND));

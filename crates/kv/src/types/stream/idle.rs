@@ -15,7 +15,10 @@ use crate::data::values::stream::{Delivery, StreamId, reply_entry_with};
 use crate::data::{KeyEvent, Stream, Variant as _};
 use crate::runtime::WriteContext;
 use crate::syntax::Member;
-use crate::work::{Task, meter, steps};
+use crate::work::{Task, fetch_each, meter, steps};
+
+/// The most entries whose bales a search requests together, unless one part visits more.
+const PREDICTED_MAX: usize = 256;
 
 /// The least time after which a waiting consumer looks for idle entries again, unless it knows of one.
 const RETRY_MS_MIN: u64 = 100;
@@ -83,6 +86,15 @@ impl Idle {
             true => self.search(task, stream, group, wanted),
             false => groups.pending_places(group, StreamId::MIN, StreamId::MAX),
         };
+        if stream.backlog().is_some() {
+            task.read_each_ahead(places.len(), |at| {
+                let place = places.start + at;
+                let (_, id, delivery) = groups.pending(place..place + 1).next()?;
+                let is_offered = wanted.is_idle(delivery)
+                    && self.has_room_for(Candidate::of(id, delivery), count);
+                stream.bale_of(id).filter(|_| is_offered).cloned()
+            });
+        }
         task.each(
             places,
             steps::VISIT,
@@ -171,6 +183,15 @@ impl Idle {
         let first = stream.first_id().unwrap_or(StreamId::MAX);
         let places = groups.pending_places(group, first, StreamId::MAX);
         let visits_max = places.len() / SCANNED_PER_SEARCHED;
+        if stream.backlog().is_some() {
+            task.read_ahead(visits_max, |part, fetch| {
+                let count = part.len().max(wanted.count.min(PREDICTED_MAX));
+                let first_range = (part.start == 0).then(|| places.clone());
+                let ids = self.predict(stream, first_range, Wanted { count, ..wanted });
+                let bale_of = |at: usize| stream.bale_of(*ids.get(at - part.start)?).cloned();
+                fetch_each(part.clone(), part.start + count, fetch, bale_of)
+            });
+        }
         task.repeat_until(0..visits_max, steps::LOOKUP, |mut part| {
             if part.start == 0 {
                 self.add_range(stream, places.clone());
@@ -184,6 +205,28 @@ impl Idle {
             }
         });
         if self.is_complete { 0..0 } else { places }
+    }
+
+    /// Returns the next idle entries that the search will visit. A search that has not begun needs its first range.
+    fn predict(
+        &self,
+        stream: &Stream,
+        first_range: Option<Range<usize>>,
+        wanted: Wanted,
+    ) -> Vec<StreamId> {
+        let mut ahead = Idle {
+            ranges: self.ranges.clone(),
+            ..Idle::default()
+        };
+        ahead.add_range(stream, first_range.unwrap_or_default());
+        let visits = std::iter::from_fn(|| {
+            let ((_, place), range) = ahead.ranges.pop_first()?;
+            ahead.add_range(stream, range.start..place);
+            ahead.add_range(stream, place + 1..range.end);
+            let (_, id, delivery) = stream.groups().pending(place..place + 1).next()?;
+            wanted.is_idle(delivery).then_some(id)
+        });
+        visits.take(wanted.count).collect()
     }
 
     /// Returns true if the search is complete.
@@ -211,7 +254,7 @@ impl Idle {
 
     fn visit(&mut self, stream: &Stream, id: StreamId, delivery: Delivery, wanted: Wanted) {
         let time_ms = delivery.delivered_ms();
-        if wanted.now_ms.saturating_sub(time_ms) >= wanted.idle_ms_min {
+        if wanted.is_idle(delivery) {
             self.offer(stream, id, delivery, wanted.count);
         } else {
             self.next_ms = Some(self.next_ms.unwrap_or(time_ms).min(time_ms));
@@ -220,22 +263,35 @@ impl Idle {
 
     /// Keeps an idle entry if it is among the `count` best. A deleted entry stays with its consumer.
     fn offer(&mut self, stream: &Stream, id: StreamId, delivery: Delivery, count: usize) {
-        let candidate = Candidate {
-            is_owned: !delivery.is_released(),
-            time_ms: delivery.time_ms,
-            id,
-            count: delivery.count,
-        };
-        let is_full = self.best.len() >= count;
-        if is_full && self.best.peek().is_some_and(|worst| *worst < candidate)
-            || !stream.contains(id)
-        {
+        let candidate = Candidate::of(id, delivery);
+        if !self.has_room_for(candidate, count) || !stream.contains(id) {
             return;
         }
-        match is_full {
+        match self.best.len() >= count {
             true => drop(self.best.pop()),
             false => meter::charge_bytes(CANDIDATE_BYTES),
         }
         self.best.push(candidate);
+    }
+
+    fn has_room_for(&self, candidate: Candidate, count: usize) -> bool {
+        self.best.len() < count || self.best.peek().is_none_or(|worst| *worst >= candidate)
+    }
+}
+
+impl Candidate {
+    fn of(id: StreamId, delivery: Delivery) -> Candidate {
+        Candidate {
+            is_owned: !delivery.is_released(),
+            time_ms: delivery.time_ms,
+            id,
+            count: delivery.count,
+        }
+    }
+}
+
+impl Wanted {
+    fn is_idle(self, delivery: Delivery) -> bool {
+        self.now_ms.saturating_sub(delivery.delivered_ms()) >= self.idle_ms_min
     }
 }

@@ -1,5 +1,6 @@
 //! The commands on streams.
 
+mod ahead;
 pub(crate) mod changes;
 mod claims;
 mod commands;

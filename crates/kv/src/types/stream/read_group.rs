@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use super::ahead::{read_ids_ahead, read_places_ahead};
 use super::changes;
-use super::claims::{next_count, no_group, read_ids_ahead, reply_by_id, touch};
+use super::claims::{next_count, no_group, reply_by_id, touch};
 use super::idle::Idle;
 use super::ranges::reply_in_parts;
 use super::read::{begin_stream, begin_streams};
@@ -61,7 +62,11 @@ impl Found {
             }
             Found::New(_) => {}
             Found::Pending(ids) => {
-                changes::deliveries(it, key, member.group, ids[skipped..].iter().copied());
+                // The delivery of a deleted entry never changes.
+                let stream = it.stream(key);
+                let exists = |id: &StreamId| stream.is_some_and(|it| it.contains(*id));
+                let ids = ids[skipped..].iter().copied().filter(exists);
+                changes::deliveries(it, key, member.group, ids);
             }
         }
     }
@@ -179,10 +184,16 @@ fn read(
             _ => usize::MAX,
         };
         let count = count.min(request.count - idle.len());
-        if let Asked::PendingBehind(id) = asked {
-            read_ids_ahead(context, &mut task, (key, count), |stream, at| {
-                nth_owned(stream, member, id, at)
-            });
+        match asked {
+            Asked::PendingBehind(id) => {
+                read_ids_ahead(context, &mut task, (key, count), |stream, at| {
+                    nth_owned(stream, member, id, at)
+                })
+            }
+            Asked::New => read_places_ahead(context, &mut task, (key, count), |stream, _| {
+                let first = stream.groups().get(member.group)?.last_id.next()?;
+                Some(stream.for_reader().places(first, StreamId::MAX).start)
+            }),
         }
         task.repeat_until(0..count, steps::CHANGE, |part| {
             deliver(context, key, part.len(), member, asked, found);

@@ -1,5 +1,6 @@
 //! KEEPREF, DELREF and ACKED: what a removal does about the groups that still refer to an entry.
 
+use super::ahead::read_places_ahead;
 use super::changes;
 use super::trim::Trim;
 use crate::data::values::stream::StreamId;
@@ -122,6 +123,10 @@ impl Trimming {
         key: &[u8],
         (trim, references): (&Trim, References),
     ) {
+        // Of the visited entries, only the kept ones are still before the next.
+        read_places_ahead(context, task, (key, usize::MAX), |_, visited_count| {
+            Some(visited_count - self.count)
+        });
         task.repeat_until(0..usize::MAX, steps::CHANGE, |part| {
             let mut removed = Removed::default();
             let is_done = context.try_update(key, |stream: &mut Stream| {

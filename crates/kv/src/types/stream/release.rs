@@ -2,13 +2,14 @@
 
 use resp::Encoder;
 
+use super::ahead::read_ids_ahead;
 use super::changes;
 use super::claims::find;
 use crate::data::values::stream::StreamId;
 use crate::data::{KeyEvent, Stream};
 use crate::runtime::WriteContext;
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
-use crate::work::steps;
+use crate::work::{meter, steps};
 
 /// The new count of an entry's deliveries.
 #[derive(Clone, Copy)]
@@ -92,31 +93,41 @@ impl<'a> Request<'a> {
 pub(super) fn xnack(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let (key, group) = (args[1], or_return!(find(context, args, out)).number);
     let request = or_reply!(out, Request::parse(args[3], &args[4..]));
-    let (mut task, (mut ids, mut released)) = context.task::<(Vec<StreamId>, Vec<StreamId>)>();
+    let (mut task, (mut ids, mut released, mut existing_count)) =
+        context.task::<(Vec<StreamId>, Vec<StreamId>, usize)>();
     let parse = |id: &&[u8]| StreamId::parse(id, 0).map(|id| ids.push(id));
     or_reply!(out, task.try_each(request.ids, steps::VISIT, parse));
+    let is_recording = context.is_recording();
+    if request.is_forced || is_recording {
+        read_ids_ahead(context, &mut task, (key, ids.len()), |_, at| Some(ids[at]));
+    }
     task.repeat(0..request.ids.len(), 3 * steps::CHANGE, |part| {
+        let count_before = released.len();
         context.try_update(key, |stream: &mut Stream| {
             released.extend(
                 ids[part]
                     .iter()
                     .filter(|id| request.apply(stream, group, **id)),
             );
+            if is_recording {
+                let existing = released[count_before..]
+                    .iter()
+                    .filter(|id| stream.contains(**id));
+                existing_count += meter::free(|| existing.count());
+            }
             ((), (!released.is_empty()).then_some(KeyEvent::Hidden))
         });
     });
-    let Some((_, released)) = task.finish(context.work(), (ids, released)) else {
+    let Some((_, released, existing_count)) =
+        task.finish(context.work(), (ids, released, existing_count))
+    else {
         return;
     };
     out.integer(released.len() as i64);
     if !released.is_empty() {
         context.wake(key);
         context.propagate(|it| {
-            let stream = it.stream(key);
-            match released
-                .iter()
-                .all(|id| stream.is_some_and(|it| it.get(*id).is_some()))
-            {
+            match existing_count == released.len() {
                 true => changes::deliveries(it, key, args[2], released),
                 // No command of Redis 7.0 changes the delivery of a deleted entry.
                 false => it.value(key),
