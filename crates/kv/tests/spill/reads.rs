@@ -99,6 +99,28 @@ fn only_an_awaited_read_wakes_the_reactor() {
 }
 
 #[test]
+fn a_snapshot_reads_each_bale_once_although_their_values_are_interleaved() {
+    let mut node = Node::new(0);
+    // Each sweep finds a few new values in each segment.
+    for round in 0..100 {
+        node.fill(&format!("SET k{round}:# @"), 24, 1_000);
+        node.cool();
+    }
+    let bale_count = node.disk.files().blocks.len();
+    for _ in node.store().freeze().blocks() {
+        node.disk.serve(&node.spill);
+    }
+    let (read_count, stall_count) = node.disk.take_counts();
+    // A split can divide the values of a bale between distant segments.
+    assert!(
+        read_count <= bale_count / 4 * 5,
+        "{read_count} reads of {bale_count} bales"
+    );
+    // Only the first block cannot be read ahead.
+    assert!(stall_count <= 64, "{stall_count}");
+}
+
+#[test]
 fn a_trim_that_waits_for_a_slow_group_reads_nothing() {
     let mut node = Node::new(END_BYTES);
     node.run("XGROUP CREATE k g 0 MKSTREAM");

@@ -216,6 +216,11 @@ impl ColdValue {
         &self.batch.bale
     }
 
+    /// Returns the bytes of the open bale, divided among the values that remain in it.
+    pub(crate) fn share_bytes(&self) -> usize {
+        self.bale().bytes() / Arc::strong_count(&self.batch).min(self.batch.heads.len())
+    }
+
     /// Returns true if the bale is too large for the values that remain in it.
     pub(crate) fn is_in_sparse_bale(&self) -> bool {
         spill::is_sparse(

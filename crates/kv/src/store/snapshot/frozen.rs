@@ -6,10 +6,15 @@ use std::sync::Arc;
 
 use super::block::{BlockWriter, Encoding, compress};
 use crate::data::tree::AHEAD_BYTES;
-use crate::data::{
-    Compressor, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, fetch_cold, state_hash,
-};
-use crate::spill::Fetch;
+use crate::data::{Compressor, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, state_hash};
+use crate::spill::{Fetch, Slot};
+
+/// The bytes of cold values that are read ahead. The values of a bale lie anywhere in their segment, so
+/// a shorter window would read the bale again for each of them.
+const COLD_AHEAD_BYTES: usize = 2 * AHEAD_BYTES;
+
+/// The most entries in that window.
+const ENTRIES_AHEAD_MAX: usize = 4_096;
 
 /// An immutable view of all keys at one log position. See [`Store::freeze`](crate::Store::freeze).
 ///
@@ -103,7 +108,9 @@ impl Frozen {
             rank: 0,
             mark: None,
             keys_left: self.key_count(),
-            ahead: self.has_bales.then(Fetch::default),
+            has_bales: self.has_bales,
+            window: Window::default(),
+            backlog_ahead: Fetch::default(),
             segments: VecDeque::new(),
             databases: self.databases,
             _view: self.view,
@@ -137,8 +144,10 @@ pub struct Blocks {
     /// The position within that entry, if it is partly encoded.
     mark: Option<u64>,
     keys_left: usize,
-    /// The bales of the next blocks. `None` if the view has none.
-    ahead: Option<Fetch>,
+    has_bales: bool,
+    window: Window,
+    /// The next bales of a list or stream.
+    backlog_ahead: Fetch,
     databases: VecDeque<FrozenKeyspace>,
     _view: Arc<()>,
 }
@@ -162,27 +171,28 @@ impl Blocks {
         self.segments.front()
     }
 
-    fn read_ahead(&self) -> Fetch {
-        let segments = self.segments.iter().zip([self.rank, 0]);
-        let mut entries = segments
-            .flat_map(|(it, first)| (first..it.len()).map(|rank| it.entry(rank)))
-            .peekable();
-        let backlog = entries.peek().and_then(|entry| match entry.value {
-            ValueRef::Whole(value) => value.backlog(),
-            ValueRef::Packed(_) | ValueRef::Cold(_) => None,
-        });
-        let Some(backlog) = backlog else {
-            return fetch_cold(entries);
-        };
+    fn read_ahead(&mut self) {
+        self.segment();
+        let mut skipped = self.rank + self.window.entries.len();
+        self.window.extend(self.segments.iter().flat_map(|segment| {
+            let first = skipped.min(segment.len());
+            skipped -= first;
+            (first..segment.len()).map(|rank| segment.entry(rank))
+        }));
         let mut fetch = Fetch::for_scan();
-        backlog.fetch_pieces(self.mark.unwrap_or(0), AHEAD_BYTES, &mut fetch);
-        fetch
+        if let Some(segment) = self.segments.front().filter(|it| self.rank < it.len())
+            && let ValueRef::Whole(value) = segment.entry(self.rank).value
+            && let Some(backlog) = value.backlog()
+        {
+            backlog.fetch_pieces(self.mark.unwrap_or(0), AHEAD_BYTES, &mut fetch);
+        }
+        self.backlog_ahead = fetch;
     }
 
     fn encode_next(&mut self) -> Option<Vec<u8>> {
         let mut block = self.block.take()?;
-        if self.ahead.is_some() {
-            self.ahead = Some(self.read_ahead());
+        if self.has_bales {
+            self.read_ahead();
         }
         while !self.databases.is_empty() {
             let (mut rank, mut mark) = (self.rank, self.mark);
@@ -194,6 +204,7 @@ impl Blocks {
                 }
                 let is_written = rank == segment.len();
                 self.keys_left -= rank - first;
+                self.window.pass(rank - first);
                 if !is_written {
                     (self.rank, self.mark) = (rank, mark);
                     let next = BlockWriter::new(self.encoding, self.database, mark.is_some());
@@ -217,6 +228,35 @@ impl Blocks {
             }
         }
         Some(block.finish())
+    }
+}
+
+/// The next entries of a snapshot. It keeps a bale open until the last of its values there is written.
+#[derive(Debug, Default)]
+struct Window {
+    /// For each entry that is cold, the slot of its bale and its share of the bale's bytes.
+    entries: VecDeque<Option<(Arc<Slot>, usize)>>,
+    bytes: usize,
+}
+
+impl Window {
+    /// Requests the bales of the entries that follow the window, until it is full.
+    fn extend<'a>(&mut self, mut entries: impl Iterator<Item = EntryRef<'a>>) {
+        while self.bytes < COLD_AHEAD_BYTES
+            && self.entries.len() < ENTRIES_AHEAD_MAX
+            && let Some(entry) = entries.next()
+        {
+            let cold = entry.value.cold();
+            let held = cold.map(|it| (it.bale().request(false), it.share_bytes()));
+            self.bytes += held.as_ref().map_or(0, |(_, bytes)| *bytes);
+            self.entries.push_back(held);
+        }
+    }
+
+    /// Releases the entries that are written.
+    fn pass(&mut self, count: usize) {
+        let passed = self.entries.drain(..count.min(self.entries.len()));
+        self.bytes -= passed.flatten().map(|(_, bytes)| bytes).sum::<usize>();
     }
 }
 
