@@ -121,6 +121,24 @@ fn a_snapshot_reads_each_bale_once_although_their_values_are_interleaved() {
 }
 
 #[test]
+fn a_sweep_frees_the_old_values_that_a_running_snapshot_has_written() {
+    let (mut node, name) = (Node::new(0), "k".repeat(300));
+    node.fill(&format!("SET {name}# @"), 3_000, 1_000);
+    node.cool();
+    let before = node.disk_bytes();
+    let mut blocks = node.store().freeze().blocks();
+    node.fill(&format!("SET {name}# short"), 3_000, 6);
+    while blocks.keys_left() > 100 {
+        blocks.next();
+    }
+    assert_eq!(node.disk_bytes(), before);
+    node.fill("SET loose @", 1, 1_000);
+    (0..20).for_each(|_| node.step(SHORT));
+    let after = node.disk_bytes();
+    assert!(after < before / 2, "{after} of {before}");
+}
+
+#[test]
 fn a_trim_that_waits_for_a_slow_group_reads_nothing() {
     let mut node = Node::new(END_BYTES);
     node.run("XGROUP CREATE k g 0 MKSTREAM");

@@ -110,13 +110,21 @@ impl Pages {
     ///
     /// Returns the replaced large values, which the caller frees gradually.
     pub(super) fn settle(&mut self) -> Vec<Garbage> {
+        self.merge_patches();
+        std::mem::take(&mut self.garbage)
+    }
+
+    /// Like [`Pages::settle`], but keeps the large values for that call. Returns the bytes of the merged pages.
+    pub(super) fn merge_patches(&mut self) -> usize {
+        let mut bytes = 0;
         for page in &mut self.pages {
             let is_unsettled = page.patches.is_some() || page.original.is_some();
             if is_unsettled && Arc::strong_count(&page.entries) == 1 {
                 page.settle(&mut self.garbage);
+                bytes += usize::from(page.original.is_none()) * PAGE_ENTRIES * size_of::<Entry>();
             }
         }
-        std::mem::take(&mut self.garbage)
+        bytes
     }
 
     /// Takes over what [`Pages::settle`] of another list has returned.

@@ -379,6 +379,11 @@ impl Segment {
         self.entries.settle()
     }
 
+    /// See [`Pages::merge_patches`].
+    pub(super) fn merge_patches(&mut self) -> usize {
+        self.entries.merge_patches()
+    }
+
     /// Frees the segment and passes its values to `take`. See [`Pages::into_values`].
     pub(super) fn into_values(self, take: impl FnMut(StoredValue)) {
         self.entries.into_values(take);

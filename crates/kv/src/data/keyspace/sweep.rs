@@ -89,6 +89,8 @@ impl<'a> Sweep<'a> {
             }
             rank += 1;
         }
+        // A running snapshot may have passed the segment. Its old values then need not wait for the end.
+        self.spend(segment.merge_patches());
         // Fewer bytes than a page wait for company.
         if self
             .spill
