@@ -98,11 +98,6 @@ class Rendering(Case):
         self.assertNotIn("spill", str(render()))
         self.assertEqual(render(spill=None), render())
 
-    def test_the_end_of_spilling_comes_with_the_limit_of_the_data(self) -> None:
-        variables = {it["name"]: it.get("value") for it in container_of(render(spill={"enabled": False}))["env"]}
-        self.assertEqual((variables["QUORATE_SPILL"], variables["QUORATE_MAXMEMORY"]), ("no", "614MiB"))
-        self.assertNotIn("QUORATE_SPILL", str(render()))
-
     def test_a_running_release_can_gain_a_spill_volume(self) -> None:
         old = render(shards=2)
         for volume in {"emptyDir": {}}, {"ephemeral": {"volumeClaimTemplate": {"spec": {"storageClassName": "ssd"}}}}:

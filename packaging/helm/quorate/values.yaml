@@ -134,9 +134,9 @@ persistentVolumeClaimRetentionPolicy: {}
 # Backlogs and rarely used values go to disk when memory runs short.
 spill:
   # `maxmemory` counts the data on disk too, so it becomes 0 instead of 60 % of `memory`. `storage.size`
-  # must hold the snapshots and the log of all data. `false` turns spilling off again, once the data
-  # fits into those 60 %. Without a value, the cluster keeps its setting.
-  enabled: null
+  # must hold the snapshots and the log of all data. Before you turn this off again, bring the data
+  # below those 60 %, and run `CONFIG SET spill no`.
+  enabled: false
   # A volume for the spill files, such as {emptyDir: {}} or {ephemeral: {volumeClaimTemplate: ...}} on a
   # local SSD. Each start deletes them, so it need not outlast its pod. Empty: the data volume.
   volume: {}

@@ -62,9 +62,6 @@ volumeMounts:
 - {name: QUORATE_SHARD_OF, value: "{{ include "quorate.statefulSetName" (omit . "Shard") }}-0.{{ include "quorate.peerDomain" . }}:7379"}
 {{- end }}
 - {name: QUORATE_MAXMEMORY, value: "{{ include "quorate.maxmemory" . }}"}
-{{- if eq (toString (.Values.spill).enabled) "false" }}
-- {name: QUORATE_SPILL, value: "no"}
-{{- end }}
 - {name: QUORATE_SHUTDOWN_TIMEOUT, value: "{{ .Values.shutdownTimeoutSeconds }}s"}
 # A variable, because an older image ignores it after a rollback.
 - {name: QUORATE_FEATURE_LEVEL_HOLD, value: "yes"}
