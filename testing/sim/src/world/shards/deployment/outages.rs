@@ -172,7 +172,8 @@ impl Deployment<'_> {
         let are_active = roster
             .shards()
             .all(|it| it.1.status == shards::Status::Active);
-        if roster.shards().count() < 2
+        // A new shard may not have heard of its addition yet.
+        if self.cluster.listed().len() < roster.shards().count().max(2)
             || !are_active
             || !self.cluster.listed().into_iter().all(is_open)
             || self.cluster.has_lost_shard()
