@@ -137,7 +137,7 @@ impl Deployment<'_> {
                 }
             }
         }
-        self.demand_rest();
+        self.demand_installation();
         let policy = format!("CONFIG SET maxmemory-policy {}", self.setup.policy);
         let commands = applications::DEFINITIONS
             .into_iter()

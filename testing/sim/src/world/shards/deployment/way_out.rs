@@ -15,6 +15,7 @@ use super::applications::Stage as Load;
 use super::drills::SETTLE_US;
 use super::tools::Tool;
 use super::{Deployment, Place, Stage};
+use crate::report::FaultClass;
 use crate::world::World;
 use crate::world::memory::SPARE_BYTES;
 use crate::world::node::Down;
@@ -52,7 +53,22 @@ impl Deployment<'_> {
         self.demand(|it| it.missing_member(group));
     }
 
-    pub(super) fn demand_rest(&mut self) {
+    /// Drifting clocks can stop the first moves, as the manual says. The end of the run sets the clocks, and demands rest.
+    pub(super) fn demand_installation(&mut self) {
+        let drifts = |group| self.world(group).report.faults.of(FaultClass::ClockDrift) > 0;
+        if self.groups().into_iter().any(drifts) {
+            let until_us = self.now_us() + PATIENCE_US / 2;
+            self.demand(|it| {
+                it.missing_rest()
+                    .filter(|_| it.now_us() < until_us)
+                    .or_else(|| it.missing_service())
+            });
+        } else {
+            self.demand_rest();
+        }
+    }
+
+    fn demand_rest(&mut self) {
         self.demand(|it| it.missing_rest().or_else(|| it.missing_service()));
     }
 
