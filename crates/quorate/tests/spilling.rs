@@ -172,6 +172,10 @@ fn a_smaller_node_loads_a_snapshot_from_before_the_switch_or_says_why_not() {
 
     // A link to nothing keeps the node from creating its spill directory.
     let link = cluster.node(1).data_dir().join("spill");
+    cluster.node_mut(1).kill();
+    if link.exists() {
+        fs::remove_dir_all(&link).unwrap();
+    }
     std::os::unix::fs::symlink("missing", &link).unwrap();
     restart(&mut cluster);
     let exit = poll("the node has stopped", || cluster.node_mut(1).exit());
