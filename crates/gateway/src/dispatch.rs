@@ -490,7 +490,11 @@ impl Node<'_> {
             && matches!(kind(spec.id), Kind::Read | Kind::Write)
             && self.session(client).multi().is_none()
         {
-            return Some(limits::BEHIND_ON_FULL_DISK.to_owned());
+            let error = match self.group.is_aside() {
+                true => limits::BEHIND_ON_SPILL_DISK,
+                false => limits::BEHIND_ON_FULL_DISK,
+            };
+            return Some(error.to_owned());
         }
         if self.gateway.busy_script().is_some() && !commands::allowed_while_busy(spec, args)
             // The script may have ended in this turn.

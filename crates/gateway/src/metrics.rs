@@ -251,7 +251,7 @@ metrics! {
             "spill_memory_bytes" spill_memory_bytes: u64 = spill.memory_bytes;
             /// Space that it takes on the spill disk
             "spill_disk_bytes" spill_disk_bytes: u64 = spill.disk_bytes;
-            /// 1 if the spill disk is full, failing, slow, hung or damaged
+            /// 1 if the spill disk is full, failing, slow, hung or damaged, or the data disk limits spilled data
             "spill_disk_faulty" spill_disk_faulty: u64 = spill.has_fault().into();
             /// Members that are standbys
             "standby_nodes" standby_nodes: u64 = group.raft().standbys().len() as u64;

@@ -407,7 +407,9 @@ mod tests {
         assert!(error("quorate-sim tape 99\n").contains("version 99"));
         assert!(error("quorate-sim tape 1\nseed x\n").starts_with("line 2: \"x\""));
         assert!(error("quorate-sim tape 1\nseed\n").contains("no value"));
-        assert!(error("quorate-sim tape 1\nprofile wild\n").contains("there are default, all, calm"));
+        assert!(
+            error("quorate-sim tape 1\nprofile wild\n").contains("there are default, all, calm")
+        );
         assert!(error("quorate-sim tape 1\nseed 1\n").contains("\"choices\" is missing"));
         let head = "quorate-sim tape 1\nseed 1\nprofile calm\nduration 1us\nchoices 1\n";
         assert!(error(head).contains("1 choices, there are 0"));

@@ -22,6 +22,8 @@ impl Log for Node<'_> {
                 (self.lacks_space_for_batch(batch)).then(|| errors::disk_full().to_owned())
             });
         match refusal {
+            // The relay turns to another member, so its clients get no error.
+            _ if self.group.is_aside() => Verdict::Wait,
             Some(error) => Verdict::Refuse(error),
             None if gateway.holds_requests()
                 || self.lacks_room_for(bytes)

@@ -28,6 +28,9 @@ pub(super) const NO_MEMORY: &str = "OOM this node has no memory to receive the r
 pub(super) const BEHIND_ON_FULL_DISK: &str = "DISKFULL this node is behind the others because its disk is full, nothing was read or written; use \
      another node, or free space in its data directory";
 
+pub(super) const BEHIND_ON_SPILL_DISK: &str = "DISKFULL this node is behind the others because its spill disk takes no writes, nothing was read \
+     or written; use another node, or mend that disk";
+
 /// The next step with input that holds no whole request.
 pub(super) enum Partial {
     /// Skip this number of bytes and continue.

@@ -111,10 +111,12 @@ impl Group {
             || (is_voter_full && !self.majority_has_space())
     }
 
-    /// Returns true if this node lacks committed entries and has no room for them: it can serve nothing.
+    /// Returns true if this node lacks committed entries and has no room for them, in its log or on its spill disk: it
+    /// can serve nothing.
     #[inline]
     pub fn is_behind_on_full_disk(&self) -> bool {
-        self.consensus.disk_full && self.disks.missed_commit > self.raft.commit()
+        self.is_aside()
+            || (self.consensus.disk_full && self.disks.missed_commit > self.raft.commit())
     }
 
     /// Returns true if a follower reports that it lags on a full disk. Keeping the log for it would

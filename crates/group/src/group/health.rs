@@ -103,7 +103,6 @@ impl Group {
             && self.request_delay_us() < self.patience_us()
             && !self.is_superseded()
             && !self.is_emptied()
-            && !self.is_aside()
             && !self.is_behind_on_full_disk()
             && (self.raft.leader().is_some() || self.reaches_majority())
     }

@@ -236,7 +236,7 @@ impl Group {
         self.judge_data_disk();
         let (holdings, is_disk_bad) = self.holdings(sample, held_bytes, is_compacting);
         let rung = (self.memories.ladder).climb(sample, holdings, self.now.mono_us);
-        self.set_aside(is_disk_bad && holdings.spills && rung.pauses_apply);
+        self.set_aside(is_disk_bad && holdings.spills && (rung.pauses_apply || self.is_aside()));
         let disk_stops = self.disk_limit().is_some_and(|it| it.stops_producers);
         self.memories.stops_producers = (rung.stops_producers || disk_stops) && !self.is_aside();
         self.memories.is_short = rung.is_short;

@@ -102,6 +102,13 @@ fn a_node_with_a_bad_spill_disk_steps_aside_and_returns_with_all_keys() {
                 .group()
                 .serves(raft::NodeId(bad))
         );
+        for request in [&["GET", "0"][..], &["DEL", "0"]] {
+            let reply = machines.ask(bad, request);
+            assert!(
+                reply.starts_with("-DISKFULL") && reply.contains("spill disk"),
+                "{reply}"
+            );
+        }
         let group = machines.world.replica(bad).group();
         assert!(!group.is_ready() && !group.is_memory_full());
         assert!(group.memory_sample().is_some_and(|it| it.free_bytes > MIB));

@@ -92,6 +92,8 @@ impl Published {
             Some("a failover has sealed or superseded this node: see `quorate status`".into())
         } else if metrics.disk_full {
             Some("the disk is full".into())
+        } else if snapshot.own.as_ref().is_some_and(NodeInfo::is_aside) {
+            Some("the spill disk takes no writes, and the memory is full".into())
         } else if snapshot.own.as_ref().is_some_and(NodeInfo::has_hung_disk) {
             Some("the disk hangs".into())
         } else if metrics.leader == 0 {

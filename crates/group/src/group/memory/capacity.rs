@@ -22,7 +22,8 @@ impl Group {
         self.memories.disk_sample = Some(sample);
     }
 
-    /// Returns true if this node applies nothing, because its spill disk is bad and the others' are not.
+    /// Returns true if this node serves nobody, because its memory is full and only its own spill disk is bad.
+    #[inline]
     pub fn is_aside(&self) -> bool {
         self.memories.is_aside
     }
