@@ -22,8 +22,9 @@ const DEFAULT_NAME: &str = "spill";
 /// Keeps two nodes from sharing a `spill-dir`.
 const LOCK_NAME: &str = "SPILL-LOCK";
 
-/// The space that spilling leaves to the log, so that workers can still drain a backlog.
-const LOG_KEPT_BYTES: u64 = 256 << 20;
+/// The last space, which spilling leaves to the log. The room in the log keeps far more free. This must be less,
+/// or a start could not spill the data that the node has accepted.
+const LOG_KEPT_BYTES: u64 = 16 << 20;
 
 /// A node stops when one call has hung for this many request timeouts, and for at least this long.
 const PATIENCE_TIMEOUTS: u32 = 3;

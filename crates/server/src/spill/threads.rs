@@ -342,7 +342,7 @@ impl SpillDisk for Threads {
                 sample.resident_bytes >> 20,
                 self.settings.files.directory.display(),
             );
-            self.exit(&format!("the data does not fit into the memory: this process has {mib} MiB, and can move no more to {path}; add memory"));
+            self.exit(&format!("the data does not fit into the memory: this process has {mib} MiB, and can move no more to {path}; add memory, or space on that disk"));
         }
     }
 }
