@@ -276,6 +276,7 @@ impl Group {
         let is_current = consensus.applied >= consensus.commit && !self.is_emptied();
         let is_current = is_current || self.raft.is_leader();
         if store.uses_bales() {
+            store.spill().size_cache(rung.pressure >= Pressure::Drop);
             self.machine.store.set_spare_memory(rung.spare_bytes);
         }
         if is_current || holdings.spills || rung.pressure >= Pressure::Hold {

@@ -37,6 +37,9 @@ pub(crate) const READ_STEPS: u64 = 3_000;
 /// The bytes that such a disk reads in one step.
 pub(crate) const READ_BYTES_PER_STEP: usize = 4;
 
+/// The size of the cache, as a multiple of [`END_BYTES`].
+const CACHED_ENDS: usize = 32;
+
 /// The bytes after which one write takes no further bale.
 const WRITE_BYTES_MAX: usize = 4 << 20;
 
@@ -78,6 +81,16 @@ struct Cache {
     bytes_max: usize,
 }
 
+impl Cache {
+    fn trim(&mut self) {
+        while self.bytes > self.bytes_max
+            && let Some(oldest) = self.slots.pop_front()
+        {
+            self.bytes -= oldest.bytes;
+        }
+    }
+}
+
 /// The sizes and counters of a [`Spill`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpillFigures {
@@ -113,7 +126,7 @@ impl Spill {
             pages: Mutex::default(),
             requests: Mutex::default(),
             cache: Mutex::new(Cache {
-                bytes_max: 32 * end_bytes,
+                bytes_max: CACHED_ENDS * end_bytes,
                 ..Cache::default()
             }),
             open_bytes: Arc::default(),
@@ -228,6 +241,13 @@ impl Spill {
         self.disk.iter().for_each(|it| it.stop_if_out_of_memory());
     }
 
+    /// Halves the cache while memory is scarce, so that it gives way before any key does.
+    pub fn size_cache(&self, is_scarce: bool) {
+        let mut cache = lock(&self.cache);
+        cache.bytes_max = (CACHED_ENDS * self.end_bytes) >> u8::from(is_scarce);
+        cache.trim();
+    }
+
     pub(crate) fn empty_cache(&self) {
         let mut cache = lock(&self.cache);
         (cache.slots, cache.bytes) = (VecDeque::new(), 0);
@@ -280,11 +300,7 @@ impl Spill {
         }
         cache.bytes += slot.bytes;
         cache.slots.push_back(Arc::clone(slot));
-        while cache.bytes > cache.bytes_max
-            && let Some(oldest) = cache.slots.pop_front()
-        {
-            cache.bytes -= oldest.bytes;
-        }
+        cache.trim();
     }
 
     fn disk(&self) -> &dyn SpillDisk {

@@ -121,6 +121,8 @@ struct Footprint {
 struct Marks {
     full: u64,
     margin: u64,
+    /// The lower part of the margin, in which keys go and producers wait. It is all of it unless most data has spilled.
+    band: u64,
     /// The free memory that eviction aims for.
     goal: u64,
 }
@@ -138,7 +140,12 @@ impl Ladder {
         let is_outrun = self.is_outrun(sample, holdings);
         let sample = sample.with_promised(holdings.promised_bytes);
         let (reserve, was_full) = (sample.reserve_bytes(), self.pressure >= Pressure::Refuse);
-        let marks @ Marks { full, margin, goal } = Marks::of(reserve, was_full, holdings);
+        let marks @ Marks {
+            full,
+            margin,
+            band,
+            goal,
+        } = Marks::of(reserve, was_full, holdings);
         let resident_data_bytes = holdings.data_bytes.saturating_sub(holdings.spilled_bytes);
         let measured = self.gauge.usable_bytes(sample, resident_data_bytes);
         let passing_bytes = self.passing_bytes(sample, holdings, marks, now_us);
@@ -146,7 +153,7 @@ impl Ladder {
             true => u64::MAX,
             false => measured.max(sample.free_bytes.saturating_add(passing_bytes)),
         };
-        let is_passing = lasting >= full + margin / 2;
+        let is_passing = lasting >= full + band / 2;
         let lent_bytes = u64::from(is_passing) * reserve / 4;
         // This node waits for its own disk, and asks nothing of the cluster unless it is full already.
         let awaits_disk = holdings.can_spill_more && measured < full + margin;
@@ -157,7 +164,7 @@ impl Ladder {
         let steps = [
             (Pressure::Unload, usable <= reserve / 4 * 3),
             (Pressure::Refuse, usable <= full - lent_bytes),
-            (Pressure::Hold, usable < full + margin / 2),
+            (Pressure::Hold, usable < full + band / 2),
             (Pressure::Evict, lasting < goal),
             (
                 Pressure::Drop,
@@ -189,7 +196,7 @@ impl Ladder {
                 .saturating_add_unsigned(kept_bytes)
                 .saturating_sub_unsigned(wanted_bytes),
             is_short: usable < goal,
-            stops_producers: is_passing && !is_full && usable < full + margin / 4,
+            stops_producers: is_passing && !is_full && usable < full + band / 4,
             pauses_apply: awaits_disk || is_outrun,
         }
     }
@@ -227,10 +234,13 @@ impl Ladder {
 
     /// Returns the eviction that the lasting free memory calls for, and the delays that the usable memory does.
     fn demand(&self, (usable, lasting): (u64, u64), marks: Marks, holdings: Holdings) -> Demand {
-        let Marks { full, margin, goal } = marks;
+        let Marks {
+            full, band, goal, ..
+        } = marks;
         // Other processes may have taken more than all evictions could give back.
-        let can_evict = holdings.evictable_bytes > full.saturating_sub(lasting);
-        let is_passing = lasting >= full + margin / 2;
+        let can_evict =
+            holdings.evictable_bytes.min(holdings.held_bytes()) > full.saturating_sub(lasting);
+        let is_passing = lasting >= full + band / 2;
         // A paused node would not see the effect of an eviction.
         let waits = (holdings.is_compacting && is_passing) || holdings.can_spill_more;
         let growth_bytes = match lasting.checked_sub(goal) {
@@ -252,6 +262,11 @@ impl Ladder {
 }
 
 impl Holdings {
+    /// Returns the most memory that evictions could free. A spilled value has none.
+    fn held_bytes(self) -> u64 {
+        self.fixed_bytes + self.loose_bytes
+    }
+
     fn has_backlog(self, marks: Marks) -> bool {
         self.queued_bytes > marks.margin / 4
     }
@@ -288,8 +303,14 @@ impl Marks {
         let full = reserve + reserve / if was_full { 4 } else { 8 };
         // A small cache on a busy machine must not vanish for the margin's sake.
         let margin = (reserve / 8 * 5).min(holdings.data_bytes / 2);
-        let goal = (full + margin).saturating_add(holdings.wanted_bytes);
-        Marks { full, margin, goal }
+        let band = margin.min(holdings.held_bytes() / 2);
+        let goal = (full + band).saturating_add(holdings.wanted_bytes);
+        Marks {
+            full,
+            margin,
+            band,
+            goal,
+        }
     }
 }
 

@@ -212,6 +212,25 @@ fn rewritten_values_that_will_spill_evict_nothing() {
 }
 
 #[test]
+fn spilled_keys_go_only_for_memory_that_they_hold() {
+    let holdings = Holdings {
+        spills: true,
+        fixed_bytes: 10 << 20,
+        ..cache(4_000)
+    };
+    let demands =
+        [560, 565, 600].map(|mib| Ladder::default().climb(sample(mib), holdings, 0).demand);
+    assert_eq!(
+        demands,
+        [
+            Demand::NONE,
+            Demand::new(-2 << 20, false),
+            Demand::new(0, false)
+        ]
+    );
+}
+
+#[test]
 fn memory_of_any_holder_evicts_only_when_it_has_lasted() {
     let history = [(0, 500), (1, 540), (2, 540), (4, 540)];
     let growths = conduct(history.map(|(seconds, mib)| (seconds, mib, 400, false))).map(|it| it.1);
