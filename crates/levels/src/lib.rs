@@ -275,7 +275,7 @@ pub const SKETCH_BOUND: u32 = 8;
 
 // Level 9, of release 0.7.0
 
-/// Members tell each other the space on their disks. A store that spills also names that space when it is full.
+/// Members tell each other the space on their disks. The data disk limits a store that spills, and its error says so.
 #[doc(hidden)]
 pub const CAPACITY: u32 = 9;
 

@@ -184,4 +184,13 @@ fn a_cache_that_spills_stays_within_its_data_disks() {
     set_data_disks(&mut machines, [40; 3]);
     let kept_bytes = (SESSION_COUNT - fill(&mut machines, 1)) * SESSION_BYTES;
     assert!((9 << 20..12 << 20).contains(&kept_bytes), "{kept_bytes}");
+
+    let key_count = machines.ask(1, &["DBSIZE"]);
+    set_data_disks(&mut machines, [20; 3]);
+    assert_eq!(
+        machines.ask(1, &["DBSIZE"]),
+        key_count,
+        "other files cost no key"
+    );
+    assert!(machines.ask(1, &["SET", "k", "v"]).starts_with("-OOM"));
 }

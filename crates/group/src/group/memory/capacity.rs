@@ -15,6 +15,9 @@ use crate::notice::{Capacity, Demand, Notice};
 /// Another member's disk is much better if it can take this part of the data more. Spill files of equal disks differ less.
 const AMPLE_PARTS: u64 = 8;
 
+/// A cache without any room on its data disk evicts only if this part of its keys would be enough.
+const CURE_PARTS: u64 = 16;
+
 #[doc(hidden)]
 impl Group {
     /// Takes a sample of the data disk. Without samples, that disk sets no limit.
@@ -67,7 +70,8 @@ impl Group {
     pub(super) fn disk_limit(&self) -> Option<Outlook> {
         self.memories.outlook.filter(|own| {
             let ample_bytes = own.room_bytes + self.store().data_bytes() / AMPLE_PARTS;
-            !self.is_behind_on_full_disk()
+            self.store().feature_level() >= levels::CAPACITY
+                && !self.is_behind_on_full_disk()
                 && !self.is_short_alone(|it| it.data_room_bytes > ample_bytes)
         })
     }
@@ -82,8 +86,9 @@ impl Group {
         };
         let store = self.store();
         let is_near = outlook.growth_bytes < store.data_bytes().cast_signed();
-        // Other files may have taken more than all evictions could give back.
-        let has_cure = outlook.growth_bytes > -store.evictable_bytes().unwrap_or(0).cast_signed();
+        // A larger lack comes from other files or from a disk that was always too small. The operator must decide that.
+        let cure_bytes = store.evictable_bytes().unwrap_or(0) / CURE_PARTS;
+        let has_cure = outlook.room_bytes > 0 || outlook.growth_bytes > -cure_bytes.cast_signed();
         let demand = match is_near && has_cure {
             true => demand.at_most(outlook.growth_bytes.into()),
             false => demand,
