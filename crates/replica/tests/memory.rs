@@ -333,6 +333,21 @@ fn a_passing_shortage_stops_all_producers_and_only_a_lasting_one_evicts() {
 }
 
 #[test]
+fn a_member_that_dies_stops_no_producer() {
+    let (mut machines, small) = full_cache();
+    let leader = machines.world.leader();
+    machines.run_ms(8_000);
+    machines.other_bytes[small as usize - 1] = 750 << 10;
+    let holds = |machines: &mut Machines| {
+        machines.run_ms(TICK_MS);
+        machines.world.replica(leader).group().holds_producers()
+    };
+    assert!((0..110).any(|_| holds(&mut machines)));
+    machines.world.kill(small);
+    assert!((0..10).any(|_| !holds(&mut machines)));
+}
+
+#[test]
 fn held_producers_get_a_small_part_of_the_room() {
     let mut machines = Machines::new(World::ready(3));
     machines.ask(1, &["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);

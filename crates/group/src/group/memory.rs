@@ -167,8 +167,9 @@ impl Group {
 
     pub(super) fn tick_producers(&mut self) {
         let own = self.memories.stops_producers.then_some(self.config.node);
-        let is_stopped = (self.memories.peers.stopping(self.now.mono_us).chain(own))
-            .any(|id| self.is_limiting(id));
+        let peers = self.memories.peers.stopping(self.now.mono_us);
+        let is_stopped =
+            (peers.filter(|id| self.is_connected(*id)).chain(own)).any(|id| self.is_limiting(id));
         let (memories, store) = (&mut self.memories, &self.machine.store);
         let is_closed = if store.measured_room().is_some_and(|room| room.bytes == 0) {
             let patience_us = FULL_HOLD_US_MAX.min(self.config.request_timeout_ms * 500);
