@@ -30,7 +30,6 @@ use crate::session::blocked::{Deferred, Sequel};
 use crate::session::ids::UNNUMBERED;
 use crate::session::output_limits::{OutputLimits, OutputRoom};
 use crate::session::{Multi, Orders, Session, Sessions};
-use crate::setting_checks::Refusal;
 use crate::settings::{ClusterSetting, Settings};
 use crate::sharding::Sharding;
 use crate::stats::Stats;
@@ -116,8 +115,8 @@ pub struct Gateway {
     pub(crate) misled_library: Option<&'static str>,
     /// True once the log has named the configured settings that wait for a higher feature level.
     pub(crate) has_logged_waiting_settings: bool,
-    /// The kinds of refusal of configured values that the log has named.
-    pub(crate) logged_refusals: Vec<std::mem::Discriminant<Refusal>>,
+    /// The remedies for refused configured values that the log has named.
+    pub(crate) logged_refusals: Vec<&'static str>,
     /// True while the node stops: it takes no more input from clients.
     is_stopping: bool,
     /// The paused script, with the time at which it first paused.

@@ -22,7 +22,7 @@ pub(crate) enum Refusal {
 
 impl Refusal {
     /// Returns the refused change, its fault, and the remedy.
-    fn parts(self) -> (&'static str, String, &'static str) {
+    pub(crate) fn parts(self) -> (&'static str, String, &'static str) {
         let mib = |bytes: u64| bytes.div_ceil(1 << 20);
         match self {
             Refusal::LacksMemory { bytes } => (

@@ -57,9 +57,9 @@ impl Node<'_> {
 
     /// Logs each kind of refusal once, because its figures change with the data.
     fn log_refusal(&mut self, refusal: Refusal) {
-        let kind = std::mem::discriminant(&refusal);
-        if !self.gateway.logged_refusals.contains(&kind) {
-            self.gateway.logged_refusals.push(kind);
+        let (.., remedy) = refusal.parts();
+        if !self.gateway.logged_refusals.contains(&remedy) {
+            self.gateway.logged_refusals.push(remedy);
             tracing::warn!("{}", refusal.of_configuration());
         }
     }
