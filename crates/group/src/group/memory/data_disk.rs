@@ -54,7 +54,7 @@ pub(super) struct Outlook {
     pub(super) growth_bytes: i64,
     /// True if a snapshot must free the log now, while it still fits.
     pub(super) wants_snapshot: bool,
-    /// True if the log is about to take the space of the running snapshot.
+    /// True if the log is about to take the space of the running snapshot, or if the room is missing for the moment.
     pub(super) stops_producers: bool,
 }
 
@@ -72,16 +72,15 @@ impl DataDisk {
             writes_snapshot,
             sends_snapshot,
         } = contents;
-        let capacity = [sample.log_bytes, sample.snapshot_bytes, data_bytes]
+        let present = [sample.log_bytes, sample.snapshot_bytes]
             .into_iter()
             .fold(sample.free_bytes, u64::saturating_add);
         let capacity = (self.capacity).note(
-            capacity,
+            present.saturating_add(data_bytes),
             (now_us, PERIOD_US),
             writes_snapshot || sends_snapshot,
             |it| Reverse(*it),
-        );
-        let capacity = capacity - data_bytes;
+        ) - data_bytes;
 
         let likely_bytes = sample.compressed(data_bytes);
         let headroom = likely_bytes / HEADROOM_PARTS + HEADROOM_BYTES.min(capacity / 8);
@@ -104,7 +103,8 @@ impl DataDisk {
             growth_bytes: growth(spare - i128::from(headroom / 2)),
             wants_snapshot: left_bytes.is_none_or(|it| it < headroom)
                 && (writes_snapshot || new_log_bytes >= headroom / 2),
-            stops_producers: writes_snapshot && leaves_less(headroom / 2),
+            stops_producers: (writes_snapshot && leaves_less(headroom / 2))
+                || (spare > 0 && spare < i128::from(capacity - present)),
         }
     }
 }
@@ -217,9 +217,9 @@ mod tests {
     }
 
     #[test]
-    fn space_that_is_missing_for_a_moment_evicts_nothing() {
+    fn space_that_is_missing_for_a_moment_stops_producers_and_evicts_nothing() {
         let mut disk = DataDisk::default();
-        let evicts = [(0, 5_000), (1, 500), (11, 500), (22, 500)].map(|(seconds, free_mib)| {
+        let steps = [(0, 5_000), (1, 500), (11, 500), (22, 500)].map(|(seconds, free_mib)| {
             let sample = DiskSample {
                 free_bytes: free_mib * MIB,
                 ..DiskSample::default()
@@ -228,10 +228,12 @@ mod tests {
                 data_bytes: 1_000 * MIB,
                 ..Contents::default()
             };
-            disk.judge(sample, contents, seconds * 1_000_000)
-                .growth_bytes
-                < 0
+            let outlook = disk.judge(sample, contents, seconds * 1_000_000);
+            (outlook.stops_producers, outlook.growth_bytes < 0)
         });
-        assert_eq!(evicts, [false, false, false, true]);
+        assert_eq!(
+            steps,
+            [(false, false), (true, false), (true, false), (false, true)]
+        );
     }
 }
