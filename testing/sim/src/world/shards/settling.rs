@@ -24,9 +24,12 @@ const BACKLOG_BYTES: u64 = 200 << 10;
 const CALM_ROUNDS: usize = 10;
 
 /// The rounds that may have journeys. A weight passes from key to key, each may leave once before it gets that, and a
-/// set is used in every second round. Each backlog beside the largest adds the journeys that outweigh it.
+/// set is used in every second round.
 const RESTLESS_ROUNDS_MAX: usize = 4 * (COUNTER_COUNT + QUEUE_COUNT);
-const ROUNDS_PER_BACKLOG: usize = 200;
+
+/// The further rounds for each backlog beside the largest. A key outweighs it after 50 journeys of 4 KiB. All small keys
+/// can form one chain between two backlogs, and each journey then waits for two rounds at each of them.
+const ROUNDS_PER_BACKLOG: usize = 50 * 2 * (COUNTER_COUNT + QUEUE_COUNT);
 
 /// The most that one operation may cost, as the mean of its round. Backlogs may add their bytes after the first round.
 const COST_MAX: Cost = Cost {
