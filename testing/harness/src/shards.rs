@@ -15,7 +15,7 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Starts `count` groups by one plan, adds them, and waits until their slots rest.
+    /// Starts `count` groups by one plan, adds them, and waits until their slots rest and each knows the others.
     pub fn of(count: usize, plan: &Plan) -> Shards {
         assert!(count > 1, "only a second shard switches sharding on");
         let mut shards = Shards::start(plan);
@@ -24,6 +24,13 @@ impl Shards {
             shards.add(group);
         }
         shards.await_rest();
+        // The first shard can come to rest before another has refreshed its status.
+        wait_until("each shard reports on all", || {
+            (1..=count).all(|group| {
+                let reply = shards.node((group, 1)).connect().ask(&["INFO", "everything"]);
+                reply.is_ok_and(|it| text(&it).contains("shards_resting:"))
+            })
+        });
         shards
     }
 

@@ -391,7 +391,8 @@ impl<C: Default> Agent<C> {
         if is_enrolled {
             leader.poll(turn, &self.limits);
         }
-        if now_us < self.survey_us {
+        // A shard that has just been enrolled must not look as if it had no leader.
+        if now_us < self.survey_us && (overview.is_some() || !is_enrolled) {
             return;
         }
         self.survey_us = now_us + SURVEY_US;
