@@ -52,6 +52,8 @@ class Harm:
     unsteady: list[Node] = dataclasses.field(default_factory=list)
     # Writes may get OOM.
     may_refuse: bool = False
+    # A job makes more data stay in memory than fits, until it reverts that.
+    may_fill: bool = False
     # The data that a load adds to a shard, and deletes again.
     added_bytes: float = 0
 

@@ -40,7 +40,9 @@ def signals(members: list[Node], harm: Harm) -> Iterator[str]:
         if node.process and not node.info():
             yield f"{node} does not answer INFO"
     status = up[0].status()
-    for name, value in ("writable", has_majority), ("failures_tolerated", int(up == members)):
+    # A full cluster takes no new data, and its status must say why.
+    full = [it for it in status.get("alarms", []) if harm.may_fill and "is nearly full" in it]
+    for name, value in ("writable", has_majority and not full), ("failures_tolerated", int(up == members)):
         if status.get(name) != value:
             yield f"the status at {up[0]} has {name} {status.get(name)} instead of {value}"
     problems = [problem["text"] for problem in status.get("problems", [])]
@@ -51,6 +53,6 @@ def signals(members: list[Node], harm: Harm) -> Iterator[str]:
             yield f"no problem of the status names {node}: {problems}"
     # The alarm about a disk that has damaged a file outlasts the repair.
     explained = [f"node {node.zone} has found damaged files" for node in members if node.was_damaged]
-    alarms = [text for text in status.get("alarms", []) if not any(it in text for it in explained)]
-    if harm == Harm() and alarms:
+    alarms = [text for text in status.get("alarms", []) if not any(it in text for it in explained + full)]
+    if harm == Harm(may_fill=harm.may_fill) and alarms:
         yield f"the status at {up[0]} has the alarms {alarms}"

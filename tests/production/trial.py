@@ -107,13 +107,14 @@ class Trial:
         with self.expecting_progress():
             FAULTS[step.event](scene)
         ends = began + min(step.seconds, harm.seconds_max)
+        stays_in_memory = bool(step.job and JOBS[step.job].undo)
+        harm.may_fill = stays_in_memory and self.zones.spills
         if not harm.unsteady:
             self.judge_signals(scene, ends)
         time.sleep(max(ends - time.monotonic(), 0))
         job.join(0 if harm.is_outage else began + min(OVERLAP_SECONDS, harm.seconds_max) - time.monotonic())
         self.zones.heal()
-        stays_in_memory = bool(step.job and JOBS[step.job].undo)
-        harm.may_refuse |= stays_in_memory and self.zones.spills
+        harm.may_refuse |= harm.may_fill
         rooms = self.rooms(self.zones.maxmemory(), stays_in_memory)
         self.await_job(job, harm)
         is_whole = self.recover(harm)
