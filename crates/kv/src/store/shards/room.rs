@@ -32,10 +32,15 @@ impl Store {
     /// Returns the part of the room for slots that spilling adds.
     #[doc(hidden)]
     pub fn disk_room_for_slots(&self) -> u64 {
-        match self.setting(&SPILL) != 0 && self.memory_room().is_some_and(|it| it > 0) {
-            true => self.spill.health().free_bytes / DISK_PARTS,
-            false => 0,
+        let memory_room = self.memory_room().unwrap_or(0);
+        if self.setting(&SPILL) == 0 || memory_room == 0 {
+            return 0;
         }
+        // The log may still have a limit of eviction from the time before `spill yes`.
+        let limit_bytes = self.relief().limit_bytes.unwrap_or(u64::MAX);
+        let unevicted_bytes =
+            limit_bytes.saturating_sub(self.data_bytes().saturating_add(memory_room));
+        unevicted_bytes.min(self.spill.health().free_bytes / DISK_PARTS)
     }
 
     /// Returns the bytes that can arrive before writes are refused. Keys that the policy may evict count as room.
