@@ -92,6 +92,8 @@ pub use runtime::indexes::{
     Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,
     SearchJobKind, Share,
 };
+#[doc(hidden)]
+pub use runtime::spill_room_args;
 pub use runtime::{
     AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,
     CommandSpec, CommandTable, Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects,

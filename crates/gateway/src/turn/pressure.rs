@@ -18,7 +18,14 @@ impl Node<'_> {
             return;
         }
         let room = room.map(|it| self.group.store().room_args(it));
-        for args in [relief.map(Relief::to_args), room].iter().flatten() {
+        for args in [
+            relief.map(Relief::to_args),
+            room,
+            self.group.changed_spill_room(),
+        ]
+        .iter()
+        .flatten()
+        {
             gateway.room_sequence = outbox.next_sequence();
             outbox.push_own(QUORATE_SET, args.iter().map(Vec::as_slice));
         }

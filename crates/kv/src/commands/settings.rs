@@ -14,6 +14,7 @@ use crate::system::{CONFIGURED_PREFIX, Decimal, Setting, tables};
 pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let state = context.state_mut();
     if state.set_room(args)
+        || state.set_spill_room(args)
         || state.set_relief(args)
         || state.change_victims(args)
         || state.change_heat(args)

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::context::Effects;
+use crate::data::values::ColdValue;
 use crate::data::{Database, Entry, EntryRef, Key, KeyEvent};
 use crate::system::SYSTEM_DATABASE;
 
@@ -43,6 +44,8 @@ pub(crate) struct Journal {
     bytes: u64,
     /// The size of those old values. They share all that the write has not changed.
     old_value_bytes: u64,
+    /// The part of that size in values that spill whole. They share no bale with their successors.
+    rewritten_bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -71,6 +74,7 @@ impl Journal {
             change_count: 0,
             bytes: 0,
             old_value_bytes: 0,
+            rewritten_bytes: 0,
         }
     }
 
@@ -89,7 +93,11 @@ impl Journal {
         old.keys
             .insert(Key::new(key), entry.map(EntryRef::to_stored));
         self.bytes += KEY_BYTES + 2 * key.len() as u64;
-        self.old_value_bytes += entry.map_or(0, |entry| entry.value.data_bytes() as u64);
+        let value_bytes = entry.map_or(0, |entry| entry.value.data_bytes());
+        self.old_value_bytes += value_bytes as u64;
+        if ColdValue::BYTES.contains(&value_bytes) {
+            self.rewritten_bytes += value_bytes as u64;
+        }
         entry
     }
 
@@ -199,6 +207,10 @@ impl Journal {
 
     pub(crate) fn old_value_bytes(&self) -> u64 {
         self.old_value_bytes
+    }
+
+    pub(crate) fn rewritten_bytes(&self) -> u64 {
+        self.rewritten_bytes
     }
 
     /// Returns true if users, settings, scripts, functions or indexes may have changed.

@@ -72,7 +72,9 @@ pub(crate) use self::following::LOADING;
 pub use self::following::READ_ONLY;
 pub(crate) use self::local::Local;
 pub(crate) use self::memory::StatedUse;
-pub use self::memory::{EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM, VictimChooser};
+pub use self::memory::{
+    EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM, VictimChooser, spill_room_args,
+};
 pub use self::scripts::{Kill, KillableScript, PausedCommand, Verdict};
 pub(crate) use self::scripts::{Limits, Run, Runner};
 pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Flush};

@@ -120,6 +120,9 @@ impl State {
         let feeds_give_way = feeds::give_way(self.feature_level());
         let sizes = (self.data_bytes(), self.feeds.staged_bytes(), feeds_give_way);
         budget.check(sizes, journal, is_single)?;
+        if !is_single {
+            self.check_rewrites(budget.new_value_bytes(sizes.0, journal))?;
+        }
         let after = self.split();
         let change = budget.split.replace(after).zip(after);
         change.map_or(Ok(()), |change| self.check_unspillable(spec, change))

@@ -58,6 +58,12 @@ impl Store {
         room.to_args_with(self.state.next_unspillable_start())
     }
 
+    /// Returns the bytes that the log lets one script or transaction rewrite, or `None` if the spill disks are ample.
+    #[doc(hidden)]
+    pub fn spill_room(&self) -> Option<u64> {
+        self.state.spill_room()
+    }
+
     /// Returns true if writes that can add data are refused.
     pub fn is_full(&self) -> bool {
         self.state.exceeds_maxmemory() || self.memory_room() == Some(0)

@@ -17,6 +17,7 @@ pub(crate) fn counter_of(database: u8) -> Option<RecordCounter> {
 pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
     tables::MEMORY_ROOM.owns(name)
         || tables::MEMORY_UNSPILLABLE.owns(name)
+        || tables::MEMORY_SPILL_ROOM.owns(name)
         || tables::MEMORY_RELIEF.owns(name)
         || tables::MEMORY_CEILING.owns(name)
         || tables::MEMORY_ALLOWANCE.owns(name)

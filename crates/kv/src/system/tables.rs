@@ -33,6 +33,8 @@ pub(crate) const SKEW: Table<Slot, (), Skew> = Table::new("skew");
 pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memory:room");
 /// The bytes that could not spill at that time. It exists with a room and `spill yes`.
 pub(crate) const MEMORY_UNSPILLABLE: Table<Cluster, (), u64> = Table::new("memory:unspillable");
+/// The bytes that a script or a transaction may rewrite, while the spill disks are short.
+pub(crate) const MEMORY_SPILL_ROOM: Table<Cluster, (), u64> = Table::new("memory:spill-room");
 /// The measures that this memory calls for. It exists while there are any.
 pub(crate) const MEMORY_RELIEF: Table<Cluster, (), Relief> = Table::new("memory:relief");
 /// The size that scripts and consumer groups may reach. It exists while the store is full.

@@ -279,6 +279,38 @@ fn a_script_or_a_transaction_that_exceeds_the_limit_is_undone() {
 }
 
 #[test]
+fn a_script_or_a_transaction_rewrites_no_more_than_the_spill_disks_can_take() {
+    let mut node = with_hashes();
+    write_room(&mut node.replica, &kv::spill_room_args(Some(16 * MIB)));
+    node.reload();
+    let stop_of = |node: &mut Node, count: usize, call: &str| {
+        let script = request(&format!("EVAL for^n=1,{count}^do^redis.call({call})end 0"));
+        (node.disk)
+            .execute(&mut node.replica, &script, Mode::Alone)
+            .stop
+    };
+    let is_stop = |text: &str| text.contains("the free space for the spill files");
+    let rewrite = "'hset','h'..n,'token',2";
+    assert!(stop_of(&mut node, 40, rewrite).is_some_and(|it| is_stop(&it)));
+    assert_eq!(node.replica.run("HINCRBY h1 token 0"), ":1|");
+    assert_eq!(stop_of(&mut node, 30, rewrite), None);
+    write_room(&mut node.replica, &kv::spill_room_args(None));
+    assert_eq!(stop_of(&mut node, 40, rewrite), None);
+    write_room(&mut node.replica, &kv::spill_room_args(Some(16 * MIB)));
+    assert_eq!(stop_of(&mut node, 40, "'del','h'..n"), None);
+
+    let mut node = with_hashes();
+    write_room(&mut node.replica, &kv::spill_room_args(Some(16 * MIB)));
+    let requests = Vec::from_iter((1..=40).map(|it| request(&format!("HSET h{it} token 2"))));
+    let mut estimate = kv::Estimate::default();
+    (requests.iter()).for_each(|it| estimate.add(spec_of(&it.args()), &it.args()));
+    let replica = &mut node.replica;
+    replica.begin_entry();
+    replica.store.begin_transaction_of(&estimate);
+    assert!((requests.iter()).any(|it| is_stop(&replica.run_in_entry(&it.args()))));
+}
+
+#[test]
 fn the_writes_before_the_entry_of_a_room_use_it_up() {
     let mut node = with_hashes();
     let (bytes, data_bytes) = (0, node.store().data_bytes());

@@ -18,6 +18,10 @@ const AMPLE_PARTS: u64 = 8;
 /// A cache without any room on its data disk evicts only if this part of its keys would be enough.
 const CURE_PARTS: u64 = 16;
 
+/// The least bytes that a script may rewrite, and the most that are worth an entry. Its budget ends it long before.
+const SPILL_ROOM_BYTES_MIN: u64 = 16 << 20;
+const SPILL_ROOM_BYTES_MAX: u64 = 2 << 30;
+
 #[doc(hidden)]
 impl Group {
     /// Takes a sample of the data disk. Without samples, that disk sets no limit.
@@ -39,6 +43,35 @@ impl Group {
     /// Returns true if the running snapshot must end soon, because the log is using up its space.
     pub fn is_log_crowding_snapshot(&self) -> bool {
         self.memories.outlook.is_some_and(|it| it.wants_snapshot)
+    }
+
+    /// As the leader, returns the arguments for a spill room that must replace the one in the log. It is half of the
+    /// space that a majority has free.
+    pub fn changed_spill_room(&self) -> Option<[Vec<u8>; 4]> {
+        let store = self.store();
+        if !self.spills() || !self.raft.is_leader() || store.feature_level() < levels::CAPACITY {
+            return None;
+        }
+        self.memory_sample()
+            .filter(|it| it.is_in_force() && self.raft.has_applied_current_term())?;
+        let peers = &self.memories.peers;
+        let free = self
+            .raft
+            .conf()
+            .voters
+            .iter()
+            .map(|id| match *id == self.config.node {
+                true => Some(peers.announced().spill_free_bytes),
+                false => peers.capacity(*id).map(|it| it.spill_free_bytes),
+            });
+        let mut free = Vec::from_iter(free.map(|it| it.unwrap_or(u64::MAX)));
+        free.sort_unstable();
+        let new = free.get(free.len().saturating_sub(1) / 2)? / 2;
+        let new = new.clamp(SPILL_ROOM_BYTES_MIN, SPILL_ROOM_BYTES_MAX);
+        let old = store.spill_room().unwrap_or(SPILL_ROOM_BYTES_MAX);
+        let is_ample = new == SPILL_ROOM_BYTES_MAX;
+        let differs = new.min(old) < new.max(old) / 4 * 3 || (is_ample && new != old);
+        differs.then(|| kv::spill_room_args(Some(new).filter(|_| !is_ample)))
     }
 
     pub(in crate::group) fn on_capacity(&mut self, from: NodeId, capacity: Capacity) {

@@ -51,6 +51,10 @@ impl Peers {
         members.map(|(_, bytes)| *bytes).min()
     }
 
+    pub(super) fn announced(&self) -> Capacity {
+        self.announced
+    }
+
     pub(super) fn capacity(&self, id: NodeId) -> Option<Capacity> {
         self.capacities.get(&id).map(|it| it.0)
     }

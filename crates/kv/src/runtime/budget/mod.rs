@@ -96,6 +96,8 @@ pub(crate) enum Limit {
     Room(u64),
     /// The size that this memory allows the data that cannot spill.
     Unspillable(u64),
+    /// The space on the spill disks for the new values of one unit.
+    SpillRoom(u64),
     /// The fixed size of a script's heap.
     ScriptHeap(u64),
     /// The bytes that a script may write below [`levels::BUDGET`].
@@ -134,19 +136,22 @@ impl Budget {
             false => Budget::of_large_write(state, estimate, first_version),
         };
         match budget {
-            None if state.may_exceed_unspillable(estimate.write_count) => {
+            None if state.may_exceed_unspillable(estimate.write_count)
+                || state.may_exceed_spill_room(estimate.write_count) =>
+            {
                 Some(Budget::of_small_write(state))
             }
             budget => budget,
         }
     }
 
-    /// Returns the budget of a write that can reach no limit but [`Limit::Unspillable`].
+    /// Returns the budget of a write that can reach no limit but [`Limit::Unspillable`] and [`Limit::SpillRoom`].
     #[cold]
     fn of_small_write(state: &State) -> Budget {
         Budget {
             steps: Limit::CommandSteps(u64::MAX),
             bytes: Limit::CommandBytes(u64::MAX),
+            start_bytes: state.data_bytes(),
             split: Cell::new(state.split()),
             ..Budget::new(state, false, None)
         }
@@ -319,6 +324,11 @@ impl Budget {
         }
     }
 
+    /// Returns the size of the values that a write has put beside the old ones in its journal.
+    pub(crate) fn new_value_bytes(&self, data_bytes: u64, journal: &Journal) -> u64 {
+        (data_bytes + journal.rewritten_bytes()).saturating_sub(self.start_bytes)
+    }
+
     pub(crate) fn steps_taken(&self) -> u64 {
         self.steps_taken.get()
     }
@@ -378,6 +388,7 @@ impl Limit {
         | Limit::Ceiling(amount)
         | Limit::Room(amount)
         | Limit::Unspillable(amount)
+        | Limit::SpillRoom(amount)
         | Limit::ScriptHeap(amount)
         | Limit::ScriptWrites(amount)) = self;
         amount
@@ -423,6 +434,11 @@ impl Limit {
                     "would take the data that cannot spill beyond {bytes} bytes (the free memory of a node)"
                 ),
                 "try again, delete keys, or add memory",
+            ),
+            Limit::SpillRoom(bytes) => (
+                "OOM",
+                format!("rewrote more than {bytes} bytes (the free space for the spill files)"),
+                "do less at a time, or enlarge that disk",
             ),
             Limit::ScriptHeap(bytes) => (
                 "ERR",

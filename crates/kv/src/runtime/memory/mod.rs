@@ -3,7 +3,7 @@
 //! The store is *full* while the data exceeds `maxmemory`, or has used up the room that the members'
 //! memory leaves. A policy evicts above `maxmemory`, and above the limit of the [`relief`].
 //! While it evicts down to a lowered `maxmemory`, an [`interim`] limit decides whether the store is full.
-//! With `spill yes`, the room also limits the [`unspillable`] bytes.
+//! With `spill yes`, the room also limits the [`unspillable`] bytes, and short disks limit [`rewrites`].
 //!
 //! Every replica must refuse the same writes and evict the same keys. So the count depends only on
 //! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
@@ -32,6 +32,7 @@ mod keys;
 mod queue;
 mod relief;
 mod reserve;
+mod rewrites;
 mod sample;
 mod survey;
 mod unspillable;
@@ -58,6 +59,7 @@ use crate::system::{
 };
 
 pub use self::chooser::VictimChooser;
+pub use self::rewrites::spill_room_args;
 pub(super) use self::unspillable::Split;
 pub(crate) use self::usage::StatedUse;
 
@@ -90,6 +92,8 @@ pub(crate) struct MemoryLimit {
     room: Option<MemoryRoom>,
     /// A copy of the [`unspillable`] bytes at the time of that room.
     unspillable_start: Option<u64>,
+    /// A copy of the spill room in the system database: see [`rewrites`].
+    spill_room: Option<u64>,
     /// A copy of the relief in the system database.
     relief: Relief,
     /// A copy of the ceiling in the system database: see [`reserve`].
@@ -127,6 +131,7 @@ impl MemoryLimit {
         MemoryLimit {
             room: tables::MEMORY_ROOM.get(system, &()),
             unspillable_start: tables::MEMORY_UNSPILLABLE.get(system, &()),
+            spill_room: tables::MEMORY_SPILL_ROOM.get(system, &()),
             relief: tables::MEMORY_RELIEF.get(system, &()).unwrap_or_default(),
             ceiling: tables::MEMORY_CEILING.get(system, &()),
             allowance: tables::MEMORY_ALLOWANCE.get(system, &()),
@@ -145,6 +150,7 @@ impl State {
     pub(crate) fn bookkeeping_key_count(&self) -> usize {
         usize::from(self.memory.room.is_some())
             + usize::from(self.memory.unspillable_start.is_some())
+            + usize::from(self.memory.spill_room.is_some())
             + usize::from(self.memory.relief != Relief::default())
             + usize::from(self.memory.ceiling.is_some())
             + usize::from(self.memory.allowance.is_some())

@@ -1,0 +1,64 @@
+//! Limits the values that one script or transaction rewrites, while the members' spill disks are short.
+//!
+//! Its journal keeps each old value until the end, so the new ones need further space, although the data does not grow.
+//! The leader logs the *spill room* for that. Deletions write nothing, and backlogs share their bales with the journal.
+
+use crate::data::values::ColdValue;
+use crate::runtime::State;
+use crate::runtime::budget::Limit;
+use crate::system::{SPILL, tables};
+
+/// The word that follows QUORATE SET in the entry of a spill room.
+const NAME: &[u8] = b"spill-room";
+
+impl State {
+    /// Returns the spill room in the log, or `None` if the disks are ample.
+    #[inline]
+    pub(crate) fn spill_room(&self) -> Option<u64> {
+        self.memory.spill_room
+    }
+
+    /// Stores the spill room of [`spill_room_args`]. Returns false for any other QUORATE SET.
+    pub(crate) fn set_spill_room(&mut self, args: &[&[u8]]) -> bool {
+        let [b"", _, NAME, value] = *args else {
+            return false;
+        };
+        if self.feature_level() < levels::CAPACITY {
+            return false;
+        }
+        let bytes = str::from_utf8(value).ok().and_then(|it| it.parse().ok());
+        self.memory.spill_room = bytes;
+        self.set_record(&tables::MEMORY_SPILL_ROOM, &(), bytes.as_ref());
+        true
+    }
+
+    /// Returns true if a transaction of so many writes needs a journal, because it may be stopped for its rewrites.
+    #[inline]
+    pub(in crate::runtime) fn may_exceed_spill_room(&self, write_count: u64) -> bool {
+        (self.rewrite_limit()).is_some_and(|it| write_count * *ColdValue::BYTES.end() as u64 > it)
+    }
+
+    /// Checks a unit whose new values have this size.
+    pub(in crate::runtime) fn check_rewrites(&self, bytes: u64) -> Result<(), Limit> {
+        match self.rewrite_limit() {
+            Some(limit) if bytes > limit => Err(Limit::SpillRoom(limit)),
+            _ => Ok(()),
+        }
+    }
+
+    #[inline]
+    fn rewrite_limit(&self) -> Option<u64> {
+        let bytes = self
+            .memory
+            .spill_room
+            .filter(|_| self.setting(&SPILL) != 0)?;
+        Some(bytes.saturating_add(self.measured_room_bytes().unwrap_or(0)))
+    }
+}
+
+/// Returns the arguments of the QUORATE SET that stores a spill room, or removes it.
+#[doc(hidden)]
+pub fn spill_room_args(bytes: Option<u64>) -> [Vec<u8>; 4] {
+    let text = bytes.map_or("none".to_owned(), |it| it.to_string());
+    [Vec::new(), b"SET".into(), NAME.into(), text.into()]
+}
