@@ -102,6 +102,17 @@ impl Sharding {
         awaited_ms.is_some_and(|it| group.log_clock().time_ms() >= Some(it))
     }
 
+    /// On a leader, returns the last index for which WAIT may count standbys. Other shards' standbys may lack its loans.
+    pub(crate) fn lasting_index(&self, group: &Group) -> raft::LogIndex {
+        let raft = group.raft();
+        if !group.store().shards().is_sharded() || raft.standbys().is_empty() || !raft.is_leader() {
+            return raft::LogIndex(u64::MAX);
+        }
+        let index = self.agent.lasting_index(group.store(), raft.term().0);
+        // A later entry may take a loan.
+        group.consensus().applied.min(raft::LogIndex(index))
+    }
+
     /// Sends the agent's questions and answers about published messages.
     pub(crate) fn send_broadcast(&mut self, group: &Group) {
         let host = GroupHost(group);

@@ -275,6 +275,10 @@ impl Node<'_> {
 
     /// Updates the copies that clients in WAIT count.
     pub fn refresh_copies(&mut self) {
+        if self.gateway.blocked.copies.is_wanted() {
+            let index = self.gateway.sharding.lasting_index(self.group);
+            self.gateway.blocked.copies.lasting_index = index;
+        }
         self.blocking().refresh_copies();
     }
 

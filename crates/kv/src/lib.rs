@@ -93,6 +93,8 @@ pub use runtime::indexes::{
     SearchJobKind, Share,
 };
 #[doc(hidden)]
+pub use runtime::loans::{ReturnReader, ReturnedKey};
+#[doc(hidden)]
 pub use runtime::spill_room_args;
 pub use runtime::{
     AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,

@@ -286,3 +286,7 @@ pub const INTERIM_LIMIT: u32 = 9;
 /// With `spill yes`, the room also limits the growth of the bytes that cannot spill.
 #[doc(hidden)]
 pub const UNSPILLABLE: u32 = 9;
+
+/// A reopened home drops the returns of loans that it has ended. A sender can set pieces aside for late standbys.
+#[doc(hidden)]
+pub const LASTING_LOANS: u32 = 9;

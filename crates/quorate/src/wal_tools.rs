@@ -1,6 +1,7 @@
 //! `quorate wal`: inspects or repairs a node's log.
 
 mod repair;
+mod returns;
 
 use std::{
     borrow::Cow,
@@ -20,6 +21,7 @@ use wal::{
     format::{BASE_EMPTIES, DiskKind},
 };
 
+use self::returns::{Returned, Returns};
 use crate::search::{self, Filter, Findings};
 use crate::{dev::DEV_DATA_DIRECTORY, failure::Failure, outcome::Format, point};
 
@@ -174,6 +176,7 @@ fn find_lost(dir: &Path, filter: &Filter, format: Format) -> Result<ExitCode, Fa
 fn find(dir: &Path, after: u64, filter: &Filter, format: Format) -> Result<Findings, Failure> {
     let mut findings = Findings::new(format);
     let (mut written, mut for_log) = (Ok(()), None);
+    let (mut returns, mut has_returns) = ((after > 0).then(Returns::default), false);
     let mut visit = |line: &DumpLine, batch: Option<&DecodedBatch<'_>>| {
         let entry: Place = match line {
             DumpLine::Record(it) if it.kind == DiskKind::Entry && !it.is_dropped => it.into(),
@@ -185,10 +188,20 @@ fn find(dir: &Path, after: u64, filter: &Filter, format: Format) -> Result<Findi
         // A node keeps few entries, so its first one shows how long the cluster's log is.
         let filter = &*for_log.get_or_insert_with(|| filter.for_log(entry.index));
         findings.reach(entry);
+        // A bundle can begin before the entries that are wanted.
+        let returned = returns
+            .as_mut()
+            .zip(batch)
+            .map(|(returns, it)| returns.read(it));
         let Some(batch) = batch.filter(|_| entry.index > after) else {
             return;
         };
-        for write in batch.writes.iter().filter(|it| filter.matches(entry, it)) {
+        let returned = Vec::from_iter(returned.iter().flatten().map(Returned::to_write));
+        if !returned.is_empty() && !std::mem::replace(&mut has_returns, true) {
+            findings.remark(returns::REMARK);
+        }
+        let writes = batch.writes.iter().chain(&returned);
+        for write in writes.filter(|it| filter.matches(entry, it)) {
             if written.is_ok() {
                 written = findings.print(filter, entry, batch, write, ("", &[]));
             }

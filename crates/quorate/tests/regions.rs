@@ -1,5 +1,7 @@
 //! A standby region of real nodes. The simulator has the races of a failover.
 
+mod unequal_lag;
+
 use harness::{Cluster, Node, Output, Plan, Shards, output, quorate, text, wait_until};
 use serde_json::Value;
 

@@ -22,8 +22,7 @@ impl ShardReport {
     /// Leaves out the removed shards. Their own standbys may have missed the removal, but their keys are elsewhere.
     pub fn of_members(all: impl IntoIterator<Item = ShardReport>) -> Vec<ShardReport> {
         let mut all = Vec::from_iter(all);
-        let first = all.iter().find(|it| it.number == ShardId::FIRST);
-        let removed = first.map(|it| it.removed.clone()).unwrap_or_default();
+        let removed = BTreeSet::from_iter(all.iter().flat_map(|it| it.removed.clone()));
         all.retain(|it| !removed.contains(&it.number));
         all
     }

@@ -20,6 +20,13 @@ pub enum Directive {
     /// A [`Directive::Gather`] for an operation that keeps losing its keys. They gain the anchor's whole weight.
     #[doc(hidden)]
     Insist(Request),
+    /// Returns all keys of a shard, and keeps the present pieces for it until [`Directive::DropAside`]. They count
+    /// towards no limit, and later pieces may be dropped before them.
+    #[doc(hidden)]
+    SetAside(ShardId),
+    /// Drops the pieces that were set aside up to this number.
+    #[doc(hidden)]
+    DropAside(ShardId, u64),
 }
 
 impl Directive {

@@ -30,6 +30,12 @@
 //! enrols it as a new *life* of its number. All shards then stop their moves and refuse the old life. The
 //! first shard collects their reports, and grants each slot that nobody serves to the holder of its newest copy.
 //!
+//! # A failover
+//!
+//! A fork closes a shard too, but each shard keeps another moment, and confirmed writes must survive that. So a shard
+//! keeps a departed range, or a returned key, until the standbys of its receiver have it. If no shard stays open, the first
+//! one resumes with the union of all rosters. The rest is as for a lost shard.
+//!
 //! # What goes where
 //!
 //! A module uses only those below it in this table.
@@ -83,6 +89,8 @@ pub use overview::{Move, Overview, ShardView, uneven_pair};
 pub use roster::{Contact, Member, Roster, Shard, ShardId, Status};
 pub use slots::{SLOT_COUNT, SlotRange, SlotSet};
 pub use space::Space;
+#[doc(hidden)]
+pub use state::Known;
 pub use state::{
     Attempt, Catalog, Content, Digest, Effect, Facts, Incoming, News, Outgoing, Piece, Posting,
     Record, Route, Standing, State, Step, Transfer,

@@ -33,7 +33,9 @@
 //! - The borrower returns all keys of that home, and sends back those that still arrive.
 //! - The home lends nothing, and asks for the end of these returns. It then serves its copies of the other keys.
 //! - A home that was itself restored serves nothing until all shards have answered, and takes returns without a mark
-//!   too. They are newer than its own copies. No range moves to it meanwhile, because that would bring still newer ones.
+//!   too, if it has forgotten their loans. No range moves to it meanwhile, because that would bring still newer values.
+//! - From level 9, it drops the return of a loan that its own log has ended. Among the returns of several borrowers, the
+//!   latest wins, and a restored borrower's have the time of its state.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -75,6 +77,14 @@ pub trait Stored {
     /// Returns the number of the oldest of all those pieces.
     fn oldest(&self, peer: ShardId) -> Option<u64>;
 
+    #[doc(hidden)]
+    fn kept(&self, peer: ShardId) -> Kept {
+        Kept {
+            oldest: self.oldest(peer),
+            ..Kept::default()
+        }
+    }
+
     /// Returns true if so much waits for a shard that no more should be added.
     fn is_congested(&self, peer: ShardId) -> bool;
 
@@ -113,6 +123,17 @@ pub trait Stored {
     fn slots_at_risk(&self, _borrower: ShardId) -> SlotSet {
         SlotSet::default()
     }
+}
+
+/// The pieces that a shard has for another.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Kept {
+    /// The number up to which they are [set aside](Directive::SetAside), or 0.
+    pub aside: u64,
+    /// The first number and the size of the others.
+    pub oldest: Option<u64>,
+    pub bytes: usize,
 }
 
 /// An entry of a shard's log that concerns loans. A repeated or outdated one is harmless.
@@ -170,6 +191,9 @@ impl AnyEntry {
         match self {
             AnyEntry::Entry(_) => levels::LOANS,
             AnyEntry::Directive(Directive::Insist(_)) => levels::SETTLING,
+            AnyEntry::Directive(Directive::SetAside(_) | Directive::DropAside(..)) => {
+                levels::LASTING_LOANS
+            }
             AnyEntry::Directive(_) => levels::DIRECTIVES,
             AnyEntry::Credit(_) => levels::CREDITS,
         }
@@ -193,7 +217,7 @@ pub struct Piece {
 pub struct Shipment {
     pub from: ShardId,
     pub(crate) life: u64,
-    /// The oldest number that the sender still has.
+    /// The oldest number that the sender still has, apart from pieces that are aside and confirmed.
     pub(crate) oldest: u64,
     pub pieces: Vec<Piece>,
 }
@@ -304,7 +328,7 @@ impl Pair {
 
     /// Takes a piece of a shipment at a log time. Returns false if it is not the next one, or too early.
     ///
-    /// The sender's oldest piece always counts as the next, because only a restore leaves a gap before it.
+    /// The sender's oldest piece always counts as the next, because the sender cannot fill a gap before it.
     pub fn take(&mut self, shipment: &Shipment, piece: &Piece, time_ms: u64) -> bool {
         let follows = piece.previous == self.taken.number || piece.number == shipment.oldest;
         let is_taken = follows && piece.number > self.taken.number && time_ms >= piece.time_ms;
@@ -327,7 +351,7 @@ pub fn has_reopened(before: Standing, state: &State) -> bool {
 
 /// Returns true if a home takes a returned key of a slot. With `is_marked`, it has the mark of that loan.
 ///
-/// A home in doubt has the marks of its backup, so they prove nothing. It takes all keys of its slots.
+/// A home that `is_in_doubt` about the loan may have forgotten it, so it needs no mark.
 pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool) -> bool {
     (is_in_doubt || is_marked) && state.slots().contains(slot)
 }
@@ -335,8 +359,8 @@ pub fn takes_return(state: &State, slot: u16, is_in_doubt: bool, is_marked: bool
 /// The numbers of the last pieces that one side of a pair has made and taken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Reach {
-    made: u64,
-    taken: u64,
+    pub(crate) made: u64,
+    pub(crate) taken: u64,
 }
 
 impl Reach {
@@ -347,10 +371,17 @@ impl Reach {
         })
     }
 
+    pub(crate) fn max(self, other: Reach) -> Reach {
+        Reach {
+            made: self.made.max(other.made),
+            taken: self.taken.max(other.taken),
+        }
+    }
+
     /// Returns true if a peer with this reach has forgotten a piece that it has sent here, or has confirmed.
     pub(crate) fn is_behind(self, stored: &dyn Stored, peer: ShardId) -> bool {
         let own = Reach::of(stored, peer);
-        let unconfirmed = stored.pieces(peer, 0).next();
+        let unconfirmed = stored.pieces(peer, stored.kept(peer).aside).next();
         self.made < own.taken || self.taken < unconfirmed.map_or(own.made, |it| it.previous)
     }
 }
@@ -367,4 +398,8 @@ pub(crate) enum Note {
     /// A replacement that waits for its slots tells a home how far its exchange reaches. `None` says that its data
     /// is empty or from an earlier moment. Releases before 0.6.0 drop it.
     Recovered(Option<Reach>),
+    /// Asks for the reach that a failover of the receiver would keep. Releases before 0.7.0 drop it.
+    AskLasting,
+    /// That reach, and the last made piece that has settled.
+    Lasting(Reach, u64),
 }

@@ -27,7 +27,10 @@ impl Shards {
         // The first shard can come to rest before another has refreshed its status.
         wait_until("each shard reports on all", || {
             (1..=count).all(|group| {
-                let reply = shards.node((group, 1)).connect().ask(&["INFO", "everything"]);
+                let reply = shards
+                    .node((group, 1))
+                    .connect()
+                    .ask(&["INFO", "everything"]);
                 reply.is_ok_and(|it| text(&it).contains("shards_resting:"))
             })
         });

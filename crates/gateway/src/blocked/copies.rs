@@ -30,6 +30,8 @@ pub(crate) struct CopyCounts {
     asked: Option<(NodeId, Term, u64)>,
     /// On the leader: the followers that asked.
     watchers: BTreeMap<NodeId, Watcher>,
+    /// On the leader, while copies are wanted: the last index for which standbys count.
+    pub(crate) lasting_index: LogIndex,
 }
 
 /// A follower whose clients wait.
@@ -67,6 +69,12 @@ impl CopyCounts {
     pub(crate) fn last_awaited(&self, sessions: &Sessions) -> Option<LogIndex> {
         let waiting = self.waiting.iter().filter_map(|it| sessions.find(*it));
         waiting.map(|session| session.last_logged).max()
+    }
+
+    /// Returns true if a client of this node, or of a follower, waits.
+    #[inline]
+    pub(crate) fn is_wanted(&self) -> bool {
+        !self.waiting.is_empty() || !self.watchers.is_empty()
     }
 
     /// Returns true if each turn checks this client's wait.
@@ -124,9 +132,7 @@ impl Blocking<'_> {
         if !self.group.raft().is_leader() {
             self.blocked.copies.watchers.clear();
             self.ask_for_copies();
-        } else if !self.blocked.copies.waiting.is_empty()
-            || !self.blocked.copies.watchers.is_empty()
-        {
+        } else if self.blocked.copies.is_wanted() {
             let held = self.copies_held();
             self.tell_watchers(&held);
             self.record_copies(held);
@@ -172,7 +178,13 @@ impl Blocking<'_> {
             is_connected && !peer.leaving && peer.quiet_ticks < quiet_max
         };
         let others = status.peers.iter().filter(answers);
-        let others = others.map(|peer| (peer.id, peer.match_index));
+        let others = others.map(|peer| match self.group.is_standby(peer.id) {
+            true => (
+                peer.id,
+                peer.match_index.min(self.blocked.copies.lasting_index),
+            ),
+            false => (peer.id, peer.match_index),
+        });
         std::iter::once((status.id, status.durable))
             .chain(others)
             .collect()

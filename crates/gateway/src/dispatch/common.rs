@@ -164,7 +164,8 @@ fn is_harmless(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     match spec.shard_rule() {
         ShardRule::Status => args.len() == 2 || args[2].eq_ignore_ascii_case(b"status"),
         // Standbys join before slots arrive. A member gets data only through the peer port.
-        _ if spec.name == "join" => true,
+        // They must also fail over if they have missed the shard's enrolment.
+        _ if ["join", "region"].contains(&spec.name) => true,
         _ => matches!(spec.handler, Handler::Session) && !spec.flags.intersects(flags),
     }
 }

@@ -117,6 +117,12 @@ pub(crate) const LOAN_HOLDS: Table<Slot, [u8], [u8]> = Table::new("loan:hold:");
 pub(crate) const LOAN_LIVES: Table<Slot, [u8], [u8]> = Table::new("loan:lives:");
 /// The [`Credit`](shards::loans::Credit) of each borrower.
 pub(crate) const LOAN_CREDITS: Table<Slot, [u8], [u8]> = Table::new("loan:credit:");
+/// The number up to which the pieces for each shard are set aside.
+pub(crate) const LOAN_ASIDE: Table<Slot, [u8], [u8]> = Table::new("loan:aside:");
+/// For each doubted borrower, the last piece that the restored state had made for it.
+pub(crate) const LOAN_REMEMBERED: Table<Slot, [u8], [u8]> = Table::new("loan:remembered:");
+/// The log time at which a borrower was closed, until it has returned its keys.
+pub(crate) const LOANS_CLOSED: Table<Slot, (), [u8]> = Table::new("loan:closed");
 /// Exists once all shards have the feature level of loans.
 pub(crate) const LOANS_BEGUN: Table<Slot, (), [u8]> = Table::new("loan:begun");
 /// Exists once all shards have the feature level at which any of them borrows.
@@ -166,6 +172,8 @@ pub(crate) fn is_of_loans(name: &[u8]) -> bool {
         LOAN_CREDITS,
         LOAN_LIVES,
         LOAN_HOLDS,
+        LOAN_ASIDE,
+        LOAN_REMEMBERED,
     ];
     tables.iter().any(|table| table.owns(name)) || FENCES.owns(name)
 }

@@ -16,6 +16,8 @@ pub struct View {
     pub own: u32,
     /// False for a new, recovered or restored shard that no cluster has taken yet.
     pub is_enrolled: bool,
+    /// 0 if the shard has none yet, or the node is older than 0.7.0.
+    pub(super) origin: i64,
     is_resting: bool,
     /// The ranges of slots whose data no shard has.
     pub(super) lacking: String,
@@ -29,7 +31,9 @@ pub struct View {
 pub(super) struct Shard {
     pub(super) number: u32,
     status: String,
+    pub(super) life: u64,
     slot_count: u64,
+    peer_addresses: Vec<String>,
     /// The client addresses of its nodes, with the leader first.
     pub(super) addresses: Vec<Address>,
     /// `None` if the leader of the node's shard has never heard it.
@@ -62,15 +66,17 @@ impl View {
             standing: text(value, "standing")?,
             own: number(value, "shard")?,
             is_enrolled: number::<u8>(value, "enrolled")? == 1,
+            origin: number(value, "origin").unwrap_or(0),
             is_resting: number::<u8>(value, "resting")? == 1,
             lacking: text(value, "lacking")?,
             shards: shards.iter().map(Shard::parse).collect::<Option<_>>()?,
         })
     }
 
-    pub(super) fn report(&self) -> ShardReport {
+    /// Takes the shard's number, which its own log may lack.
+    pub(super) fn report(&self, number: u32) -> ShardReport {
         ShardReport {
-            number: ShardId(self.own),
+            number: ShardId(number),
             is_open: self.is_open(),
             is_closed: self.is_closed(),
             is_enrolled: self.is_enrolled,
@@ -120,6 +126,21 @@ impl View {
         self.shards.iter().map(|it| it.number)
     }
 
+    /// Returns the client address of this shard's leader.
+    pub(crate) fn own_leader(&self) -> Option<&Address> {
+        self.shard(self.own)?.addresses.first()
+    }
+
+    pub(crate) fn hears(&self, number: u32) -> bool {
+        self.shard(number).is_some_and(|it| !it.is_silent())
+    }
+
+    /// Returns the shard that lists a node at this peer address.
+    pub(crate) fn number_at(&self, peer_address: &str) -> Option<u32> {
+        let lists = |it: &&Shard| it.peer_addresses.iter().any(|it| it == peer_address);
+        self.shards.iter().find(lists).map(|it| it.number)
+    }
+
     pub fn removed_numbers(&self) -> impl Iterator<Item = u32> {
         self.removed.iter().map(|it| it.number)
     }
@@ -128,9 +149,15 @@ impl View {
         self.shard(number).map_or(0, |shard| shard.slot_count)
     }
 
-    /// Names the shards that a restored cluster still waits for.
+    /// Returns the shards that a restored cluster still waits for.
+    pub(crate) fn awaited_numbers(&self) -> impl Iterator<Item = u32> {
+        let shards = self.shards.iter().filter(|it| it.is_awaited());
+        shards.map(|it| it.number)
+    }
+
+    /// Names those shards.
     pub(super) fn unenrolled(&self) -> Option<String> {
-        self.name(|shard| shard.is_pending() && shard.addresses.is_empty())
+        self.name(Shard::is_awaited)
     }
 
     /// Returns the first reason why slots cannot move, with its remedy.
@@ -138,11 +165,7 @@ impl View {
         if !self.is_fresh() {
             return Some(format!("shard {} has no leader", self.own));
         }
-        let is_silent = |it: &Shard| {
-            it.report
-                .is_none_or(|it| it.silent_ms > ShardView::SILENT_MS_MAX)
-        };
-        if let Some(silent) = self.name(is_silent) {
+        if let Some(silent) = self.name(Shard::is_silent) {
             return Some(format!(
                 "no answer from {silent}: no slot moves until all shards run"
             ));
@@ -201,8 +224,11 @@ impl Shard {
         let mut nodes = Vec::from_iter(field(value, "nodes")?.as_slice()?);
         nodes.sort_by_key(|node| number(node, "id") != Some(leader));
         let address = |node: &Value| text(node, "client-address")?.parse().ok();
+        let peer_addresses = nodes.iter().filter_map(|it| text(it, "peer-address"));
         Some(Shard {
             number: number(value, "shard")?,
+            life: number(value, "life").unwrap_or(0),
+            peer_addresses: peer_addresses.collect(),
             status: text(value, "status")?,
             slot_count: number(value, "slot-count")?,
             addresses: nodes.into_iter().filter_map(address).collect(),
@@ -216,6 +242,14 @@ impl Shard {
 
     pub(super) fn is_leaving(&self) -> bool {
         self.status == Status::Leaving.name()
+    }
+
+    fn is_silent(&self) -> bool {
+        (self.report).is_none_or(|it| it.silent_ms > ShardView::SILENT_MS_MAX)
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.is_pending() && self.addresses.is_empty()
     }
 
     pub(super) fn is_pending(&self) -> bool {

@@ -129,6 +129,14 @@ fn directive_words(directive: Directive) -> Vec<Vec<u8>> {
             (format!("lend to shard {}", it.anchor.shard), it.keys)
         }
         Directive::Trust(shard) => (format!("trust that shard {shard} has no keys"), Vec::new()),
+        Directive::SetAside(shard) => (
+            format!("set the pieces for shard {shard} aside"),
+            Vec::new(),
+        ),
+        Directive::DropAside(shard, _) => (
+            format!("drop the pieces aside for shard {shard}"),
+            Vec::new(),
+        ),
         _ => ("let any shard borrow".to_owned(), Vec::new()),
     };
     let keys = keys.into_iter().map(|(key, _)| key);

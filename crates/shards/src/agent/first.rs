@@ -34,6 +34,8 @@ pub(super) struct First {
     given: Vec<Given>,
     /// The log time of each drained shard, in the first report that has shown it so.
     drained_ms: BTreeMap<ShardId, u64>,
+    /// An index at which the cluster had shards.
+    sharded_index: Option<u64>,
 }
 
 impl First {
@@ -64,6 +66,11 @@ impl First {
         };
         if let Some(step) = self.next_removal(state, &reports, turn.local.figures.time_ms) {
             turn.propose(&step);
+        }
+        // Standbys that have missed the first `add-shard` would serve all slots after a failover.
+        let sharded_index = *self.sharded_index.get_or_insert(turn.host.applied());
+        if state.last_move() == 0 && !turn.host.survives_failover(sharded_index) {
+            return Vec::new();
         }
         let mut loads = loads(state, &reports);
         for load in &mut loads {

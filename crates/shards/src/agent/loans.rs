@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::loans::{BEHIND_MS_MAX, Directive, Entry, Note, Receipt, Shipment, Stored};
+use crate::loans::{BEHIND_MS_MAX, Directive, Entry, Note, Reach, Receipt, Shipment, Stored};
 use crate::message::{Body, Sender};
 use crate::roster::ShardId;
 use crate::state::Standing;
 
 use super::credit::{Rating, RoomNotes};
 use super::host::Host;
+use super::lasting::Lasting;
 use super::peers::Peers;
 use super::resend::Resend;
 use super::window::Window;
@@ -51,6 +52,7 @@ struct Exchange {
     life: u64,
     rating: Rating,
     window: Window,
+    lasting: Lasting,
     /// The log time of its last receipt.
     confirmed_ms: u64,
     /// Its subject is the confirmed number.
@@ -112,6 +114,18 @@ impl<C: Default> Agent<C> {
         duty.entries
     }
 
+    /// On a leader, returns the last index whose writes on lent keys survive a failover once the standbys have it.
+    #[doc(hidden)]
+    pub fn lasting_index(&self, stored: &dyn Stored, term: u64) -> u64 {
+        let index_of = |peer| {
+            let exchange = self.loans.exchanges.get(&peer);
+            let exchange = exchange.filter(|_| self.loans.term == Some(term));
+            exchange.map_or(0, |it| it.lasting.index(stored, peer))
+        };
+        let indexes = stored.peers().into_iter().map(index_of);
+        indexes.min().unwrap_or(u64::MAX)
+    }
+
     /// Returns the log time that the next shipment waits for, if one does.
     pub fn awaited_time_ms(&self) -> Option<u64> {
         let exchanges = self.loans.exchanges.values();
@@ -145,14 +159,20 @@ impl Loans {
                 });
             }
         }
+        let exchanges = self.exchanges.values().take_while(|_| !inbox.is_empty());
+        let settled_index = exchanges
+            .map(|it| it.lasting.settled_index(duty.turn))
+            .min();
         for (sender, note) in inbox {
             if let Some(exchange) = self.exchanges.get_mut(&sender.number) {
-                exchange.hear(duty, sender, note);
+                exchange.hear(duty, (sender, note), settled_index.unwrap_or(0));
             }
         }
+        let peer_count = self.exchanges.len();
         for (peer, exchange) in &mut self.exchanges {
             exchange.take(duty, *peer);
-            exchange.trim(duty, *peer);
+            (exchange.lasting).poll(duty.turn, (duty.peers, *peer), duty.stored);
+            exchange.trim(duty, *peer, peer_count);
             exchange.send(duty, *peer);
             if rates {
                 let logged = duty.stored.credit(*peer);
@@ -223,11 +243,22 @@ impl<H: Host> Duty<'_, '_, H> {
 }
 
 impl Exchange {
-    fn hear(&mut self, duty: &Duty<'_, '_, impl Host>, sender: Sender, note: Note) {
+    fn hear(
+        &mut self,
+        duty: &mut Duty<'_, '_, impl Host>,
+        (sender, note): (Sender, Note),
+        settled_index: u64,
+    ) {
         match note {
             _ if sender.life != self.life => {}
             Note::Room(bytes) => self.rating.room_bytes = Some(bytes),
             Note::Lost(..) | Note::Recovered(_) => {}
+            Note::AskLasting => {
+                let reach = Reach::of(duty.stored, sender.number);
+                let answer = Body::Loan(self.lasting.answer(duty.turn.host, reach, settled_index));
+                duty.peers.send(duty.turn, sender.number, answer);
+            }
+            Note::Lasting(reach, settled) => self.lasting.hear(reach, settled, duty.turn.now_us),
             Note::Receipt(receipt) => {
                 if self.window.confirm(receipt.number, duty.turn.now_us) {
                     self.confirmed_ms = receipt.time_ms;
@@ -274,11 +305,18 @@ impl Exchange {
         }
     }
 
-    fn trim(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
-        let (now_us, number, time_ms) =
-            (duty.turn.now_us, self.window.confirmed(), self.confirmed_ms);
-        if duty.stored.oldest(peer).is_some_and(|it| it <= number)
-            && duty.turn.local.figures.time_ms >= time_ms
+    fn trim(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId, peer_count: usize) {
+        let (now_us, time_ms) = (duty.turn.now_us, self.confirmed_ms);
+        if duty.stored.oldest(peer).is_none() {
+            return;
+        }
+        let (confirmed, share) = (self.window.confirmed(), (duty.shipment_bytes, peer_count));
+        let (number, directive) =
+            (self.lasting).trim(duty.turn, (duty.stored, peer), confirmed, share);
+        let is_in_time = duty.turn.local.figures.time_ms >= time_ms;
+        (duty.entries).extend(directive.filter(|_| is_in_time).map(|it| it.encode()));
+        if duty.stored.kept(peer).oldest.is_some_and(|it| it <= number)
+            && is_in_time
             && now_us >= self.trim.since_us() + REST_US
             && self.trim.take_due(number, REPEAT_US, now_us)
         {
@@ -289,7 +327,7 @@ impl Exchange {
 
     fn send(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
         let (state, now_us) = (duty.turn.state, duty.turn.now_us);
-        let (Some(oldest), Some(from)) = (duty.stored.oldest(peer), state.number()) else {
+        let (Some(mut oldest), Some(from)) = (duty.stored.oldest(peer), state.number()) else {
             return;
         };
         let has_first = from == ShardId::FIRST || peer == ShardId::FIRST;
@@ -310,6 +348,10 @@ impl Exchange {
             }
             let Some(last) = pieces.last() else { return };
             self.window.push(last.number, bytes, now_us);
+            if duty.stored.kept(peer).aside != 0 {
+                let unconfirmed = duty.stored.pieces(peer, self.window.confirmed()).next();
+                oldest = unconfirmed.map_or(oldest, |it| it.number);
+            }
             let shipment = Shipment {
                 from,
                 life: state.life(),

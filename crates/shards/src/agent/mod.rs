@@ -9,6 +9,7 @@
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
 //! | `feeds/` | sends and collects the entries of merged feeds |
 //! | `loans`, `credit` | carry lent keys to a borrower and back, and decide if it may have them |
+//! | `lasting` | keeps the confirmed writes on lent keys through a failover |
 //! | `losses` | finds the changes of lent keys that a lost shard has taken with it |
 //! | `leader` | the duties of any shard's leader |
 //! | `first` | the further duties of the first shard's leader |
@@ -25,6 +26,7 @@ mod farewell;
 mod feeds;
 mod first;
 mod host;
+mod lasting;
 mod late;
 mod leader;
 mod loans;

@@ -214,14 +214,25 @@ impl Open {
         // A new group needs a moment to draw its identity, and to learn the ports of its nodes.
         let is_late = turn.now_us + TIMEOUT_US / 2 >= self.deadline_us;
         let awaits_overview = replaces.is_some() && state.cluster() != 0 && overview.is_none();
-        let is_early = !is_late && lacks_port(&about.contact).is_some();
+        let is_early = !is_late && lacks_port(&about.contact, replaces).is_some();
         if sender.identity == 0 || awaits_overview || is_early {
             return Ok(Vec::new());
         }
         if known.is_none() || about.standing != Standing::Closed {
+            // The standbys of a new shard may have missed its enrolment, and they name no cluster.
+            let lost = replaces.and_then(|it| state.roster().get(it));
+            let is_awaited = lost.is_some_and(|it| {
+                (it.identity == 0 && !about.is_meant_as_shard)
+                    || it.contact.history == about.contact.history
+            });
             let is_fit =
                 check_candidate(state, (sender, about), turn.local.figures.level, replaces)
-                    .and_then(|()| self.vetting.check(turn, about, replaces.is_some(), is_late))
+                    .and_then(|()| {
+                        Ok(is_awaited
+                            || self
+                                .vetting
+                                .check(turn, about, replaces.is_some(), is_late)?)
+                    })
                     .map_err(|reason| format!("the group of {address} {reason}"))?;
             check_lost(overview, replaces)?;
             if !is_fit {
@@ -307,7 +318,7 @@ fn check_own(
             false => ask_first(state),
         });
     }
-    match lacks_port(contact).filter(|_| !state.is_sharded()) {
+    match lacks_port(contact, None).filter(|_| !state.is_sharded()) {
         Some(id) => Err(format!(
             "node {id} of this cluster is down or has no direct port; start it with --direct-bind"
         )),
@@ -346,7 +357,7 @@ fn check_candidate(
             "runs at feature level {theirs}, and this shard at {level}; upgrade first"
         ));
     }
-    match lacks_port(&about.contact) {
+    match lacks_port(&about.contact, replaces) {
         Some(id) => Err(format!(
             "has node {id} down or without a direct port; start it with --direct-bind"
         )),
@@ -365,11 +376,12 @@ fn check_lost(overview: Option<&Overview>, replaces: Option<ShardId>) -> Result<
     }
 }
 
-/// Returns the id of a member whose direct address is unknown.
-fn lacks_port(contact: &Contact) -> Option<u64> {
+/// Returns the id of a member whose direct address is unknown. A replacement's slots are down until it joins, so it
+/// does not wait for members that are down.
+fn lacks_port(contact: &Contact, replaces: Option<ShardId>) -> Option<u64> {
     let mut members = contact.members.iter();
     members
-        .find(|it| it.direct_address.is_empty())
+        .find(|it| it.direct_address.is_empty() && !(it.is_down && replaces.is_some()))
         .map(|it| it.id)
 }
 

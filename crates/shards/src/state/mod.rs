@@ -1,10 +1,11 @@
 //! The replicated state of one shard.
 //!
-//! `membership`, `moves` and `notices` apply the steps that `step` defines.
+//! `membership`, `moves` and `notices` apply the steps that `step` defines. `resumption` chooses those that follow a failover.
 
 mod membership;
 mod moves;
 mod notices;
+mod resumption;
 mod step;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,6 +19,7 @@ use crate::slots::SlotSet;
 use self::notices::{Delivery, Notice};
 
 pub use self::moves::{Incoming, Outgoing, Transfer};
+pub use self::resumption::Known;
 pub use self::step::{Attempt, Catalog, News, Posting};
 pub use self::step::{Content, Digest, Effect, Facts, Piece, Step};
 

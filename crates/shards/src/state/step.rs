@@ -60,7 +60,7 @@ pub enum Step {
     Deliver(Posting),
     /// Records the answer to the posted notice.
     Settle { number: u64, is_taken: bool },
-    /// Ends the log of a recovered shard: see [`State::close`](super::State::close). No agent proposes it.
+    /// Ends the log of a recovered shard: see [`State::close`](super::State::close).
     Close,
     /// Like [`Step::Advance`], for a shard whose removal was taken back `stay_count` times. It also takes a
     /// leaving shard back to [`Status::Active`].

@@ -2,7 +2,7 @@
 
 use group::entry::roster::is_address;
 use shards::loans::Entry;
-use shards::{Overview, Request, Shard, ShardId, SlotRange};
+use shards::{Known, Overview, Request, Shard, ShardId, SlotRange};
 
 use crate::commands::prelude::*;
 use crate::node::Gateway;
@@ -29,6 +29,15 @@ fn begin(node: &mut Node, deferred: Deferred) {
         return node
             .gateway
             .answer(deferred, |out| out.integer(count as i64));
+    }
+    if let [name, words @ ..] = &deferred.args()[2..]
+        && is(name, "resume")
+    {
+        let result = resume(node, words);
+        return node.gateway.answer(deferred, |out| match result {
+            Ok(()) => out.ok(),
+            Err(text) => out.error(text),
+        });
     }
     match parse(&deferred.args()[2..]) {
         Ok(Some(Request::Add { .. })) if !node.group.store().sources().is_empty() => {
@@ -60,6 +69,33 @@ fn recall(node: &mut Node) -> usize {
         node.gateway.push_step(kv::SHARD_LOAN.id, &entry.encode());
     }
     count
+}
+
+/// `RESUME origin [shard life removed ...]`, by which `quorate failover` tells a shard what the others know. The reply
+/// does not wait for the log, because the tool watches the shard.
+fn resume(node: &mut Node, words: &[&[u8]]) -> Result<(), &'static str> {
+    let numbers = words.iter().map(|it| integer(it));
+    let numbers = numbers.collect::<Option<Vec<i64>>>().ok_or(SYNTAX)?;
+    let (origin, numbers) = numbers.split_first().ok_or(SYNTAX)?;
+    let (shards, []) = numbers.as_chunks() else {
+        return Err(SYNTAX);
+    };
+    let known = shards.iter().map(|&[number, life, is_removed]| {
+        Some(Known {
+            number: ShardId(u32::try_from(number).ok().filter(|it| *it > 0)?),
+            life: u16::try_from(life).ok()?.into(),
+            is_removed: is_removed != 0,
+        })
+    });
+    let known = known.collect::<Option<Vec<Known>>>().ok_or(SYNTAX)?;
+    if node.group.last_fork().is_none() || !node.group.is_current() || *origin == 0 {
+        return Err("ERR this node has not applied a failover, nothing was changed");
+    }
+    let state = node.group.store().shards();
+    for step in state.steps_to_resume(origin.cast_unsigned(), &known) {
+        node.gateway.push_step(kv::SHARD_STEP.id, &step.encode());
+    }
+    Ok(())
 }
 
 impl Gateway {
@@ -114,6 +150,7 @@ fn parse(args: &[&[u8]]) -> Result<Option<Request>, &'static str> {
 /// |---|---|
 /// | `standing`, `shard` | `unsharded`, `closed`, `open` or `retired`; this shard's number, or 0 |
 /// | `enrolled` | 0 for a new, recovered or restored shard that no cluster has taken yet |
+/// | `origin` | the identity that the cluster keeps through restores and failovers |
 /// | `resting`, `lacking` | see [`Overview`] |
 /// | `shards` | a map for each shard that is not removed |
 /// | `removed` | the same for each removed shard |
@@ -123,10 +160,11 @@ fn parse(args: &[&[u8]]) -> Result<Option<Request>, &'static str> {
 fn status(node: &Node, out: &mut Encoder<'_>) {
     let (state, unknown) = (node.group.store().shards(), Overview::default());
     let overview = node.gateway.shards_overview().unwrap_or(&unknown);
-    out.map(10);
+    out.map(11);
     text_field(out, "standing", state.standing().name());
     integer_field(out, "shard", state.number().map_or(0, |number| number.0));
     integer_field(out, "enrolled", state.cluster() != 0);
+    integer_field(out, "origin", state.origin().cast_signed());
     integer_field(out, "resting", overview.is_resting);
     text_field(out, "lacking", overview.lacking.to_string());
     key(out, "shards");
@@ -163,9 +201,10 @@ fn describe_shard(
 ) {
     let view = overview.shards.iter().find(|view| view.number == id);
     let slots = state.map().slots_of(id);
-    out.map(6 + view.map_or(0, |_| 7));
+    out.map(7 + view.map_or(0, |_| 7));
     integer_field(out, "shard", id.0);
     text_field(out, "status", shard.status.name());
+    integer_field(out, "life", shard.life.cast_signed());
     text_field(out, "slots", slots.to_string());
     integer_field(out, "slot-count", slots.count());
     integer_field(out, "leader", shard.contact.leader.cast_signed());

@@ -108,6 +108,8 @@ pub(crate) struct Packer {
     pub(crate) bytes: Vec<u8>,
     /// True once a piece has taken some.
     pub(crate) has_begun: bool,
+    /// The log time of its keys, if that lies before the present entry.
+    pub(crate) time_ms: Option<u64>,
 }
 
 impl Packer {

@@ -9,6 +9,8 @@
 //! | `copies` | a home's copy of a lent key, and the stub of a value that stays there |
 //! | `holds` | the weight that a home keeps for a contested key |
 //! | `agreement` | the lives for which two shards agree on their loans |
+//! | `reopening` | the records by which a restored home finds the newest value of a key |
+//! | `returned` | reads the returns in a log, for tools |
 //! | `bundle` | the encoding of the things that a pair exchanges |
 //! | `outbox` | the pieces that wait for their confirmation, and recalls |
 //! | `misses` | finds the keys of an operation that are elsewhere |
@@ -29,6 +31,8 @@ mod misses;
 mod outbox;
 mod prefixes;
 mod record;
+mod reopening;
+mod returned;
 mod sizes;
 
 use std::cell::{Cell, RefCell};
@@ -66,11 +70,15 @@ pub use self::misses::Misses;
 pub(super) use self::misses::{check_call, check_growth};
 pub(crate) use self::misses::{find_misses, find_misses_of, miss_error};
 pub(crate) use self::outbox::{
-    COUNT_GRACE_MS, LONG_GRACE_MS, drop_pieces, end_recall, join_piece, piece, recall,
-    recall_for_count, shorten_recall, store_pieces, tell,
+    COUNT_GRACE_MS, LONG_GRACE_MS, drop_aside, drop_pieces, end_recall, join_piece, piece, recall,
+    recall_for_count, set_aside, shorten_recall, store_pieces, tell,
 };
 pub use self::prefixes::key_prefix;
 pub(crate) use self::record::{Loan, STUB_BYTES, Terms};
+pub(crate) use self::reopening::{
+    begin_doubt, end_doubt, note_closing, remembers_loan, take_closing_time,
+};
+pub use self::returned::{ReturnReader, ReturnedKey};
 pub(super) use self::sizes::exempt_bytes;
 pub(crate) use self::sizes::{
     OPTIONAL_BYTES_MAX, RESERVE_BYTES, loan_bytes, outgrows_borrower, set_credit,
@@ -304,7 +312,9 @@ pub(crate) fn change_pair<R>(
 
 /// Forgets a shard that has left.
 pub(crate) fn drop_pair(state: &mut State, peer: ShardId) {
+    drop_aside(state, peer, state.loans.kept(peer).aside);
     drop_pieces(state, peer, u64::MAX);
+    end_doubt(state, peer);
     state.set_record(&tables::LOAN_ARRIVING, &encode(&peer), None);
     state.set_record(&tables::LOAN_PAIRS, &encode(&peer), None);
     state.set_record(&tables::LOAN_LIVES, &encode(&peer), None);

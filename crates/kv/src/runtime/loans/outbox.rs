@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use shards::loans::{PIECE_BYTES_MAX, Piece, Recall};
+use shards::loans::{Kept, PIECE_BYTES_MAX, Piece, Recall};
 use shards::{ShardId, SlotSet};
 
 use super::{Item, Loans, Packer, change_pair, decode, encode};
@@ -23,6 +23,9 @@ pub(super) struct Outbox {
     /// The number and the size of each piece, and true if it ends its bundle.
     pieces: VecDeque<(u64, usize, bool)>,
     bytes: usize,
+    /// The number up to which the pieces are set aside, or 0, and their part of the bytes.
+    aside: u64,
+    aside_bytes: usize,
 }
 
 impl Outbox {
@@ -35,10 +38,22 @@ impl Outbox {
                 outboxes.entry(peer).or_default().push(&piece);
             }
         }
-        for outbox in outboxes.values_mut() {
+        for (peer, outbox) in &mut outboxes {
             outbox.pieces.make_contiguous().sort_unstable();
+            let aside = tables::LOAN_ASIDE.entry(system, &encode(peer));
+            outbox.set_aside(aside.and_then(decode).unwrap_or(0));
         }
         outboxes
+    }
+
+    /// Counts the pieces up to a number.
+    fn count_to(&self, number: u64) -> usize {
+        self.pieces.partition_point(|it| it.0 <= number)
+    }
+
+    fn set_aside(&mut self, number: u64) {
+        let pieces = self.pieces.range(..self.count_to(number));
+        (self.aside, self.aside_bytes) = (number, pieces.map(|it| it.1).sum());
     }
 
     fn push(&mut self, piece: &Piece) {
@@ -52,13 +67,22 @@ impl Loans {
     /// Returns the numbers of the unconfirmed pieces for a shard that are above `after`.
     pub(crate) fn numbers(&self, peer: ShardId, after: u64) -> impl Iterator<Item = u64> {
         self.outboxes.get(&peer).into_iter().flat_map(move |it| {
-            let first = it.pieces.partition_point(|(number, ..)| *number <= after);
-            it.pieces.range(first..).map(|(number, ..)| *number)
+            it.pieces
+                .range(it.count_to(after)..)
+                .map(|(number, ..)| *number)
         })
     }
 
     pub(crate) fn unconfirmed_bytes(&self, peer: ShardId) -> usize {
         self.outboxes.get(&peer).map_or(0, |it| it.bytes)
+    }
+
+    pub(crate) fn kept(&self, peer: ShardId) -> Kept {
+        self.outboxes.get(&peer).map_or(Kept::default(), |it| Kept {
+            aside: it.aside,
+            oldest: self.numbers(peer, it.aside).next(),
+            bytes: it.bytes - it.aside_bytes,
+        })
     }
 
     /// Returns the slots that this home must not lend now.
@@ -80,7 +104,7 @@ pub(crate) fn store_pieces(state: &mut State, peer: ShardId, packer: &mut Packer
         true => packer.bytes.len(),
         false => packer.bytes.len().saturating_sub(1) / PIECE_BYTES_MAX * PIECE_BYTES_MAX,
     };
-    let time_ms = state.time_ms();
+    let time_ms = state.time_ms().min(packer.time_ms.unwrap_or(u64::MAX));
     for start in (0..end).step_by(PIECE_BYTES_MAX) {
         let bytes = packer.bytes[start..end.min(start + PIECE_BYTES_MAX)].to_vec();
         let is_first = !std::mem::replace(&mut packer.has_begun, true);
@@ -103,14 +127,37 @@ pub(crate) fn tell(state: &mut State, peer: ShardId, item: Item) {
     store_pieces(state, peer, &mut packer);
 }
 
-/// Drops the whole bundles up to a number. A restored receiver needs a bundle from its beginning.
+/// Sets all pieces for a shard aside, unless some are already.
+pub(crate) fn set_aside(state: &mut State, peer: ShardId) {
+    if let Some(outbox) = state.loans.outboxes.get_mut(&peer)
+        && let Some(&(number, ..)) = outbox.pieces.back().filter(|_| outbox.aside == 0)
+    {
+        outbox.set_aside(number);
+        state.set_record(&tables::LOAN_ASIDE, &encode(&peer), Some(&encode(&number)));
+    }
+}
+
+/// Drops the pieces that are aside, if they end with this number.
+pub(crate) fn drop_aside(state: &mut State, peer: ShardId, number: u64) {
+    let outbox = state.loans.outboxes.get_mut(&peer);
+    if let Some(outbox) = outbox.filter(|it| number != 0 && it.aside == number) {
+        outbox.set_aside(0);
+        state.set_record(&tables::LOAN_ASIDE, &encode(&peer), None);
+        drop_pieces(state, peer, number);
+    }
+}
+
+/// Drops the whole bundles up to a number, unless they are aside. A restored receiver needs a bundle from its beginning.
 pub(crate) fn drop_pieces(state: &mut State, peer: ShardId, number: u64) {
     let Some(outbox) = state.loans.outboxes.get_mut(&peer) else {
         return;
     };
-    let taken = outbox.pieces.partition_point(|it| it.0 <= number);
-    let last = outbox.pieces.range(..taken).rposition(|it| it.2);
-    let dropped = Vec::from_iter(outbox.pieces.drain(..last.map_or(0, |it| it + 1)));
+    let first = outbox.count_to(outbox.aside);
+    let mut taken = outbox
+        .pieces
+        .range(first..outbox.count_to(number).max(first));
+    let count = taken.rposition(|it| it.2).map_or(0, |it| it + 1);
+    let dropped = Vec::from_iter(outbox.pieces.drain(first..first + count));
     outbox.bytes -= dropped.iter().map(|it| it.1).sum::<usize>();
     for (number, ..) in dropped {
         state.set_record(&tables::LOAN_PIECES, &encode(&(peer, number)), None);

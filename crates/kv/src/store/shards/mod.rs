@@ -24,12 +24,12 @@ mod waits;
 
 use std::cell::OnceCell;
 
-use shards::{Digest, Effect, Facts, SlotRange, SlotSize, Step};
+use shards::{Digest, Effect, Facts, ShardId, SlotRange, SlotSize, Step};
 
 use super::Store;
 use super::unit::Ending;
 use crate::data::{EntryRef, Key, Keyspace, Position, entry_bytes_at_level};
-use crate::runtime::loans::shorten_recall;
+use crate::runtime::loans::{note_closing, set_aside, shorten_recall};
 use crate::runtime::{Effects, VERSION_OPERATION_BITS, WriteOutcome};
 use crate::system::{TRANSIT_DATABASE, tables};
 use crate::work::steps;
@@ -72,6 +72,8 @@ enum Chore {
     Align,
     /// Unpacks and packs the keys of loans.
     Bundles,
+    /// Sets the pieces for a shard aside.
+    SetAside(ShardId),
 }
 
 impl Store {
@@ -86,6 +88,7 @@ impl Store {
         self.state.count_operations(1 << VERSION_OPERATION_BITS);
         let level = self.feature_level();
         self.state.change_shards(|state| state.close_at(level));
+        note_closing(&mut self.state);
     }
 
     /// Returns the count and the size of the keys that clients can reach. The size with which a key was lent counts
@@ -221,6 +224,10 @@ impl Store {
                     true
                 }
                 Chore::Bundles => self.continue_bundles(effects),
+                Chore::SetAside(peer) => {
+                    set_aside(&mut self.state, peer);
+                    true
+                }
                 Chore::Align => {
                     self.align_feeds(false, effects);
                     true

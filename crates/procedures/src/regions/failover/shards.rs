@@ -1,45 +1,83 @@
 //! The failover of a cluster with shards. Each shard forks its own log, which closes it. Then all are enrolled anew.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use management::config::Address;
 use replica::internal::Failover;
 use serde_json::json;
-use shards::ShardId;
+use shards::{ShardId, ShardView};
 
 use super::{Arguments, json_of, take_over, text_of};
 use crate::admin::Admin;
 use crate::console::{Console, Waiting};
 use crate::outcome::{Failure, Outcome};
-use crate::regions::leader_of;
-use crate::sharding::{Leader, ask_view, reopen};
+use crate::regions::{NODE_TIMEOUT, leader_of, step};
+use crate::sharding::{Leader, View, ask_view, reopen};
+use crate::survey;
 
-const WARNING: &str = "each shard keeps another moment, so a write across shards can be torn, and a lent key can \
-    return to the value that it had before its loan";
+const WARNING: &str = "each shard keeps another moment, so a write across shards can be torn, unless WAIT has confirmed it";
+
+/// The time within which the others stop hearing a shard that has died.
+const SILENCE_TIME: Duration = Duration::from_millis(2 * ShardView::SILENT_MS_MAX);
 
 #[derive(Default)]
 pub(super) struct Shards {
     /// The seeds of each shard. No shard knows the standbys of another.
     seeds: BTreeMap<u32, Vec<Address>>,
-    /// The shards that any seed lists, unless the first shard has removed them.
+    /// The shards that any seed lists, and those among them that any knows to be removed.
     listed: BTreeSet<u32>,
+    removed: BTreeSet<u32>,
 }
 
 /// Returns `None` unless a seed belongs to a shard.
 pub(super) fn find(seeds: &[Address], console: &dyn Console) -> Option<Shards> {
-    let (mut shards, mut removed) = (Shards::default(), Vec::new());
-    for seed in seeds {
-        if let Some(view) = ask_view(seed, console).ok().filter(|it| it.own != 0) {
-            shards.seeds.entry(view.own).or_default().push(seed.clone());
-            shards.listed.extend(view.numbers());
-            removed.extend(
-                view.removed_numbers()
-                    .filter(|_| view.own == ShardId::FIRST.0),
-            );
+    let views = seeds
+        .iter()
+        .filter_map(|it| Some((it, ask_view(it, console).ok()?)));
+    let views = Vec::from_iter(views);
+    if !views.iter().any(|(_, view)| view.is_sharded()) {
+        return None;
+    }
+    let numbered = Vec::from_iter(views.iter().map(|it| &it.1).filter(|it| it.own != 0));
+    let mut shards = Shards::default();
+    for view in &numbered {
+        shards.listed.extend(view.numbers());
+        shards.removed.extend(view.removed_numbers());
+    }
+    for (seed, view) in &views {
+        let number = Some(view.own).filter(|it| *it != 0);
+        if let Some(number) = number.or_else(|| missed_number((seed, view), &numbered, console)) {
+            shards
+                .seeds
+                .entry(number)
+                .or_default()
+                .push((*seed).clone());
         }
     }
-    shards.listed.retain(|it| !removed.contains(it));
     (!shards.seeds.is_empty()).then_some(shards)
+}
+
+/// Returns the shard of a seed whose log has missed its own `add-shard`. It is `None` for a group that holds nothing.
+fn missed_number(
+    (seed, view): (&Address, &View),
+    numbered: &[&View],
+    console: &dyn Console,
+) -> Option<u32> {
+    let node = survey::ask(seed, console, NODE_TIMEOUT).ok()?;
+    let addresses = || node.members.values().map(|it| &it.peer_addr);
+    let listed = (numbered.iter()).find_map(|it| addresses().find_map(|at| it.number_at(at)));
+    if !view.is_sharded() {
+        let first = ShardId::FIRST.0;
+        return (numbered.is_empty() || listed == Some(first)).then_some(first);
+    }
+    // An interrupted failover has made the first shard forget all addresses.
+    let awaited = numbered.iter().flat_map(|it| it.awaited_numbers());
+    let awaited = awaited.filter(|number| numbered.iter().all(|it| it.own != *number));
+    listed.or(match Vec::from_iter(BTreeSet::from_iter(awaited))[..] {
+        [only] if node.region().is_some_and(|it| it.era > 0) => Some(only),
+        _ => None,
+    })
 }
 
 impl Shards {
@@ -54,6 +92,7 @@ impl Shards {
             )));
         }
         let mut outcomes = self.each(|seeds| take_over(arguments, seeds, console, true))?;
+        self.must_hear_no_lost_shard(console)?;
         if arguments.dry_run {
             self.must_be_whole()?;
         } else {
@@ -63,8 +102,10 @@ impl Shards {
             })?;
         }
         let (mut lines, mut list) = (Vec::new(), Vec::new());
+        let is_partial = outcomes.values().any(|it| it.old_leader.is_none());
         for (number, failover) in outcomes {
-            lines.push(format!("Shard {number}: {}", text_of(arguments, failover)));
+            let text = text_of(arguments, failover, is_partial);
+            lines.push(format!("Shard {number}: {text}"));
             let mut json = json_of(arguments, failover);
             json["shard"] = number.into();
             list.push(json);
@@ -73,6 +114,39 @@ impl Shards {
         let is_changed = list.iter().any(|it| it["changed"] == true);
         let json = json!({"region": arguments.region, "changed": is_changed, "shards": list});
         Ok(Outcome::new(lines.join("\n"), json))
+    }
+
+    /// Refuses if a shard's standbys hear no leader, but another shard does. It then serves, and has only lost their link.
+    fn must_hear_no_lost_shard(&self, console: &dyn Console) -> Result<(), Failure> {
+        let mut waiting = Waiting::new(console, SILENCE_TIME);
+        while let Some((witness, number)) = self.heard_lost_shard(console) {
+            if !waiting.pause(&format!("waiting for the silence of shard {number}")) {
+                return Err(Failure::running(format!(
+                    "shard {number} still has a leader, which shard {witness} hears and its own standbys do not: mend \
+                     their link, or stop that shard's voters first; nothing was changed"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a shard whose seeds have a leader, and a shard that it hears although that one's seeds have none.
+    fn heard_lost_shard(&self, console: &dyn Console) -> Option<(u32, u32)> {
+        let is_led = |it: &&Address| {
+            step(it, console, "STATE")
+                .is_ok_and(|it| it.leader.is_some() || it.old_leader.is_some())
+        };
+        let led =
+            (self.seeds.iter()).filter_map(|(number, it)| Some((*number, it.iter().find(is_led)?)));
+        let led = BTreeMap::from_iter(led);
+        let lost = Vec::from_iter(self.seeds.keys().filter(|it| !led.contains_key(it)));
+        let mut witnesses = led.iter().filter(|_| !lost.is_empty());
+        witnesses.find_map(|(witness, seed)| {
+            // A standby gets no reports of other shards.
+            let view = ask_view(seed, console).ok()?;
+            let view = ask_view(view.own_leader()?, console).ok()?;
+            Some((*witness, **lost.iter().find(|it| view.hears(***it))?))
+        })
     }
 
     /// Fails over the shards without a leader. The others stay where they are.
@@ -108,15 +182,19 @@ impl Shards {
         let mut outcomes = BTreeMap::new();
         for (number, seeds) in &self.seeds {
             let in_shard = |it: Failure| Failure::running(format!("in shard {number}, {}", it));
-            outcomes.insert(*number, work(seeds).map_err(in_shard)?);
+            match work(seeds) {
+                Err(_) if self.removed.contains(number) => {}
+                outcome => _ = outcomes.insert(*number, outcome.map_err(in_shard)?),
+            }
         }
         Ok(outcomes)
     }
 
     fn must_be_whole(&self) -> Result<(), Failure> {
-        match self.listed.iter().find(|it| !self.seeds.contains_key(it)) {
+        let mut members = self.listed.difference(&self.removed);
+        match members.find(|it| !self.seeds.contains_key(it)) {
             Some(number) => Err(Failure::running(format!(
-                "--cluster names no running node of shard {number}, so add one, or replace that shard with `quorate add-shard --replace`"
+                "--cluster names no running node of shard {number}, so add one, or replace that shard with `quorate add-shard PEER-ADDRESS --replace {number}`"
             ))),
             None => Ok(()),
         }
@@ -131,8 +209,8 @@ impl Shards {
         self.must_be_whole()?;
         let (mut leaders, mut waiting) =
             (BTreeMap::new(), Waiting::new(console, arguments.timeout));
-        for ((number, seeds), failover) in self.seeds.iter().zip(outcomes.values()) {
-            let mut admin = Admin::new(seeds.clone(), console);
+        for (number, failover) in outcomes {
+            let mut admin = Admin::new(self.seeds[number].clone(), console);
             let mut node = leader_of(&mut admin)?;
             while failover
                 .kept

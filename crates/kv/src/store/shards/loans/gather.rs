@@ -196,7 +196,7 @@ impl Store {
                 .recalled_slots(self.time_ms())
                 .is_some_and(is_recalled)
             && like_count < LENT_KEYS_MAX.saturating_add(needed_count)
-            && self.state.loans.unconfirmed_bytes(borrower) < UNCONFIRMED_BYTES_MAX)
+            && self.state.loans.kept(borrower).bytes < UNCONFIRMED_BYTES_MAX)
     }
 
     /// Recalls the heavy keys that the anchor has had for a while, because their leases are long.

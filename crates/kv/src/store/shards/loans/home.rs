@@ -96,7 +96,9 @@ impl Store {
         let loan = mark.filter(|it| (it.borrower(), it.number) == (borrower, head.number));
         let is_kept = head.passage == Passage::Kept;
         let is_in_doubt = self.doubts(borrower) && !is_kept;
-        if !takes_return(self.shards(), slot, is_in_doubt, loan.is_some())
+        let is_forgotten =
+            is_in_doubt && !loans::remembers_loan(&self.state, borrower, head.number);
+        if !takes_return(self.shards(), slot, is_forgotten, loan.is_some())
             || mark.is_some_and(|it| it.has_returned_after(sent_ms))
         {
             // A restored shard has forgotten a later loan of the key.
@@ -133,9 +135,7 @@ impl Store {
     /// Ends the loans that a borrower does not have. A home in doubt ends all, once no borrower is left to answer.
     pub(super) fn end_loans_to(&mut self, borrower: ShardId) {
         let was_in_doubt = self.state.loans.is_in_doubt();
-        loans::change_pair(&mut self.state, borrower, |pair, _| {
-            pair.is_in_doubt = false
-        });
+        loans::end_doubt(&mut self.state, borrower);
         if self.state.loans.is_in_doubt() {
             return;
         }

@@ -68,7 +68,7 @@ impl Store {
             self.plan_eviction();
             self.state.ration_returns();
         }
-        let mut error = None;
+        let (mut error, mut chores) = (None, vec![Chore::Bundles]);
         match entry {
             AnyEntry::Credit(credit) => {
                 loans::set_credit(&mut self.state, credit);
@@ -90,6 +90,13 @@ impl Store {
                 });
                 self.end_loans_to(peer);
             }
+            AnyEntry::Directive(Directive::SetAside(peer)) if self.kept(peer).aside == 0 => {
+                self.send_all_home(peer, &[shards::SlotRange::ALL], effects);
+                chores.insert(0, Chore::SetAside(peer));
+            }
+            AnyEntry::Directive(Directive::DropAside(peer, number)) => {
+                loans::drop_aside(&mut self.state, peer, number);
+            }
             AnyEntry::Directive(_) => {}
         }
         match error {
@@ -99,7 +106,7 @@ impl Store {
         if level < levels::CREDITS {
             self.plan_eviction();
         }
-        self.transit.chores = vec![Chore::Bundles];
+        self.transit.chores = chores;
         self.continue_shard_step(effects)
     }
 
@@ -156,7 +163,7 @@ impl Store {
                 && (*it == ShardId::FIRST || level >= levels::DIRECTIVES)
         });
         for peer in Vec::from_iter(doubted) {
-            loans::change_pair(&mut self.state, peer, |pair, _| pair.is_in_doubt = true);
+            loans::begin_doubt(&mut self.state, peer);
         }
         // A new shard needs the level of the first, so a cluster that is sharded at this level has no older one.
         if before == Standing::Unsharded && self.shards().is_sharded() {
@@ -179,6 +186,10 @@ impl Store {
             } else if must_agree && is_open && !loans::is_agreed(&self.state, peer, Role::Home) {
                 loans::seek_agreement(&mut self.state, peer);
             }
+        }
+        if let Some(time_ms) = loans::take_closing_time(&mut self.state) {
+            let packers = self.transit.bundles.leaving.values_mut();
+            packers.for_each(|it| it.time_ms = Some(time_ms));
         }
     }
 

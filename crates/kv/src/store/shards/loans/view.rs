@@ -1,6 +1,6 @@
 //! The loans of a store, as its agent, its relay and monitoring see them.
 
-use shards::loans::{Credit, Pair, Piece, Stored};
+use shards::loans::{Credit, Kept, Pair, Piece, Stored};
 use shards::{ShardId, SlotRange, SlotSet};
 
 use super::gather::UNCONFIRMED_BYTES_MAX;
@@ -154,8 +154,12 @@ impl Stored for Store {
         self.state.loans.numbers(peer, 0).next()
     }
 
+    fn kept(&self, peer: ShardId) -> Kept {
+        self.state.loans.kept(peer)
+    }
+
     fn is_congested(&self, peer: ShardId) -> bool {
-        self.state.loans.unconfirmed_bytes(peer) >= UNCONFIRMED_BYTES_MAX
+        self.kept(peer).bytes >= UNCONFIRMED_BYTES_MAX
     }
 
     fn idle_keys(&self, homes: &[ShardId], time_ms: u64, bytes_max: usize) -> Vec<Vec<u8>> {
