@@ -7,6 +7,8 @@ use raft::EntryId;
 pub enum RegionStep {
     State,
     Switchover(String),
+    /// The peer addresses at which members run now.
+    Meet(Vec<(u64, String)>),
     Seal(u32),
     /// The era, and the last entry that a sealed node has committed.
     Fork(u32, EntryId),

@@ -19,6 +19,7 @@ mod members;
 mod membership;
 mod memory;
 mod placement;
+mod refusal;
 mod regions;
 mod repair;
 mod snapshots;
@@ -73,6 +74,7 @@ pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
 pub use self::memory::{DiskSample, MemorySample, Pressure};
+pub use self::refusal::{ChangeRefusal, Obstacle};
 pub use self::regions::{RegionRole, StandbyLag};
 pub use self::start::StartError;
 
@@ -433,7 +435,7 @@ impl Group {
     /// Handles a message of the Raft algorithm.
     pub fn step(&mut self, from: NodeId, message: Message) {
         if !self.takes_term(message.term()) {
-            return;
+            return self.note_dropped(from, &message);
         }
         if let Some(index) = self.rewritten_entry(&message) {
             return self.stop_for_conflict(index, from);

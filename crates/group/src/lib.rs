@@ -76,6 +76,6 @@ pub use state::{Admission, LastBatch, Machine};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::entry::fork::Fork;
-    pub use crate::group::{DiskSample, RegionRole, StandbyLag};
+    pub use crate::group::{ChangeRefusal, DiskSample, Obstacle, RegionRole, StandbyLag};
     pub use crate::notice::{Capacity, Demand, Lineage, Received};
 }

@@ -8,6 +8,7 @@ pub(crate) mod charter;
 use std::time::Duration;
 
 use management::config::Address;
+use replica::internal::ChangeRefusal;
 use resp::Value;
 
 use crate::console::{CallError, Console};
@@ -265,20 +266,12 @@ fn refusal(value: &Value) -> Option<Refusal> {
         let leader = rest.rsplit_once(" at ").and_then(|(_, at)| at.parse().ok());
         return Some(Refusal::Elsewhere(leader));
     }
-    let is_passing = [
-        "a change of members is under way",
-        "is still under way",
-        "has not committed anything of its own term",
-        "leadership is being transferred",
-    ];
     let plain = text.strip_prefix("ERR ").unwrap_or(&text).to_owned();
-    let plain = plain.replace("FORCE does it", "--force does it");
-    Some(
-        match is_passing.iter().any(|passing| text.contains(passing)) {
-            true => Refusal::NotNow(plain),
-            false => Refusal::Never(plain),
-        },
-    )
+    Some(match ChangeRefusal::recognize(&text) {
+        Some(it) if it.is_passing() => Refusal::NotNow(plain),
+        Some(ChangeRefusal::NeedsForce { .. }) => Refusal::Never(plain.replace("FORCE", "--force")),
+        _ => Refusal::Never(plain),
+    })
 }
 
 #[cfg(test)]
@@ -298,11 +291,11 @@ mod tests {
             Some(Refusal::Elsewhere(None))
         ));
         assert!(matches!(
-            of("ERR a change of members is under way, nothing was changed: try again"),
+            of(&ChangeRefusal::Unsettled.to_string()),
             Some(Refusal::NotNow(_))
         ));
         assert!(matches!(
-            of("ERR all 2 voters would be needed; FORCE does it all the same"),
+            of(&ChangeRefusal::NeedsForce { alive: 2 }.to_string()),
             Some(Refusal::Never(text)) if text.ends_with("--force does it all the same")
         ));
         assert!(refusal(&Value::Integer(4)).is_none());

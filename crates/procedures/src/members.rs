@@ -13,7 +13,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PRINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The intent of a member whose removal has begun.
-const LEAVING: &str = "is being removed";
+pub(crate) const LEAVING: &str = "is being removed";
 
 /// Lists a node that has not started yet.
 pub fn add(

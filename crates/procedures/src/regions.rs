@@ -4,6 +4,8 @@ pub mod failover;
 pub mod rejoin;
 pub mod switchover;
 
+mod nodes;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

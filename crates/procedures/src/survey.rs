@@ -146,6 +146,8 @@ fn add_silent_voters(rows: &mut Vec<Row>) {
     let voters: BTreeSet<u64> = rows
         .iter()
         .filter_map(|row| row.node.as_ref().ok())
+        // Its voters are those of a moment in the past.
+        .filter(|node| node.region().is_none_or(|it| !it.role.is_stopped()))
         .flat_map(|node| node.voters.clone())
         .collect();
     let seen: BTreeSet<u64> = rows.iter().filter_map(|row| row.id).collect();

@@ -34,7 +34,7 @@ pub(crate) struct SwitchoverArguments {
 pub(crate) struct FailoverArguments {
     /// The region that goes on.
     region: String,
-    /// Only say what a failover would keep now. The exit code is 0 if enough standbys answer.
+    /// Only say what a failover would keep now. The exit code is 0 if the standbys can take over.
     #[arg(long)]
     dry_run: bool,
     /// Accept the loss of the writes that have not reached the region.
@@ -58,7 +58,7 @@ pub(crate) struct FailoverArguments {
     superseded-ID of its data directory, restarts itself under a new id, and copies all data again."
 )]
 pub(crate) struct RejoinArguments {
-    /// The client addresses of superseded or sealed nodes.
+    /// The client addresses of superseded nodes, or of those that an unfinished failover has sealed.
     #[arg(required = true, value_name = "HOST:PORT")]
     nodes: Vec<Address>,
     /// Confirm that these nodes start over.

@@ -173,6 +173,99 @@ fn a_failover_loses_only_what_the_old_region_lists() {
     });
 }
 
+/// Node 1 is the east, and has the key `kept`, as have its standbys.
+fn east_with_standbys(count: usize) -> Cluster {
+    let peer = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
+    let mut cluster = Cluster::start(&Plan::of(1).set("peer-bind", &peer).set("region", "east"));
+    assert_eq!(ask(cluster.node(1), "SET kept 1"), "OK");
+    (0..count).for_each(|_| add_standby(&mut cluster, &[WEST]));
+    cluster
+}
+
+#[test]
+fn rejoin_takes_back_a_fork_that_has_not_committed() {
+    let mut cluster = east_with_standbys(3);
+    let state = |node: &Node| ask(node, "QUORATE REGION STATE");
+    cluster.node_mut(1).kill();
+    wait_until("a seal", || {
+        ask(cluster.node(2), "QUORATE REGION SEAL 1").contains("role:sealed")
+    });
+    (3..=4).for_each(|id| cluster.node_mut(id).kill());
+    assert!(ask(cluster.node(2), "QUORATE REGION FORK 1 0 0").contains("role:active"));
+    for id in [1, 3, 4] {
+        cluster.node_mut(id).start();
+    }
+    cluster.await_ready(&[1, 3, 4]);
+    assert_eq!(ask(cluster.node(1), "SET later 1"), "OK");
+    wait_until("the old leader", || {
+        state(cluster.node(2)).contains("old_leader:1")
+    });
+    let status = tool(cluster.node(1), "status").stdout;
+    assert!(status.contains("has sealed node 2"), "{status}");
+
+    let rejoin = format!("rejoin {} --yes", address(cluster.node(2)));
+    assert_eq!(json(cluster.node(1), &rejoin)["nodes"][0]["changed"], true);
+    json(cluster.node(1), "status --wait standby");
+    assert_eq!(ask(cluster.node(2), "EXISTS kept later"), "2");
+}
+
+#[test]
+fn standbys_fail_over_at_new_addresses() {
+    let mut cluster = east_with_standbys(3);
+    (1..=4).for_each(|id| cluster.node_mut(id).kill());
+    for (id, port) in (2..=4).zip(harness::free_ports(3)) {
+        let node = cluster.node_mut(id);
+        node.set("peer-bind", &format!("127.0.0.1:{port}"));
+        node.start();
+        wait_until("the standby", || node.info().is_some());
+    }
+    let others = [3, 4].map(|id| address(cluster.node(id))).join(",");
+    let line = format!("failover west --cluster {others}");
+    let drill = json(cluster.node(2), &format!("{line} --dry-run"));
+    assert_eq!(drill["failures_tolerated"], 1);
+    json(cluster.node(2), &format!("{line} --yes"));
+    // The log now has the new addresses, so a restart needs no tool.
+    json(cluster.node(2), "status --wait caught-up");
+    wait_until("the new addresses", || {
+        (2..=4).all(|id| !ask(cluster.node(id), "QUORATE REGION STATE").contains("new_address"))
+    });
+    (2..=4).for_each(|id| cluster.node_mut(id).kill());
+    (2..=4).for_each(|id| cluster.node_mut(id).start());
+    cluster.await_ready(&[2, 3, 4]);
+    assert_eq!(ask(cluster.node(4), "GET kept"), "1");
+}
+
+#[test]
+fn a_removed_region_lists_its_lost_writes_and_rejoins() {
+    let mut cluster = east_with_standbys(1);
+    cluster.node_mut(2).kill();
+    assert_eq!(ask(cluster.node(1), "SET stranded 1"), "OK");
+    cluster.node_mut(1).kill();
+    cluster.node_mut(2).start();
+    wait_until("the failover", || {
+        tool(cluster.node(2), "failover west --yes").code == 0
+    });
+    let status = tool(cluster.node(2), "status").stdout;
+    assert!(
+        status.contains("remove-node 1") && !status.contains("replace-node"),
+        "{status}"
+    );
+    json(cluster.node(2), "remove-node 1");
+
+    cluster.node_mut(1).start();
+    wait_until("the list of lost writes", || {
+        let dir = cluster.node(1).data_dir();
+        let list = output(quorate().args(["wal", "dump", "--lost"]).arg(dir));
+        list.code == 0 && list.stdout.contains("SET stranded")
+    });
+    json(
+        cluster.node(2),
+        &format!("rejoin {} --yes", address(cluster.node(1))),
+    );
+    json(cluster.node(2), "status --wait standby");
+    assert_eq!(ask(cluster.node(1), "EXISTS kept kept stranded"), "2");
+}
+
 #[test]
 fn a_node_with_a_region_cannot_join_voters_without_one() {
     let mut cluster = Cluster::start(&Plan::of(1));
@@ -225,6 +318,42 @@ fn fail_over(shards: &Shards) -> Value {
         shards.node((1, 2)),
         &format!("failover west --yes --accept-loss --cluster {other}"),
     )
+}
+
+#[test]
+fn no_shard_moves_while_a_standby_of_another_lacks_its_direct_port() {
+    let mut shards = shards_with_standbys();
+    let standby = shards.node_mut((1, 2));
+    standby.kill();
+    standby.unset("direct-bind");
+    standby.start();
+    wait_until("the standby", || standby.is_ready());
+    let drill = format!(
+        "failover west --dry-run --cluster {}",
+        address(shards.node((2, 2)))
+    );
+    assert_refused(shards.node((1, 2)), &drill, "--direct-bind");
+    assert_refused(shards.node((1, 1)), "switchover west", "--direct-bind");
+    for group in 1..=2 {
+        assert!(ask(shards.node((group, 1)), "QUORATE REGION STATE").contains("active:east"));
+    }
+}
+
+#[test]
+fn a_shard_that_only_its_standby_has_lost_does_not_fail_over() {
+    let mut shards = shards_with_standbys();
+    // The voter dials an address at which nothing listens.
+    let [bound, advertised] = [0; 2].map(|_| format!("127.0.0.1:{}", harness::free_ports(1)[0]));
+    let standby = shards.node_mut((2, 2));
+    standby.kill();
+    standby.set("peer-bind", &bound);
+    standby.set("advertise-peer", &advertised);
+    standby.start();
+    wait_until("the standby", || standby.info().is_some());
+    let other = address(shards.node((2, 2)));
+    let line = format!("failover west --yes --accept-loss --cluster {other}");
+    assert_refused(shards.node((1, 2)), &line, "shard 2 still has a leader");
+    assert!(ask(shards.node((2, 2)), "QUORATE REGION STATE").contains("role:standby"));
 }
 
 #[test]

@@ -1,22 +1,21 @@
-//! The operator's side of a failover: survey, seal and fork. `quorate failover` and the simulator both run it.
+//! The operator's side of a failover: check, seal and fork, or take all that back. The tools and the simulator run it.
 //!
 //! It keeps no state, so it may end at any step, and two may run at once. A node grants each era once, so only one
 //! of them gets a majority for an era. A repetition takes a later era.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod survey;
+
+use std::collections::BTreeSet;
 
 use gateway::internal::RegionReport;
 use gateway::report::{Field, lines};
 use group::internal::RegionRole;
+use raft::Term;
+
+use self::survey::{Survey, minority};
 
 /// The pauses for which a majority of synced seals waits for the rest. Those may have the greatest log.
 const STRAGGLER_PAUSES: u32 = 40;
-
-/// The pauses for which a failover waits until no node hears the old leader.
-const SILENCE_PAUSES: u32 = 40;
-
-/// While that leader lives, each question costs a round trip to its region.
-const PAUSES_PER_SURVEY: u32 = 4;
 
 /// The nodes of the region that takes over.
 pub trait Region {
@@ -27,6 +26,9 @@ pub trait Region {
 
     /// Waits some 50 ms. Returns false if the time is up.
     fn pause(&mut self) -> bool;
+
+    /// Shows the operator a finding that stops nothing.
+    fn warn(&mut self, _: &str) {}
 }
 
 /// The result of a failover, or of its rehearsal.
@@ -50,14 +52,6 @@ pub enum FailoverError {
     Unfinished(String),
 }
 
-/// The last answers of the nodes.
-#[derive(Default)]
-struct Survey {
-    reports: BTreeMap<u64, RegionReport>,
-    /// The nodes that take no part, with their reasons.
-    absent: BTreeMap<u64, String>,
-}
-
 /// Reads the reply to QUORATE REGION.
 pub fn parse_report(reply: &resp::Value) -> Result<RegionReport, String> {
     if let Some(error) = reply.as_error() {
@@ -71,41 +65,43 @@ pub fn parse_report(reply: &resp::Value) -> Result<RegionReport, String> {
 
 /// Tells what a failover would keep now. Changes nothing.
 pub fn rehearse_failover(region: &mut impl Region) -> Result<Failover, FailoverError> {
-    Survey::of(region).outlook().map_err(FailoverError::Refused)
+    let survey = Survey::check(region, false).map_err(FailoverError::Refused)?;
+    survey.warn(region);
+    survey.outlook().map_err(FailoverError::Refused)
+}
+
+/// Checks a region for a switchover. Each of its nodes gets a vote, so all must take part, and follow the leader.
+pub fn check_switchover(region: &mut impl Region) -> Result<Failover, String> {
+    let survey = Survey::check(region, false)?;
+    for id in &survey.greatest()?.nodes {
+        let fault = match survey.reports.get(id) {
+            Some(report) if report.role.is_stopped() => "it is sealed, so use `quorate rejoin`",
+            Some(report) if report.leader.is_none() => "it hears no leader",
+            Some(_) => continue,
+            None => survey.absent.get(id).map_or("it was not asked", |it| it),
+        };
+        return Err(format!("node {id} cannot take a vote: {fault}"));
+    }
+    survey.outlook()
 }
 
 /// Gives a region all votes, and waits until it has a leader.
 pub fn fail_over(region: &mut impl Region) -> Result<Failover, FailoverError> {
-    let mut survey = Survey::of(region);
-    // A leader that has just died is still known for an election timeout.
-    for _ in 0..SILENCE_PAUSES / PAUSES_PER_SURVEY {
-        if survey.outlook().is_ok_and(|it| it.old_leader.is_some())
-            && (0..PAUSES_PER_SURVEY).all(|_| region.pause())
-        {
-            survey.ask_all(region, "STATE");
-        }
-    }
-    let outlook = survey.outlook().map_err(FailoverError::Refused)?;
-    if let Some(leader) = outlook.old_leader {
-        let tool = match survey
-            .reports
-            .values()
-            .any(|it| it.role == RegionRole::Sealed)
-        {
-            true => "`quorate rejoin` for the sealed nodes",
-            false => "`quorate switchover`",
-        };
-        return Err(FailoverError::Refused(format!(
-            "node {leader} still leads, and this region hears it: use {tool}, or stop the other region first"
-        )));
-    }
+    let mut survey = Survey::check(region, true).map_err(FailoverError::Refused)?;
+    survey
+        .must_hear_no_leader()
+        .map_err(FailoverError::Refused)?;
+    let Failover { was_active, .. } = survey.outlook().map_err(FailoverError::Refused)?;
+    // Nobody asks them again, so their answers would grow old.
+    survey.bystanders.clear();
     let mut finish = || {
-        if !outlook.was_active {
+        if !was_active {
             let era = survey.seal(region)?;
+            survey.must_hear_no_leader()?;
             survey.fork(region, era)?;
         }
         survey.await_leader(region)?;
-        let was_active = outlook.was_active;
+        survey.warn(region);
         Ok(Failover {
             was_active,
             ..survey.outlook()?
@@ -114,41 +110,88 @@ pub fn fail_over(region: &mut impl Region) -> Result<Failover, FailoverError> {
     finish().map_err(FailoverError::Unfinished)
 }
 
+/// Seals a node of an unfinished failover again, so that it can rejoin the leader of `era`, which has these `members`.
+///
+/// Fails if the node may hold writes that the failover has acknowledged. If a majority shows that there are none, this
+/// seals the whole region, so that its fork can never commit.
+pub fn take_back(
+    region: &mut impl Region,
+    id: u64,
+    era: u64,
+    members: &BTreeSet<u64>,
+) -> Result<(), String> {
+    let mut survey = Survey::of(region);
+    let is_void = survey.is_void(id, era, members)?;
+    let seal = format!("SEAL {}", survey.next_era());
+    let is_due = |it: &&RegionReport| it.era > era && !it.role.is_stopped();
+    let due = (survey.reports.values().filter(is_due)).map(|it| it.node);
+    for other in Vec::from_iter(due.filter(|it| is_void || *it == id)) {
+        survey.note(other, region.ask(other, &seal));
+    }
+    // An election may have ended meanwhile.
+    survey.is_void(id, era, members).map(drop)
+}
+
+/// Returns true if the leader of a later era than `era` may have written to a node's log.
+fn may_have_followed(report: &RegionReport, era: u64) -> bool {
+    let last = report.last_led();
+    let last_era = last.term.era();
+    // Release 0.6.0 reports the entry of a fork too.
+    let ends_with_fork = last.term == Term::first_of(last_era)
+        && (report.kept).is_some_and(|(index, _)| index + 1 == last.index.0);
+    u64::from(last_era) > era && !ends_with_fork
+}
+
 impl Survey {
-    fn of(region: &mut impl Region) -> Survey {
-        let mut survey = Survey::default();
-        for id in region.ids() {
-            survey.note(id, region.ask(id, "STATE"));
-        }
-        survey
+    fn must_hear_no_leader(&self) -> Result<(), String> {
+        let Some(leader) = self.outlook()?.old_leader else {
+            return Ok(());
+        };
+        let remedy = match self.answers().any(RegionReport::awaits_commit) {
+            true => "take the unfinished failover back with `quorate rejoin`",
+            false => "use `quorate switchover`",
+        };
+        Err(format!(
+            "node {leader} still leads, and this region hears it: {remedy}, or stop the other region first"
+        ))
     }
 
-    fn note(&mut self, id: u64, answer: Result<RegionReport, String>) {
-        self.reports.remove(&id);
-        match answer.and_then(|it| it.obstacle.clone().map_or(Ok(it), Err)) {
-            Ok(report) if report.node == id => drop(self.reports.insert(id, report)),
-            Ok(report) => drop(
-                self.absent
-                    .insert(id, format!("node {} has its address", report.node)),
-            ),
-            Err(reason) => drop(self.absent.insert(id, reason)),
+    /// Returns true if a majority shows that no era after `era` has a commit. Fails if node `id` may have one.
+    fn is_void(&self, id: u64, era: u64, members: &BTreeSet<u64>) -> Result<bool, String> {
+        let running = || {
+            self.answers()
+                .filter(|it| it.role != RegionRole::Superseded)
+        };
+        if let Some(node) = running().find(|it| it.committed_era() > era) {
+            return Err(format!(
+                "node {} knows that the failover has taken effect, so name it with --cluster",
+                node.node
+            ));
+        }
+        let Some(named) = self.answers().find(|it| it.node == id) else {
+            return Err(self.shortage("it cannot be sealed"));
+        };
+        let is_untouched = |id: &u64| match self.answers().find(|it| it.node == *id) {
+            Some(report) => !may_have_followed(report, era),
+            None => !members.contains(id),
+        };
+        match minority(named, is_untouched) {
+            None => Ok(true),
+            Some(_) if is_untouched(&id) => Ok(false),
+            Some(_) => Err(self.shortage(
+                "its failover may have taken effect, so start all nodes of its region and mend their links",
+            )),
         }
     }
 
-    fn ask_all(&mut self, region: &mut impl Region, words: &str) {
-        for id in Vec::from_iter(self.reports.keys().copied()) {
-            self.note(id, region.ask(id, words));
-        }
+    fn next_era(&self) -> u64 {
+        let eras = self.reports.values().map(|it| it.next_era);
+        eras.max().unwrap_or(0)
     }
 
     /// Seals the nodes, and keeps those whose seals are durable. Returns the era.
     fn seal(&mut self, region: &mut impl Region) -> Result<u64, String> {
-        let era = self
-            .reports
-            .values()
-            .map(|it| it.next_era)
-            .max()
-            .unwrap_or(0);
+        let era = self.next_era();
         self.ask_all(region, &format!("SEAL {era}"));
         let mut unsynced = std::mem::take(&mut self.reports);
         let mut pauses_left = STRAGGLER_PAUSES;
@@ -180,7 +223,7 @@ impl Survey {
         let of_era = self
             .reports
             .values()
-            .filter(|it| it.committed.term.era() == greatest.last.term.era());
+            .filter(|it| it.committed.term.era() == greatest.last_led().term.era());
         let surest = of_era.max_by_key(|it| it.committed).unwrap_or(greatest);
         let words = format!(
             "FORK {era} {} {}",
@@ -203,6 +246,7 @@ impl Survey {
     fn await_leader(&mut self, region: &mut impl Region) -> Result<(), String> {
         while !self.has_own_leader() || self.greatest().is_err() {
             if !region.pause() {
+                self.must_hear_no_leader()?;
                 return Err(self.shortage("the region has elected no leader in time"));
             }
             // A node may refuse requests while it catches up.
@@ -213,130 +257,7 @@ impl Survey {
         }
         Ok(())
     }
-
-    fn outlook(&self) -> Result<Failover, String> {
-        let greatest = self.greatest()?;
-        let is_unfinished = self
-            .reports
-            .values()
-            .any(|it| it.era > greatest.committed.term.era().into());
-        let was_active = self.has_own_leader() || (has_all_votes(greatest) && !is_unfinished);
-        let mut leaders = self.reports.values().filter_map(|it| it.leader);
-        let seats = if was_active {
-            &greatest.voters
-        } else {
-            &greatest.nodes
-        };
-        let is_usable =
-            |it: &&RegionReport| seats.contains(&it.node) && !(was_active && it.era > greatest.era);
-        Ok(Failover {
-            kept: match has_all_votes(greatest) {
-                true => greatest.kept,
-                false => Some((greatest.last.index.0, greatest.last_time_ms)),
-            },
-            failures_tolerated: self
-                .reports
-                .values()
-                .filter(is_usable)
-                .count()
-                .saturating_sub(seats.len() / 2 + 1),
-            was_active,
-            old_leader: leaders
-                .find(|id| !(was_active || (is_unfinished && greatest.nodes.contains(id)))),
-        })
-    }
-
-    /// A follower's word counts too, because the leader may be a node that was absent at first.
-    fn has_own_leader(&self) -> bool {
-        self.reports.values().any(|it| {
-            let is_settled =
-                it.committed.term == it.last.term && it.era == u64::from(it.last.term.era());
-            is_settled && has_all_votes(it) && it.leader.is_some_and(|id| it.nodes.contains(&id))
-        })
-    }
-
-    /// Returns the node with the greatest log, by term and then index.
-    fn greatest(&self) -> Result<&RegionReport, String> {
-        let greatest = self
-            .reports
-            .values()
-            .max_by_key(|it| (it.last, it.committed));
-        let greatest =
-            greatest.ok_or_else(|| self.shortage("no node of the region can take over"))?;
-        self.check_majority(greatest).map(|()| greatest)
-    }
-
-    /// Requires a majority of the region as one log has it. If the region votes, a majority of those votes has all
-    /// that it has committed.
-    fn check_majority(&self, log: &RegionReport) -> Result<(), String> {
-        let sets: [BTreeSet<u64>; 2] = [log.nodes.clone(), &log.nodes & &log.voters];
-        for ids in sets.iter().filter(|it| !it.is_empty()) {
-            let (count, all) = (
-                ids.iter()
-                    .filter(|id| self.reports.contains_key(id))
-                    .count(),
-                ids.len(),
-            );
-            if count <= all / 2 {
-                return Err(self.shortage(&format!(
-                    "only {count} of {all} nodes can take over, which is no majority"
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    fn shortage(&self, finding: &str) -> String {
-        let reasons = self
-            .absent
-            .iter()
-            .map(|(id, reason)| format!("; node {id}: {reason}"));
-        finding.to_owned() + &String::from_iter(reasons)
-    }
-}
-
-fn has_all_votes(report: &RegionReport) -> bool {
-    report.voters.is_subset(&report.nodes)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Nodes 4 and 5 are sealed, and node 6 follows the old leader again.
-    struct HalfSealed;
-
-    impl Region for HalfSealed {
-        fn ids(&self) -> Vec<u64> {
-            vec![4, 5, 6]
-        }
-
-        fn ask(&mut self, id: u64, words: &str) -> Result<RegionReport, String> {
-            assert_eq!(words, "STATE");
-            let mut report = RegionReport::default();
-            (report.node, report.nodes, report.voters) = (id, [4, 5, 6].into(), [1, 2, 3].into());
-            (report.role, report.era, report.leader) = match id {
-                6 => (RegionRole::Standby, 0, Some(2)),
-                _ => (RegionRole::Sealed, 1, None),
-            };
-            Ok(report)
-        }
-
-        fn pause(&mut self) -> bool {
-            true
-        }
-    }
-
-    #[test]
-    fn a_repetition_spares_an_old_region_that_has_returned() {
-        assert_eq!(
-            rehearse_failover(&mut HalfSealed).map(|it| it.old_leader),
-            Ok(Some(2))
-        );
-        let outcome = fail_over(&mut HalfSealed);
-        assert!(
-            matches!(&outcome, Err(FailoverError::Refused(it)) if it.contains("rejoin")),
-            "{outcome:?}"
-        );
-    }
-}
+mod tests;

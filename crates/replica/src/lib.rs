@@ -95,10 +95,11 @@ pub mod internal {
         AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, RegionReport, Rejoin,
         SpillReport, StandbyReport,
     };
-    pub use group::internal::{DiskSample, RegionRole};
+    pub use group::internal::{ChangeRefusal, DiskSample, Fork, RegionRole};
 
     pub use crate::failover::{
-        Failover, FailoverError, Region, fail_over, parse_report, rehearse_failover,
+        Failover, FailoverError, Region, check_switchover, fail_over, parse_report,
+        rehearse_failover, take_back,
     };
     pub use crate::reopening::{Enrolment, ShardReport};
     pub use crate::replica::startup::Startup;

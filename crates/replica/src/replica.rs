@@ -63,6 +63,7 @@ pub struct Replica {
     clients_checked_us: u64,
     /// Set when an operator has given this node a new id.
     rejoin: Option<Rejoin>,
+    address_hints: Vec<(NodeId, String)>,
 }
 
 impl Replica {

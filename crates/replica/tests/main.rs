@@ -34,6 +34,7 @@ mod pipelines;
 mod plain_mode;
 mod purity;
 mod random;
+mod regions;
 mod replay;
 mod rights;
 mod search;

@@ -191,6 +191,7 @@ impl Node<'_> {
         let refusal = match self.awaits_acl_file() {
             true => Some(AWAITS_FILE),
             false if begins_backup(spec, args) => Some(BACKUP_UNCONFIRMED),
+            false if self.is_step_of_stranded_node(spec) => None,
             false => self.is_catching_up().then_some(CATCHING_UP),
         };
         let patience_us = match refusal {
@@ -205,6 +206,11 @@ impl Node<'_> {
         refusal.map_or(Continue(()), |text| {
             Break(self.reject(client, run, spec, args, text.into()))
         })
+    }
+
+    /// A node that was superseded before its first commit has no data, and gets users only by rejoining.
+    fn is_step_of_stranded_node(&self, spec: &CommandSpec) -> bool {
+        spec.name == "region" && self.group.is_superseded() && self.group.consensus().commit.0 == 0
     }
 
     fn await_own_runs(&mut self, client: ClientId, run: &Run) -> ControlFlow<Taken> {

@@ -14,7 +14,15 @@ impl Node<'_> {
     pub(super) fn lacks_level(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
         let level = self.group.machine().feature_level();
         // A cluster at the newest level serves every request.
-        level < kv::FEATURE_LEVEL && spec.level_of(args) > level.max(1)
+        level < kv::FEATURE_LEVEL
+            && spec.level_of(args) > level.max(1)
+            && !self.is_step_after_failover(spec)
+    }
+
+    /// A failover proves the level of regions. It may have left this node behind before that has applied anything.
+    #[cold]
+    fn is_step_after_failover(&self, spec: &CommandSpec) -> bool {
+        spec.name == "region" && self.group.raft().term().era() > 0
     }
 
     /// Returns the refusal of such a request. It says what the cluster waits for.

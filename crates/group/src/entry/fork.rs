@@ -25,7 +25,8 @@ pub struct Fork {
 }
 
 impl Fork {
-    pub(crate) fn leaves_behind(&self, id: NodeId) -> bool {
+    /// Returns true if a node had its id before this fork, and is not of the continuing region.
+    pub fn leaves_behind(&self, id: NodeId) -> bool {
         id.0 < self.next_id && !self.kept.contains(&id.0)
     }
 }

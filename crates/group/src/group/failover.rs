@@ -6,17 +6,24 @@
 //! 4. A node is *superseded* when it hears of a committed fork that leaves it behind, or abandons an entry that it has
 //!    committed. It ends its log with an entry that says so, and never takes part in Raft again.
 //!
-//! Any other node enters the new era. Raft then replaces the uncommitted end of its log as usual.
+//! Any other node enters the new era. Raft then replaces the uncommitted end of its log as usual. [`standpoint`] tells
+//! the two apart.
+//!
+//! The old leader may return before the new era has one. Its writes then prevail: a node that hears it begins no fork,
+//! and holds the first election of a fork back.
 
-use raft::{EntryId, LogIndex, NodeId, Term};
+mod standpoint;
+
+use raft::{EntryId, LogIndex, Message, NodeId, Term};
 
 use crate::consistency::Consistency;
 use crate::entry::fork::{self, Fork};
 use crate::entry::roster::Intent;
 use crate::notice::Lineage;
 
-use super::Group;
+use self::standpoint::{Decision, FORKS_MAX, Standpoint};
 use super::regions::REGIONS_MAX;
+use super::{ChangeRefusal, Group, Obstacle};
 
 /// A starting voter waits this long for the lineage of its standbys before it stands for election.
 const START_WAIT_US: u64 = 1_000_000;
@@ -24,8 +31,8 @@ const START_WAIT_US: u64 = 1_000_000;
 /// A fork skips this many ids, because the other region may go on giving them out.
 const IDS_SKIPPED: u64 = 16;
 
-/// The forks that a roster keeps.
-const FORKS_MAX: usize = 16;
+/// The election timeouts for which a heartbeat shows that the leader of an earlier era lives.
+const OLD_LEADER_TIMEOUTS: u64 = 4;
 
 /// The most by which one seal may raise the era.
 const ERA_LEAP_MAX: u32 = 1_000;
@@ -40,6 +47,8 @@ pub(super) struct Failover {
     admitted: Option<(u32, Vec<Fork>)>,
     /// The last era whose leader has contradicted a committed entry.
     diverged_era: u32,
+    /// The last heartbeat of an earlier era: its sender, that era, and its time.
+    old_heartbeat: Option<(NodeId, u32, u64)>,
     /// True from the arrival of a snapshot until its installation, which replaces the log.
     pub(super) loads_snapshot: bool,
 }
@@ -56,13 +65,13 @@ impl Failover {
 #[doc(hidden)]
 impl Group {
     /// Enters an era for a failover. The seal counts once this same process [is synced](raft::Raft::is_synced).
-    pub fn seal(&mut self, era: u32) -> Result<(), String> {
+    pub fn seal(&mut self, era: u32) -> Result<(), ChangeRefusal> {
         let own_era = self.raft.term().era();
-        let refusal = match self.failover_obstacle() {
+        let obstacle = match self.failover_obstacle() {
             Some(obstacle) => obstacle,
-            None if self.raft.leader().is_some() => "it hears a leader",
-            None if era <= own_era => "another failover has sealed it",
-            None if era - own_era > ERA_LEAP_MAX => "the era is too far ahead",
+            None if self.raft.leader().is_some() => Obstacle::HearsLeader,
+            None if era <= own_era => Obstacle::SealedAlready,
+            None if era - own_era > ERA_LEAP_MAX => Obstacle::EraLeaps,
             None => {
                 tracing::warn!(
                     era,
@@ -72,19 +81,20 @@ impl Group {
                 return Ok(());
             }
         };
-        Err(format!("ERR this node was not sealed: {refusal}"))
+        Err(ChangeRefusal::Seal(obstacle))
     }
 
     /// Begins the era of a seal with this node's log. `committed` is the last entry that any sealed node has committed.
     /// Does nothing if this log lacks it.
-    pub fn fork(&mut self, era: u32, committed: EntryId) -> Result<(), String> {
+    pub fn fork(&mut self, era: u32, committed: EntryId) -> Result<(), ChangeRefusal> {
         if !self.is_sealed()
             || self.raft.term() != Term::first_of(era)
             || self.failover_obstacle().is_some()
         {
-            return Err(format!(
-                "ERR this node is not sealed for era {era}, nothing was changed"
-            ));
+            return Err(ChangeRefusal::NotSealed(era));
+        }
+        if let Some((leader, _)) = self.old_leader() {
+            return Err(ChangeRefusal::OldLeader(leader.0));
         }
         if committed.index > self.raft.commit() && !self.raft.contains(committed) {
             return Ok(());
@@ -124,22 +134,31 @@ impl Group {
     }
 
     /// Returns the reason why this node can take no part in a failover.
-    pub fn failover_obstacle(&self) -> Option<&'static str> {
+    pub fn failover_obstacle(&self) -> Option<Obstacle> {
         let own = self.config.node;
         Some(match () {
-            () if self.is_superseded() => "it is superseded",
-            () if !self.nodes_of(self.region(own)).contains(&own) => {
-                "its log does not list it in a region"
-            }
-            () if self.roster().address(own)
-                != self.config.members.get(&own).map(String::as_str) =>
-            {
-                "it runs at another address than its log has and so may be a copy"
-            }
-
-            () if self.failover.loads_snapshot || self.is_emptied() => "it is loading a snapshot",
+            () if self.is_superseded() => Obstacle::Superseded,
+            () if !self.nodes_of(self.region(own)).contains(&own) => Obstacle::NoRegion,
+            () if self.failover.loads_snapshot || self.is_emptied() => Obstacle::LoadsSnapshot,
             () => return None,
         })
+    }
+
+    /// Returns this node's peer address, if its log has another.
+    pub fn new_address(&self) -> Option<&str> {
+        let own = self.config.node;
+        let (address, recorded) = (self.config.members.get(&own)?, self.roster().address(own)?);
+        (address != recorded).then_some(address)
+    }
+
+    /// Returns a leader of the other region that this node has left for an unfinished failover, but still hears, and
+    /// the era of that leader.
+    pub fn old_leader(&self) -> Option<(NodeId, u32)> {
+        let (leader, era, heard_us) = self.failover.old_heartbeat?;
+        let patience_us = OLD_LEADER_TIMEOUTS * self.config.election_timeout_ms * 1_000;
+        let is_heard = self.now.since_us(heard_us) < patience_us && self.is_connected(leader);
+        let is_valid = era >= self.raft.committed().term.era() && !self.is_superseded();
+        (is_heard && is_valid).then_some((leader, era))
     }
 
     /// Returns the next era that belongs to this node's region.
@@ -152,7 +171,17 @@ impl Group {
 
     /// Returns the last fork at which writes may have been lost.
     pub fn last_fork(&self) -> Option<&Fork> {
-        self.roster().regions.forks.iter().rfind(|it| !it.is_retry)
+        self.forks().iter().rfind(|it| !it.is_retry)
+    }
+
+    /// Returns the end of the log, without the forks that no leader has continued.
+    pub fn last_led(&self) -> EntryId {
+        self.standpoint().last_led()
+    }
+
+    /// Returns the latest forks, oldest first.
+    pub fn forks(&self) -> &[Fork] {
+        &self.roster().regions.forks
     }
 
     /// On a superseded node, returns its last entry that the new era has too.
@@ -168,11 +197,7 @@ impl Group {
 
     /// Returns true if a fork has gone on without a member.
     pub fn is_left_behind(&self, id: NodeId) -> bool {
-        self.roster()
-            .regions
-            .forks
-            .iter()
-            .any(|it| it.leaves_behind(id))
+        self.forks().iter().any(|it| it.leaves_behind(id))
     }
 
     /// Returns true if some members may be on another branch of the log. A removal there does not concern this node.
@@ -212,7 +237,20 @@ impl Group {
         let may_be_superseded = self.now.since_us(self.failover.started_us) < START_WAIT_US
             && self.last_leader.is_none()
             && !self.has_heard_standbys();
-        may_be_superseded || self.is_superseded()
+        let yields = !self.raft.is_between_eras()
+            && (self.old_leader()).is_some_and(|(_, era)| self.last_led().term.era() <= era);
+        may_be_superseded || yields || self.is_superseded()
+    }
+
+    /// Takes a message that Raft must not see.
+    pub(super) fn note_dropped(&mut self, from: NodeId, message: &Message) {
+        let era = message.term().era();
+        if matches!(message, Message::Heartbeat(_))
+            && era < self.raft.term().era()
+            && self.region(from) != self.region(self.config.node)
+        {
+            self.failover.old_heartbeat = Some((from, era, self.now.mono_us));
+        }
     }
 
     /// Notes that the new era lacks an entry that this node has committed. The next lineage supersedes it.
@@ -221,8 +259,7 @@ impl Group {
     }
 
     pub(super) fn review_forks(&mut self) {
-        self.failover.is_superseded =
-            self.last_kept().is_some() || self.is_left_behind(self.config.node);
+        self.failover.is_superseded = self.standpoint().is_superseded();
     }
 
     pub(super) fn lineage(&self) -> Lineage {
@@ -234,29 +271,39 @@ impl Group {
                 false => self.raft.committed().term.era(),
             },
             latest_era,
-            forks: self.roster().regions.forks.clone(),
+            forks: self.forks().to_vec(),
         }
     }
 
-    /// Follows a peer into a later era, or stops. An uncommitted fork concerns only the nodes that are sealed for it.
+    /// Follows a peer into a later era, or stops.
     pub(super) fn follow_lineage(&mut self, lineage: Lineage) {
-        let own_era = self.raft.term().era();
-        let is_committed = lineage.committed_era >= own_era;
-        let era = own_era.max(lineage.committed_era);
-        let is_news =
-            (is_committed || lineage.latest_era == era) && era > self.raft.last().term.era();
-        if !is_news || self.is_superseded() || self.failover.loads_snapshot {
-            return;
+        match self
+            .standpoint()
+            .decide(lineage, |it| self.raft.contains(it))
+        {
+            Decision::Ignore => {}
+            Decision::Follow { era, forks } => {
+                self.enter_era(era);
+                self.failover.admitted = Some((era, forks));
+            }
+            Decision::Stop {
+                era,
+                forks,
+                kept_index,
+            } => self.supersede(era, forks, kept_index),
         }
-        let mut forks = lineage.forks;
-        forks.retain(|it| it.era <= era);
-        let has_diverged =
-            self.failover.diverged_era == era || fork::abandons(&forks, self.raft.committed());
-        if !has_diverged && !forks.iter().any(|it| it.leaves_behind(self.config.node)) {
-            self.enter_era(era);
-            self.failover.admitted = Some((era, forks));
-        } else if is_committed {
-            self.supersede(era, forks);
+    }
+
+    fn standpoint(&self) -> Standpoint<'_> {
+        Standpoint {
+            node: self.config.node,
+            regions: &self.roster().regions,
+            era: self.raft.term().era(),
+            base: self.raft.base().index,
+            committed: self.raft.committed(),
+            last: self.raft.last(),
+            diverged_era: self.failover.diverged_era,
+            loads_snapshot: self.failover.loads_snapshot,
         }
     }
 
@@ -268,13 +315,10 @@ impl Group {
         }
     }
 
-    fn supersede(&mut self, era: u32, forks: Vec<Fork>) {
-        let Some(latest) = forks.last() else { return };
+    fn supersede(&mut self, era: u32, forks: Vec<Fork>, kept_index: u64) {
+        let latest = forks.last().expect("a fork has stopped this node");
         let conf = self.conf_of(latest.kept.iter().copied().map(NodeId).collect());
-        if conf.voters.is_empty() || conf.contains(NodeId(0)) {
-            return;
-        }
-        let (mut roster, kept_index) = (self.own_roster(), self.last_shared(&forks));
+        let mut roster = self.own_roster();
         roster.next_id = roster.next_id.max(latest.next_id);
         roster.regions.superseded = Some((self.config.node.0, kept_index));
         roster.regions.forks = forks;
@@ -286,24 +330,5 @@ impl Group {
         );
         self.enter_era(era);
         self.force_change(conf, roster);
-    }
-
-    /// Returns the last entry that this log certainly shares with the history of these forks.
-    fn last_shared(&self, forks: &[Fork]) -> u64 {
-        let shared = fork::after(forks, self.raft.committed()).map_or(0, |fork| {
-            // One leader has written all entries of a term, so the nearest entry shows that the logs agree.
-            let index = LogIndex(fork.index).clamp(self.raft.base().index, self.raft.last_index());
-            match self.raft.contains(EntryId::new(fork.term, index.0)) {
-                true => fork.index,
-                false => fork.commit,
-            }
-        });
-        let own_forks = self
-            .roster()
-            .regions
-            .forks
-            .iter()
-            .filter(|it| !forks.contains(it) && forks.len() < FORKS_MAX);
-        own_forks.map(|it| it.commit).fold(shared, u64::min)
     }
 }

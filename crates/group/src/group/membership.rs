@@ -8,7 +8,7 @@ mod requests;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft::{ConfChange, ConfState, EntryId, LogIndex, MembershipChange, NodeId};
+use raft::{ConfChange, ConfState, EntryId, LogIndex, MembershipChange, MembershipError, NodeId};
 
 use crate::config::{Membership, PeerInfo};
 use crate::entry::bootstrap::Bootstrap;
@@ -319,10 +319,7 @@ impl Group {
         &mut self,
         change: MembershipChange,
         roster: &Roster,
-    ) -> Result<EntryId, String> {
-        match self.raft.propose_membership(change, roster.encode()) {
-            Ok(id) => Ok(id),
-            Err(error) => Err(format!("ERR {error}, nothing was changed")),
-        }
+    ) -> Result<EntryId, MembershipError> {
+        self.raft.propose_membership(change, roster.encode())
     }
 }

@@ -10,7 +10,7 @@ use raft::{ConfState, MembershipChange, NodeId};
 use crate::entry::roster::Intent;
 use crate::notice::{Lineage, Notice};
 
-use super::{Group, Member};
+use super::{ChangeRefusal, Group, Member};
 
 /// The interval at which a node repeats its lineage, because messages may be lost.
 const ANNOUNCEMENT_INTERVAL_US: u64 = 500_000;
@@ -78,26 +78,18 @@ impl Group {
     }
 
     /// As the leader, gives all votes to the nodes of a region. Raft then hands the leadership over.
-    pub fn switch_over(&mut self, region: &str) -> Result<(), String> {
-        if !self.raft.is_leader() {
-            return Err(self.not_leader_error());
-        }
+    pub fn switch_over(&mut self, region: &str) -> Result<(), ChangeRefusal> {
+        self.must_lead()?;
         self.must_be_settled()?;
         let voters = self.nodes_of(region);
         if voters.is_empty() {
-            return Err(format!(
-                "ERR no node follows in the region {}, nothing was changed: `quorate status` lists the regions",
-                region.escape_debug()
-            ));
+            return Err(ChangeRefusal::EmptyRegion(region.to_owned()));
         }
         if self.raft.conf().voters.is_subset(&voters) {
             return Ok(());
         }
         if let Some(id) = voters.iter().find(|id| !self.can_take_vote(**id)) {
-            return Err(format!(
-                "ERR node {} is not ready, nothing was changed: wait with `quorate status --wait standby`, or remove it",
-                id.0
-            ));
+            return Err(ChangeRefusal::StandbyNotReady(id.0));
         }
         let change = MembershipChange::To(self.conf_of(voters));
         self.propose_change(change, &self.own_roster())?;
@@ -181,6 +173,17 @@ impl Group {
             ms,
             nodes_up,
         })
+    }
+
+    /// On the leader, returns the standbys to which a switchover would give no vote now.
+    pub fn unready_standbys(&self) -> impl Iterator<Item = NodeId> {
+        let standbys = self.raft.standbys().iter().copied();
+        standbys.filter(|id| self.raft.is_leader() && !self.can_take_vote(*id))
+    }
+
+    /// Returns the nodes that have answered this node's dial, and are still connected.
+    pub fn linked_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.changes.handshakes.keys().copied()
     }
 
     /// On the leader, returns true if every failover would keep the log up to an index, or if none is possible.

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use replica::internal::RegionRole;
+
 use super::text::{duration_text, size_text};
 use super::{Absence, LongScript, NodeInfo, Row, Status, node_list};
 
@@ -110,7 +112,9 @@ impl Status {
     }
 
     fn unreachable_nodes(&self) -> Vec<Problem> {
-        let down = self.ids_down().into_iter();
+        let mut down = self.ids_down();
+        down.retain(|id| self.is_expected(*id));
+        let down = down.into_iter();
         let voters_down = down.clone().filter(|id| self.voters().contains(id));
         if self.voters().len().saturating_sub(voters_down.count()) < self.quorum() {
             let down = down.filter(|id| self.regions().is_none_or(|it| !it.standbys.contains(id)));
@@ -132,6 +136,16 @@ impl Status {
             return problem.into_iter().collect();
         }
         down.map(|id| {
+            if self
+                .regions()
+                .is_some_and(|it| it.left_behind.contains(&id))
+            {
+                return Severity::Warning.problem(
+                    format!("node {id} was superseded, and does not answer"),
+                    "Start it, list its lost writes, and rejoin it. If its machine is gone",
+                    format!("quorate remove-node {id}"),
+                );
+            }
             Severity::Warning.problem(
                 format!("node {id} does not answer"),
                 "Start it, or read its log. If its data is lost",
@@ -139,6 +153,17 @@ impl Status {
             )
         })
         .collect()
+    }
+
+    /// Returns false for an id that only an outdated node lists, and for a member that is being removed.
+    fn is_expected(&self, id: u64) -> bool {
+        self.authority()
+            .is_none_or(|node| match node.members.get(&id) {
+                _ if node.has_role(RegionRole::Superseded) => false,
+                _ if node.voters.contains(&id) => true,
+                Some(member) => member.intent != "is being removed",
+                None => node.members.is_empty(),
+            })
     }
 
     /// Returns the ids of the nodes that do not answer, in order.

@@ -134,6 +134,12 @@ impl Status {
             let recorded = self.authority().and_then(|node| node.region_of(it.node));
             !it.configured.is_empty() && it.configured != recorded.unwrap_or(&it.name)
         };
+        // A node that has forked its log is no longer sealed, but it serves only after a commit.
+        let reports = self.nodes().filter_map(NodeInfo::region);
+        let committed_era = reports.map(RegionReport::committed_era).max();
+        let is_sealed = |it: &RegionReport| {
+            it.role == RegionRole::Sealed || (it.awaits_commit() && Some(it.era) > committed_era)
+        };
         let problems = [
             lag.map(|(region, it)| alarm(
                 format!("the standbys in {region} are {} behind, which a failover would lose", time_text(it.lag_ms)),
@@ -145,7 +151,7 @@ impl Status {
                 "Send clients to the new region. To take these nodes back when they run",
                 "quorate rejoin --help",
             )),
-            those(&|it| it.role == RegionRole::Sealed).map(|nodes| alarm(
+            those(&is_sealed).map(|nodes| alarm(
                 format!("an unfinished failover has sealed {nodes}"),
                 sealed_advice,
                 sealed_command,
@@ -161,7 +167,8 @@ impl Status {
                 "quorate finish-upgrade",
             )),
         ];
-        problems.into_iter().flatten().collect()
+        let learners = self.leader_info().into_iter().flat_map(voteless_nodes);
+        problems.into_iter().flatten().chain(learners).collect()
     }
 
     /// Describes a leader that has not heard of a later failover.
@@ -201,5 +208,93 @@ impl Status {
             ids.find_map(|id| leader.region_of(*id))?,
             leader.status.standby?,
         ))
+    }
+}
+
+/// Returns the learners in the region of the voters. After a failover, they are more likely an accident than a choice.
+fn voteless_nodes(leader: &NodeInfo) -> impl Iterator<Item = Problem> {
+    let regions = leader
+        .region()
+        .filter(|it| it.era > 0 && !leader.is_changing);
+    let learners = regions
+        .into_iter()
+        .flat_map(|it| it.nodes.difference(&it.voters));
+    let stays = |id: &&u64| {
+        leader
+            .members
+            .get(id)
+            .is_some_and(|it| it.intent.is_empty())
+    };
+    learners.filter(stays).map(|id| {
+        Severity::Warning.problem(
+            format!("node {id} is in the region of the voters, but has no vote"),
+            "Unless you have demoted it, give it one",
+            format!("quorate promote {id}"),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{down, node};
+    use super::*;
+
+    const MEMBERS: &str = "member_1:peer=a\nmember_2:peer=b\nmember_3:peer=c\n";
+
+    /// Returns the advised commands if node 1 leads, and has these further fields.
+    fn commands(fields: &str, others: Vec<Row>) -> Vec<String> {
+        let mut rows = vec![
+            node(1, &format!("{MEMBERS}{fields}")),
+            node(2, ""),
+            node(3, ""),
+        ];
+        rows.extend(others);
+        let problems = Status::new(rows).problems().into_iter();
+        problems.map(|it| it.command).collect()
+    }
+
+    #[test]
+    fn only_a_lasting_member_is_to_be_replaced() {
+        for (fields, advised) in [
+            ("member_4:peer=d", &["quorate replace-node 4"][..]),
+            ("member_4:intent=is being removed", &[]),
+            ("", &[]),
+            (
+                "member_4:peer=d\nregion:left_behind=4",
+                &["quorate rejoin --help", "quorate remove-node 4"],
+            ),
+        ] {
+            assert_eq!(commands(fields, vec![down(4)]), advised, "{fields}");
+        }
+    }
+
+    #[test]
+    fn a_superseded_node_advises_no_recovery_of_the_other_region() {
+        let old = node(4, "region:role=superseded,era=1");
+        let problems = Status::new(vec![old, down(1), down(2), down(3)]).problems();
+        let commands = Vec::from_iter(problems.into_iter().map(|it| it.command));
+        assert_eq!(commands, ["quorate rejoin --help"]);
+    }
+
+    #[test]
+    fn a_fork_without_a_commit_is_an_unfinished_failover() {
+        let forked = || vec![node(4, "region:role=active,era=1,committed=9@2")];
+        let fields = "member_4:peer=d\nregion:committed=10@";
+        assert_eq!(
+            commands(&format!("{fields}2"), forked()),
+            ["quorate rejoin --help"]
+        );
+        assert!(commands(&format!("{fields}4294967297"), forked()).is_empty());
+    }
+
+    #[test]
+    fn a_learner_beside_the_voters_is_to_be_promoted_after_a_failover() {
+        let fields =
+            "member_4:peer=d\nregion:nodes=1 2 3 4,voters=1 2 3,committed=9@4294967297,era=";
+        assert_eq!(
+            commands(&format!("{fields}1"), vec![node(4, "")]),
+            ["quorate promote 4"]
+        );
+        assert!(commands(&format!("{fields}0"), vec![node(4, "")]).is_empty());
     }
 }

@@ -2,17 +2,16 @@
 
 mod shards;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use management::config::Address;
 use management::status::utc_text;
-use replica::internal::{
-    Failover, FailoverError, Region, RegionReport, fail_over, rehearse_failover,
-};
+use replica::internal::{Failover, FailoverError, fail_over, rehearse_failover};
 use serde_json::json;
 
-use super::{NODE_TIMEOUT, step};
-use crate::console::{Console, Waiting};
+use super::NODE_TIMEOUT;
+use super::nodes::Nodes;
+use crate::console::Console;
 use crate::outcome::{Failure, Outcome};
 use crate::survey;
 
@@ -25,36 +24,6 @@ pub struct Arguments<'a> {
     pub timeout: Duration,
 }
 
-struct Nodes<'a> {
-    addresses: BTreeMap<u64, Option<Address>>,
-    console: &'a dyn Console,
-    waiting: Waiting<'a>,
-    /// The nodes whose last answer excludes them, with the reason.
-    absent: BTreeMap<u64, String>,
-}
-
-impl Region for Nodes<'_> {
-    fn ids(&self) -> Vec<u64> {
-        self.addresses.keys().copied().collect()
-    }
-
-    fn ask(&mut self, id: u64, words: &str) -> Result<RegionReport, String> {
-        let address = self.addresses.get(&id).and_then(Option::as_ref);
-        let address = address.ok_or_else(|| "its address is unknown, so start it".to_owned());
-        let answer = address.and_then(|it| step(it, self.console, words));
-        match answer.as_ref().map_or_else(Some, |it| it.obstacle.as_ref()) {
-            Some(reason) => self.absent.insert(id, reason.clone()),
-            None => self.absent.remove(&id),
-        };
-        answer
-    }
-
-    fn pause(&mut self) -> bool {
-        self.waiting
-            .pause("waiting for the silence of the old leader, and for an election")
-    }
-}
-
 pub fn run(
     arguments: &Arguments,
     seeds: &[Address],
@@ -65,7 +34,7 @@ pub fn run(
     }
     let failover = take_over(arguments, seeds, console, arguments.dry_run)?;
     Ok(Outcome::new(
-        text_of(arguments, failover),
+        text_of(arguments, failover, false),
         json_of(arguments, failover),
     ))
 }
@@ -77,21 +46,12 @@ fn take_over(
     console: &dyn Console,
     is_rehearsal: bool,
 ) -> Result<Failover, Failure> {
-    let mut nodes = Nodes {
-        addresses: find_nodes(arguments.region, seeds, console)?,
-        console,
-        waiting: Waiting::new(console, arguments.timeout),
-        absent: BTreeMap::new(),
-    };
+    let mut nodes = Nodes::new(console, arguments.timeout);
+    find_nodes(&mut nodes, arguments.region, seeds, console)?;
     let outcome = match is_rehearsal {
         true => rehearse_failover(&mut nodes),
         false => fail_over(&mut nodes),
     };
-    for (id, reason) in nodes.absent.iter().filter(|_| outcome.is_ok()) {
-        console.say(&format!(
-            "quorate: warning: node {id} takes no part: {reason}"
-        ));
-    }
     outcome.map_err(|error| match error {
         FailoverError::Refused(reason) => Failure::running(format!("{reason}; nothing was changed")),
         FailoverError::Unfinished(reason) => Failure::running(format!(
@@ -111,25 +71,18 @@ fn json_of(arguments: &Arguments, failover: Failover) -> serde_json::Value {
     })
 }
 
-/// Returns the client addresses of the region's members. It asks nobody but the seeds, because the others may be lost.
+/// Adds the region's members. It asks nobody but the seeds, because the others may be lost.
 fn find_nodes(
+    nodes: &mut Nodes,
     region: &str,
     seeds: &[Address],
     console: &dyn Console,
-) -> Result<BTreeMap<u64, Option<Address>>, Failure> {
-    let (mut addresses, mut problem) = (BTreeMap::new(), String::new());
+) -> Result<(), Failure> {
+    let mut problem = String::new();
     for seed in seeds {
         match survey::ask(seed, console, NODE_TIMEOUT) {
             Ok(node) if node.region_of(node.id) == Some(region) => {
-                for (id, member) in node
-                    .members
-                    .iter()
-                    .filter(|(id, _)| node.region_of(**id) == Some(region))
-                {
-                    let known: &mut Option<Address> = addresses.entry(*id).or_default();
-                    *known = known.take().or(member.address.clone());
-                }
-                addresses.insert(node.id, Some(seed.clone()));
+                nodes.add_region(region, &node, seed)
             }
             Ok(node) if node.region().is_some_and(|it| it.configured == region) => {
                 problem = format!(
@@ -144,13 +97,14 @@ fn find_nodes(
             Err(error) => problem = error.to_string(),
         }
     }
-    match addresses.is_empty() {
+    match nodes.is_empty() {
         true => Err(Failure::running(format!("{problem}; nothing was changed"))),
-        false => Ok(addresses),
+        false => Ok(()),
     }
 }
 
-fn text_of(arguments: &Arguments, failover: Failover) -> String {
+/// With `is_partial`, another shard has no old leader.
+fn text_of(arguments: &Arguments, failover: Failover, is_partial: bool) -> String {
     if let Some(id) = failover.old_leader.filter(|_| !arguments.dry_run) {
         return format!(
             "Node {id} still leads, so its region keeps the votes until `quorate switchover`."
@@ -171,11 +125,10 @@ fn text_of(arguments: &Arguments, failover: Failover) -> String {
             utc_text(time_ms)
         )
     }));
-    lines.extend(
-        failover
-            .old_leader
-            .map(|id| format!("Node {id} still leads, so a failover would be refused now.")),
-    );
+    lines.extend(failover.old_leader.map(|id| match is_partial {
+        true => format!("Node {id} still leads, so a failover would leave this shard where it is."),
+        false => format!("Node {id} still leads, so a failover would be refused now."),
+    }));
     if !failover.was_active && !arguments.dry_run {
         lines.push("If the other region is only cut off, it still takes writes: stop it or its clients now.".to_owned());
     }

@@ -1,14 +1,16 @@
-//! `quorate switchover`: moves the votes of each shard to a region.
+//! `quorate switchover`: checks all shards, and then moves the votes of each to a region.
 
 use std::time::Duration;
 
 use management::{config::Address, status::Status};
-use replica::internal::parse_report;
+use replica::internal::{ChangeRefusal, check_switchover, parse_report};
 use serde_json::json;
 
+use super::leader_of;
+use super::nodes::Nodes;
 use crate::console::{Console, Waiting};
 use crate::outcome::{Failure, Outcome};
-use crate::{admin::Admin, survey::survey};
+use crate::{admin::Admin, members::LEAVING, survey::survey};
 
 const ELECTION_TIME: Duration = Duration::from_secs(10);
 
@@ -33,8 +35,17 @@ pub fn run(
     }
     shards.push(seeds.to_vec());
     let (count, mut is_changed) = (shards.len(), false);
-    for (done, addresses) in shards.into_iter().enumerate() {
-        let mut admin = Admin::new(addresses, console);
+    let mut admins = Vec::from_iter(shards.into_iter().map(|it| Admin::new(it, console)));
+    let mut tolerated = usize::MAX;
+    for admin in &mut admins {
+        admin.limit_patience(timeout);
+        let spare = check(admin, region, timeout).map_err(|failure| match count {
+            1 => failure,
+            _ => Failure::Running(format!("in the shard of {}, {failure}", admin.seed())),
+        })?;
+        tolerated = tolerated.min(spare);
+    }
+    for (done, mut admin) in admins.into_iter().enumerate() {
         is_changed |= switch_over(&mut admin, region, timeout).map_err(|failure| match count {
             1 => failure,
             _ => Failure::Running(format!(
@@ -45,12 +56,14 @@ pub fn run(
         })?;
     }
     let text = match is_changed {
-        true => format!("{region} now has the votes; send your clients there"),
+        true => format!(
+            "{region} now has the votes, and tolerates the failure of {tolerated} of its nodes; send your clients there"
+        ),
         false => format!("{region} already has the votes"),
     };
     Ok(Outcome::new(
         text,
-        json!({"region": region, "changed": is_changed}),
+        json!({"region": region, "changed": is_changed, "failures_tolerated": tolerated}),
     ))
 }
 
@@ -77,6 +90,48 @@ fn await_leader(
     }
 }
 
+/// Succeeds if the region has a group's votes, or if both its nodes and their leader say that they can take them.
+/// Returns the failures that the group then tolerates.
+fn check(admin: &mut Admin, region: &str, patience: Duration) -> Result<usize, Failure> {
+    // Its refusal explains a wrong login or a low feature level.
+    admin.ask(&["QUORATE", "REGION", "STATE"], true)?;
+    let mut waiting = Waiting::new(admin.console(), READINESS_TIME);
+    loop {
+        let leader = leader_of(admin)?;
+        let is_in_region = |id: &u64| leader.region_of(*id) == Some(region);
+        if leader.voters.iter().all(is_in_region) {
+            let rows = survey(std::slice::from_ref(admin.seed()), admin.console());
+            let [.., tolerated] = Status::new(rows).voter_counts();
+            return Ok(tolerated);
+        }
+        let mut nodes = Nodes::new(admin.console(), patience);
+        nodes.add_region(region, &leader, admin.seed());
+        let is_due = |id: &&u64| {
+            let stays = leader
+                .members
+                .get(id)
+                .is_some_and(|it| it.intent != LEAVING);
+            is_in_region(id)
+                && stays
+                && leader
+                    .region()
+                    .is_some_and(|it| !it.left_behind.contains(id))
+        };
+        let mut unready = leader.region().into_iter().flat_map(|it| &it.unready);
+        let refusal = match (check_switchover(&mut nodes), unready.find(is_due)) {
+            _ if !leader.members.keys().any(|id| is_due(&id)) => {
+                ChangeRefusal::EmptyRegion(region.to_owned()).to_string()
+            }
+            (Err(fault), _) => format!("{fault}; nothing was changed"),
+            (Ok(_), Some(id)) => ChangeRefusal::StandbyNotReady(*id).to_string(),
+            (Ok(outlook), None) => return Ok(outlook.failures_tolerated),
+        };
+        if !waiting.pause("waiting for the standbys") {
+            return Err(Failure::running(refusal.trim_start_matches("ERR ")));
+        }
+    }
+}
+
 /// Returns false if the group's leader was in the region already.
 fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bool, Failure> {
     let (mut waiting, mut is_changed) = (Waiting::new(admin.console(), patience), false);
@@ -90,8 +145,10 @@ fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bo
         let reply = match admin.ask(&["QUORATE", "REGION", "SWITCHOVER", region], true) {
             Ok(reply) => reply,
             Err(Failure::Running(reason))
-                if reason.contains("is not ready")
-                    && waiting.elapsed() < READINESS_TIME
+                if matches!(
+                    ChangeRefusal::recognize(&format!("ERR {reason}")),
+                    Some(ChangeRefusal::StandbyNotReady(_))
+                ) && waiting.elapsed() < READINESS_TIME
                     && waiting.pause("waiting for the standbys") =>
             {
                 continue;
@@ -108,7 +165,7 @@ fn switch_over(admin: &mut Admin, region: &str, patience: Duration) -> Result<bo
         if leader.name == region && leader.voters.is_subset(&leader.nodes) {
             if leader.voters.len() < 3 && leader.voters.len() < leader.standbys.len() {
                 admin.console().say(&format!(
-                    "quorate: warning: {region} has fewer than three voters, so the loss of one stops the cluster: add nodes there"));
+                    "quorate: warning: {region} has fewer than three voters, so the loss of one stops the cluster: add or rejoin nodes there"));
             }
             return Ok(is_changed);
         }

@@ -1,6 +1,8 @@
 //! The shell's calls about regions, and the steps of QUORATE REGION.
 
 use gateway::internal::{RegionStep, Rejoin};
+use group::internal::ChangeRefusal;
+use raft::NodeId;
 
 use super::Replica;
 
@@ -12,6 +14,13 @@ impl Replica {
         self.rejoin.as_ref()
     }
 
+    /// Takes the new peer addresses that an operator has named. The shell tries each besides the recorded one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_address_hints(&mut self) -> Vec<(NodeId, String)> {
+        std::mem::take(&mut self.address_hints)
+    }
+
     #[inline]
     pub(super) fn take_region_steps(&mut self) {
         while let Some((step, deferred)) = self.gateway.take_region_step() {
@@ -21,17 +30,22 @@ impl Replica {
     }
 
     #[cold]
-    fn take_region_step(&mut self, step: RegionStep) -> Result<(), String> {
+    fn take_region_step(&mut self, step: RegionStep) -> Result<(), ChangeRefusal> {
         match step {
             RegionStep::State => Ok(()),
             RegionStep::Switchover(region) => self.group.switch_over(&region),
+            RegionStep::Meet(members) => {
+                let hints = members.into_iter().map(|(id, at)| (NodeId(id), at));
+                self.address_hints = hints.collect();
+                Ok(())
+            }
             RegionStep::Seal(era) => self.group.seal(era),
             RegionStep::Fork(era, committed) => self.group.fork(era, committed),
-            RegionStep::Rejoin(_) if !self.group.region_role().is_stopped() => Err(
-                "ERR this node is neither superseded nor sealed, nothing was changed".to_owned(),
-            ),
+            RegionStep::Rejoin(_) if !self.group.region_role().is_stopped() => {
+                Err(ChangeRefusal::NotStopped)
+            }
             RegionStep::Rejoin(rejoin) if rejoin.node <= self.group.config().node.0 => {
-                Err("ERR a node rejoins under a new id, nothing was changed".to_owned())
+                Err(ChangeRefusal::RejoinsUnderOldId)
             }
             RegionStep::Rejoin(rejoin) => {
                 self.rejoin = Some(rejoin);

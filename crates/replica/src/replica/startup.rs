@@ -126,6 +126,7 @@ impl Replica {
             apply_position: ApplyPosition::default(),
             clients_checked_us: now.mono_us,
             rejoin: None,
+            address_hints: Vec::new(),
         })
     }
 }

@@ -51,6 +51,8 @@ pub struct World {
     /// Decides what becomes of each message when it is sent.
     pub fate: Judge,
     pub config: fn(&mut Config),
+    /// Returns the setting `region` of a node.
+    pub region: fn(u64) -> &'static str,
     /// Requested snapshot transfers, with their senders.
     pub transfers: VecDeque<(u64, SendSnapshot)>,
     /// Suspends all transfers.
@@ -102,6 +104,7 @@ impl Stored {
 /// Starts a replica as the server does.
 fn open(
     config: Config,
+    region: &str,
     log: Option<&wal::GroupLog>,
     stored: Option<&Stored>,
     spill: Arc<Spill>,
@@ -119,7 +122,7 @@ fn open(
         cluster_settings: Vec::new(),
         parameters: &[],
         placement: Placement::default(),
-        region: "",
+        region,
         drain_times: DrainTimes::default(),
         holds_feature_level: false,
         protection: Protection::None,
@@ -273,6 +276,7 @@ impl World {
             woken: BTreeSet::new(),
             fate: Box::new(|_, _, _| Fate::Arrives),
             config,
+            region: |_| "",
             transfers: VecDeque::new(),
             segment_bytes: 256 << 10,
             transfers_stalled: false,
@@ -316,6 +320,7 @@ impl World {
         let other = u64::from(host - 1);
         let now = self.now;
         let (change, segment_bytes) = (self.config, self.segment_bytes);
+        let region = (self.region)(id);
         let node = self.node(id);
         let vfs: Arc<dyn vfs::Vfs> = Arc::new(node.vfs.clone());
         let mut dir = DataDir::open(vfs, Path::new("/data"), 7, id).expect("its own directory");
@@ -353,6 +358,7 @@ impl World {
         change(&mut config);
         let mut replica = match open(
             config,
+            region,
             recovery.groups.get(&GROUP),
             node.stored.as_ref(),
             (node.spill_disk.clone())
@@ -381,9 +387,16 @@ impl World {
     /// Starts a node that joins, under the next id.
     pub fn join(&mut self) -> u64 {
         let id = self.nodes.len() as u64 + 1;
-        self.nodes.push(Node::new(id, self.levels));
-        self.start(id);
+        self.join_as(id);
         id
+    }
+
+    /// Starts a node that joins under a new id. The nodes of skipped ids never run.
+    pub fn join_as(&mut self, id: u64) {
+        let new_ids = self.nodes.len() as u64 + 1..=id;
+        self.nodes
+            .extend(new_ids.map(|id| Node::new(id, self.levels)));
+        self.start(id);
     }
 
     /// A node that was removed is told so, and stops for good.

@@ -59,6 +59,7 @@ impl Peers {
 
     /// Admits or refuses a dialler, or lets its greeting wait.
     fn settle(&mut self, index: usize, now_us: u64, hello: Box<Hello>) {
+        self.note_returned(&hello, now_us);
         let Some(inbound) = &self.inbound[index] else {
             return;
         };

@@ -38,6 +38,7 @@ mod large;
 mod links;
 mod outbound;
 mod reports;
+mod returned;
 mod stream;
 mod wire;
 
@@ -49,6 +50,7 @@ use std::sync::Arc;
 use mio::net::TcpStream;
 use mio::{Registry, Waker};
 use raft::{LogIndex, NodeId};
+use replica::internal::Fork;
 use replica::{Disconnect, Membership, PeerInfo, PeerMessage};
 use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
@@ -256,6 +258,9 @@ pub(crate) struct Peers {
     known: History,
     /// See [`PeerSettings::hints`].
     hints: BTreeMap<NodeId, String>,
+    forks: Vec<Fork>,
+    /// The removed nodes that are admitted because of those forks, with the time of their last connection.
+    returned: BTreeMap<NodeId, u64>,
     /// Current, possible and former members. Slots are never reused, because pending events
     /// identify a peer only by index.
     peers: Vec<Peer>,
@@ -284,6 +289,8 @@ impl Peers {
         let peers = peers.collect();
         Peers {
             hints: settings.hints,
+            forks: Vec::new(),
+            returned: BTreeMap::new(),
             context: PeerContext {
                 scope: settings.scope,
                 hello: settings.hello,
@@ -331,6 +338,7 @@ impl Peers {
         };
         self.context.addresses.clone_from(&membership.members);
         self.context.hello.history = membership.history;
+        self.returned.clear();
         for index in 0..self.peers.len() {
             let outbound = &mut self.peers[index].outbound;
             let stays = match membership.members.get(&outbound.node) {
@@ -345,6 +353,15 @@ impl Peers {
             if *node != self.context.hello.node {
                 self.add_peer(*node, address);
             }
+        }
+    }
+
+    /// Dials a member at another address too, unless it is connected.
+    pub(crate) fn try_address(&mut self, node: NodeId, address: &str) {
+        if let Some(place) = self.place(node) {
+            let outbound = &mut self.peers[place].outbound;
+            outbound.moved_to(address);
+            outbound.dialler.dial_soon();
         }
     }
 
@@ -490,6 +507,7 @@ impl Peers {
                 self.end_inbound(index, Disconnect::Lost);
             }
         }
+        self.forget_returned(now_us);
     }
 
     /// Queues a message for a peer, or drops it.

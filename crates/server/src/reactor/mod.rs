@@ -490,6 +490,10 @@ impl Reactor {
         let membership = output.membership.take();
         if let Some(membership) = &membership {
             peers.set_membership(membership);
+            peers.set_forks(replica.group().forks());
+        }
+        for (node, address) in replica.take_address_hints() {
+            peers.try_address(node, &address);
         }
         disk.submit(&mut output.writes, &mut output.entry_reads);
         for (to, message) in output.messages.drain(..) {

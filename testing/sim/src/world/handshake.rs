@@ -156,6 +156,7 @@ impl World {
     fn on_refusal(&mut self, node: usize, refused: &Refused) {
         match refused.reason {
             reason if reason.rejects_directory() => self.turned_away(node, &refused.text),
+            RefusalReason::Removed if self.holds_on(node, |it| it.group().has_two_branches()) => {}
             RefusalReason::Removed => self.retire(node, &refused.text),
             _ => {}
         }
@@ -185,7 +186,11 @@ impl World {
                 sentinel_port: hello.sentinel_port,
                 version: hello.version,
                 incarnation: hello.incarnation,
-                peer_addr: String::new(),
+                // Elsewhere, links follow the ids, and the addresses of swapped directories mean nothing.
+                peer_addr: match self.swarm.is_deployed() {
+                    true => hello.peer_addr,
+                    false => String::new(),
+                },
                 feature_level: hello.levels.newest,
             };
             self.input(node, |replica, now| replica.peer_connected(now, id, info));

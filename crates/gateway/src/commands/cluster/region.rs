@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use group::entry::roster::is_address;
-use group::internal::{RegionRole, StandbyLag};
+use group::internal::{ChangeRefusal, RegionRole, StandbyLag};
 use raft::{EntryId, NodeId};
 
 use crate::commands::prelude::*;
@@ -20,7 +20,7 @@ pub(super) const REGION: CommandSpec = subcommand(761, "quorate", "region", -3)
     .docs(
         "Takes one step of \"quorate switchover\", \"quorate failover\" or \"quorate rejoin\".",
         "O(N), N being the number of nodes",
-        "<STATE | SWITCHOVER region | SEAL era | FORK era term index | REJOIN id token [id peer-address ...]>",
+        "<STATE | SWITCHOVER region | MEET id peer-address [id peer-address ...] | SEAL era | FORK era term index | REJOIN id token [id peer-address ...]>",
     )
     .shards(kv::ShardRule::Local)
     .like(Equivalent::ChangeNode)
@@ -59,7 +59,35 @@ record! {
     /// The index and the time of the last entry before the latest failover.
     "kept" pub kept: Option<(u64, u64)> = group.last_fork().map(|it| (it.index, it.time_ms));
     /// The reason why it can take no part in a failover.
-    "obstacle" pub obstacle: Option<String> = group.failover_obstacle().map(Into::into);
+    "obstacle" pub obstacle: Option<String> = group.failover_obstacle().map(|it| it.to_string());
+    /// The nodes to which it is connected. Release 0.6.0 lacks this field and all later ones.
+    "links" pub links: Option<BTreeSet<u64>> = Some(numbers(group.linked_peers()));
+    "last_led" pub last_led: Option<EntryId> = Some(group.last_led());
+    /// A leader of the other region that it hears although it has left that era, and the era.
+    "old_leader" pub old_leader: Option<(u64, u64)> = group.old_leader().map(|(id, era)| (id.0, era.into()));
+    /// Its peer address, unless its log lists it as a member there.
+    "new_address" pub new_address: Option<String> = group.new_address().map(Into::into);
+    "disk_hangs" pub has_hung_disk: bool = !group.takes_part(own);
+    /// True for a node of a shard without a direct port.
+    "lacks_port" pub lacks_port: bool = group.store().shards().is_sharded() && group.config().direct_addr.is_empty();
+    /// On the leader, the standbys to which a switchover would give no vote now.
+    "unready" pub unready: BTreeSet<u64> = numbers(group.unready_standbys());
+}
+
+impl RegionReport {
+    /// Returns true if the node is in the era of a failover, and has no committed entry of it.
+    pub fn awaits_commit(&self) -> bool {
+        self.role != RegionRole::Superseded && self.era > self.committed_era()
+    }
+
+    /// Returns the end of its log, without the forks that no leader has continued, as far as the node tells.
+    pub fn last_led(&self) -> EntryId {
+        self.last_led.unwrap_or(self.last)
+    }
+
+    pub fn committed_era(&self) -> u64 {
+        self.committed.term.era().into()
+    }
 }
 
 record! {
@@ -83,7 +111,7 @@ values! {
 impl Node<'_> {
     /// Answers a step that the group has taken or refused.
     #[doc(hidden)]
-    pub fn answer_region_step(&mut self, deferred: Deferred, outcome: Result<(), String>) {
+    pub fn answer_region_step(&mut self, deferred: Deferred, outcome: Result<(), ChangeRefusal>) {
         let mut fields = Fields::default();
         fields.extend(&written(&RegionReport::of(
             self.group,
@@ -91,7 +119,7 @@ impl Node<'_> {
         )));
         self.gateway.answer(deferred, |out| match outcome {
             Ok(()) => out.bulk(fields.lines.as_bytes()),
-            Err(text) => out.error(text),
+            Err(refusal) => out.error(refusal.to_string()),
         });
     }
 }
@@ -108,26 +136,31 @@ fn parse(args: &[&[u8]]) -> Option<RegionStep> {
     Some(match (&name.to_ascii_lowercase()[..], rest) {
         (b"state", []) => RegionStep::State,
         (b"switchover", [region]) => RegionStep::Switchover(read(region)?),
+        (b"meet", [_, ..]) => RegionStep::Meet(members(rest)?),
         (b"seal", [era]) => RegionStep::Seal(read(era)?),
         (b"fork", [era, term, index]) => {
             RegionStep::Fork(read(era)?, EntryId::new(read(term)?, read(index)?))
         }
-        (b"rejoin", [node, token, members @ ..]) => {
-            let positive = |arg: &[u8]| read::<u64>(arg).filter(|it| *it > 0);
-            let member = |pair: &[&[u8]]| {
-                Some((
-                    positive(pair[0])?,
-                    read(pair.get(1)?).filter(|it: &String| is_address(it))?,
-                ))
-            };
-            RegionStep::Rejoin(Rejoin {
-                node: positive(node)?,
-                token: positive(token)?,
-                members: members.chunks(2).map(member).collect::<Option<_>>()?,
-            })
-        }
+        (b"rejoin", [node, token, others @ ..]) => RegionStep::Rejoin(Rejoin {
+            node: positive(node)?,
+            token: positive(token)?,
+            members: members(others)?,
+        }),
         _ => return None,
     })
+}
+
+/// Reads pairs of an id and a peer address.
+fn members(args: &[&[u8]]) -> Option<Vec<(u64, String)>> {
+    let member = |pair: &[&[u8]]| {
+        let address = read(pair.get(1)?).filter(|it: &String| is_address(it))?;
+        Some((positive(pair[0])?, address))
+    };
+    args.chunks(2).map(member).collect()
+}
+
+fn positive(arg: &[u8]) -> Option<u64> {
+    read(arg).filter(|it| *it > 0)
 }
 
 fn read<T: FromStr>(arg: &[u8]) -> Option<T> {

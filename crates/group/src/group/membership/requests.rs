@@ -5,12 +5,10 @@ use raft::{EntryId, MembershipChange, NodeId};
 use crate::entry::features::FeatureLevels;
 use crate::entry::roster::{Intent, Roster, RosterEntry};
 use crate::group::Group;
+use crate::group::refusal::{ChangeRefusal, ID_LEAP_MAX};
 use crate::message::PeerMessage;
 
 use super::intents::{intent_to_vote, next_change, set_intent};
-
-/// The most by which a requested id may exceed the next free one.
-const ID_LEAP_MAX: u64 = 1000;
 
 /// The numbers of voters and of live voters, which tell how many may still fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,9 +30,11 @@ impl Spare {
 impl Group {
     /// Checks a request and begins to carry it out. The error is the client's reply.
     pub fn change_members(&mut self, request: &MemberChange) -> Result<Begun, String> {
-        if !self.raft.is_leader() {
-            return Err(self.not_leader_error());
-        }
+        self.begin_request(request).map_err(|it| it.to_string())
+    }
+
+    fn begin_request(&mut self, request: &MemberChange) -> Result<Begun, ChangeRefusal> {
+        self.must_lead()?;
         match *request {
             MemberChange::Transfer(to) => Ok(match self.begin_transfer(to)? {
                 None => Begun::Already(Answer::Done),
@@ -70,7 +70,7 @@ impl Group {
         }
     }
 
-    fn begin_transfer(&mut self, to: NodeId) -> Result<Option<Goal>, String> {
+    fn begin_transfer(&mut self, to: NodeId) -> Result<Option<Goal>, ChangeRefusal> {
         if to == self.config.node {
             return Ok(None);
         }
@@ -80,40 +80,26 @@ impl Group {
             return Err(unknown_id(self, to, next_id));
         }
         if self.is_standby(to) {
-            return Err(format!(
-                "ERR node {} is a standby: only a voter can lead; `quorate switchover` moves the votes",
-                to.0
-            ));
+            return Err(ChangeRefusal::SuccessorIsStandby(to.0));
         }
         if !conf.is_voter(to) {
-            return Err(format!(
-                "ERR node {} is a learner: only a voter can lead; QUORATE PROMOTE {} makes it one",
-                to.0, to.0
-            ));
+            return Err(ChangeRefusal::SuccessorIsLearner(to.0));
         }
         if (self.members.get(&to)).is_some_and(|it| it.connected && it.stopping.is_some()) {
-            return Err(format!(
-                "ERR node {} is stopping: it cannot take over; choose another node",
-                to.0
-            ));
+            return Err(ChangeRefusal::SuccessorStops(to.0));
         }
         if !self.is_alive(to) {
-            return Err(format!(
-                "ERR node {} does not answer: it cannot take over; start it, or repair its connection",
-                to.0
-            ));
+            return Err(ChangeRefusal::SuccessorIsSilent(to.0));
         }
-        match self.raft.transfer_leadership(Some(to)) {
-            Ok(_) => Ok(Some(Goal::Leads(to))),
-            Err(error) => Err(format!("ERR {error}, nothing was changed")),
-        }
+        self.raft.transfer_leadership(Some(to))?;
+        Ok(Some(Goal::Leads(to)))
     }
 
-    fn begin_change(&mut self, request: &MemberChange) -> Result<Begun, String> {
+    fn begin_change(&mut self, request: &MemberChange) -> Result<Begun, ChangeRefusal> {
         if let MemberChange::Add { levels, .. } = request
             && let Some(Err(error)) = levels.map(|levels| self.check_levels(levels))
         {
-            return Err(format!("ERR {error}, nothing was changed"));
+            return Err(error.into());
         }
         if let MemberChange::Add { token, is_join, .. } = request
             && *is_join
@@ -128,11 +114,11 @@ impl Group {
             MemberChange::Remove { id, force } => self.begin_remove(*id, *force),
             MemberChange::Demote { id, force } => self.begin_demote(*id, *force),
             MemberChange::Promote(id) => self.begin_promote(*id),
-            MemberChange::Transfer(_) => Err("ERR syntax error".to_owned()),
+            MemberChange::Transfer(_) => Err(ChangeRefusal::Syntax),
         }
     }
 
-    fn begin_add(&mut self, request: &MemberChange) -> Result<Begun, String> {
+    fn begin_add(&mut self, request: &MemberChange) -> Result<Begun, ChangeRefusal> {
         let MemberChange::Add {
             peer_addr,
             id,
@@ -143,14 +129,10 @@ impl Group {
             levels: _,
         } = request
         else {
-            return Err("ERR syntax error".to_owned());
+            return Err(ChangeRefusal::Syntax);
         };
         if !self.config.serves_peers {
-            return Err(
-                "ERR this node has no address for other nodes: set peer-bind, restart it, and \
-                 then add the node"
-                    .to_owned(),
-            );
+            return Err(ChangeRefusal::NoPeerPort);
         }
         let mut roster = self.own_roster();
         // A replacement may reuse the address of the node that it replaces.
@@ -182,40 +164,36 @@ impl Group {
 
     /// Returns the intent of a node that replaces `old`. An old voter leaves once the new node has
     /// caught up. An old learner leaves at once, and the new node inherits its intent.
-    fn plan_replacement(&self, old: NodeId, roster: &mut Roster) -> Result<Intent, String> {
+    fn plan_replacement(&self, old: NodeId, roster: &mut Roster) -> Result<Intent, ChangeRefusal> {
         self.must_be_member(old, roster)?;
         if self.is_alive(old) {
-            return Err(format!(
-                "ERR node {} answers, nothing was changed: only a dead node can be replaced; to \
-                 move one, add the new node first and then remove the old one",
-                old.0
-            ));
+            return Err(ChangeRefusal::ReplacedIsAlive(old.0));
         }
         if let Some(new) = roster.replacement_of(old) {
-            return Err(format!(
-                "ERR node {} is already replacing node {}, nothing was changed: start it, or \
-                 replace it if it is lost too",
-                new.0, old.0
-            ));
+            return Err(ChangeRefusal::ReplacedTwice {
+                old: old.0,
+                new: new.0,
+            });
         }
         let intent = roster.intent(old);
         if intent == Intent::Leave {
-            return Err(format!(
-                "ERR node {} is being removed already, nothing was changed: add the new node \
-                 without replacing another",
-                old.0
-            ));
+            return Err(ChangeRefusal::ReplacedLeaves(old.0));
         }
         if self.raft.conf().is_voter(old) {
             return Ok(Intent::Replace(old));
         }
         set_intent(roster, old, Intent::Leave);
-        Ok(intent)
+        // The new node's region may have the votes by the time that it has caught up. A standby gives this wish up.
+        let has_role_by_region = self.is_standby(old) && !self.region(old).is_empty();
+        Ok(match intent {
+            Intent::Stay if has_role_by_region => Intent::Vote,
+            _ => intent,
+        })
     }
 
     /// Handles a request to add a node at a member's address. If that member was only announced,
     /// this is the expected node, and its token is recorded for future leaders.
-    fn add_known(&mut self, id: NodeId, is_join: bool, token: u64) -> Result<Begun, String> {
+    fn add_known(&mut self, id: NodeId, is_join: bool, token: u64) -> Result<Begun, ChangeRefusal> {
         let was_met = self
             .members
             .get(&id)
@@ -230,14 +208,10 @@ impl Group {
             let entry = self.propose_change(MembershipChange::Keep, &roster)?;
             return Ok(Begun::Proposed(Goal::Applied(entry), Answer::Joined(id)));
         }
-        Err(format!(
-            "ERR node {} is a member at this address already, nothing was changed; if it lost its data, \
-             join with --replace {}, or remove it first",
-            id.0, id.0
-        ))
+        Err(ChangeRefusal::AddressTaken(id.0))
     }
 
-    fn begin_remove(&mut self, id: NodeId, force: bool) -> Result<Begun, String> {
+    fn begin_remove(&mut self, id: NodeId, force: bool) -> Result<Begun, ChangeRefusal> {
         let mut roster = self.own_roster();
         self.must_be_member(id, &roster)?;
         let change = if self.raft.conf().is_voter(id) {
@@ -260,11 +234,11 @@ impl Group {
         Ok(Begun::Proposed(goal, Answer::Done))
     }
 
-    fn begin_demote(&mut self, id: NodeId, force: bool) -> Result<Begun, String> {
+    fn begin_demote(&mut self, id: NodeId, force: bool) -> Result<Begun, ChangeRefusal> {
         let mut roster = self.own_roster();
         self.must_be_member(id, &roster)?;
         if !self.raft.conf().is_voter(id) {
-            return Err(format!("ERR node {} is a learner already", id.0));
+            return Err(ChangeRefusal::DemotedIsLearner(id.0));
         }
         self.check_fault_tolerance(id, force)?;
         set_intent(&mut roster, id, Intent::Stay);
@@ -272,30 +246,20 @@ impl Group {
         Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done))
     }
 
-    fn begin_promote(&mut self, id: NodeId) -> Result<Begun, String> {
+    fn begin_promote(&mut self, id: NodeId) -> Result<Begun, ChangeRefusal> {
         let mut roster = self.own_roster();
         self.must_be_member(id, &roster)?;
         if self.raft.conf().is_voter(id) {
             return Ok(Begun::Already(Answer::Done));
         }
         if roster.intent(id) == Intent::Leave {
-            return Err(format!(
-                "ERR node {} is being removed, nothing was changed: add a new node in its place",
-                id.0
-            ));
+            return Err(ChangeRefusal::PromotedLeaves(id.0));
         }
         if self.is_standby(id) {
-            return Err(format!(
-                "ERR node {} is a standby, nothing was changed: `quorate switchover` gives its region the votes",
-                id.0
-            ));
+            return Err(ChangeRefusal::PromotedIsStandby(id.0));
         }
         if !self.was_heard(id) {
-            return Err(format!(
-                "ERR node {} was not heard from yet, nothing was changed: start it first, and wait until \
-                 it has caught up",
-                id.0
-            ));
+            return Err(ChangeRefusal::PromotedIsUnheard(id.0));
         }
         let intent = intent_to_vote(&roster, id);
         let Some(change) = next_change(self.raft.conf(), &mut roster, id, intent) else {
@@ -305,15 +269,20 @@ impl Group {
         Ok(Begun::Proposed(Goal::Applied(entry), Answer::Done))
     }
 
-    pub(in crate::group) fn must_be_settled(&self) -> Result<(), String> {
-        let refusal =
-            "ERR a change of members is under way, nothing was changed: try again when it is done";
-        self.is_settled()
-            .then_some(())
-            .ok_or_else(|| refusal.to_owned())
+    pub(in crate::group) fn must_lead(&self) -> Result<(), ChangeRefusal> {
+        match self.raft.is_leader() {
+            true => Ok(()),
+            false => Err(ChangeRefusal::NotLeader(self.not_leader_error())),
+        }
     }
 
-    fn must_be_member(&self, id: NodeId, roster: &Roster) -> Result<(), String> {
+    pub(in crate::group) fn must_be_settled(&self) -> Result<(), ChangeRefusal> {
+        self.is_settled()
+            .then_some(())
+            .ok_or(ChangeRefusal::Unsettled)
+    }
+
+    fn must_be_member(&self, id: NodeId, roster: &Roster) -> Result<(), ChangeRefusal> {
         match self.raft.conf().contains(id) {
             true => Ok(()),
             false => Err(unknown_id(self, id, roster.next_id)),
@@ -321,13 +290,10 @@ impl Group {
     }
 
     /// Refuses to take a node's vote if that would leave no room for a failure.
-    fn check_fault_tolerance(&self, id: NodeId, force: bool) -> Result<(), String> {
+    fn check_fault_tolerance(&self, id: NodeId, force: bool) -> Result<(), ChangeRefusal> {
         let voters = &self.raft.conf().voters;
         if voters.len() == 1 {
-            return Err(format!(
-                "ERR node {} is the only voter, nothing was changed: add another node first",
-                id.0
-            ));
+            return Err(ChangeRefusal::OnlyVoter(id.0));
         }
         let spare = |without: Option<NodeId>| {
             let left = voters.iter().filter(|voter| Some(**voter) != without);
@@ -340,20 +306,14 @@ impl Group {
         };
         let (before, after) = (spare(None), spare(Some(id)));
         if after.count() < 0 {
-            return Err(format!(
-                "ERR only {} of the {} remaining voters answer, and {} are needed: the quorum \
-                 would be lost, nothing was changed; bring the others back, or remove them first",
-                after.alive,
-                after.voters,
-                after.majority()
-            ));
+            return Err(ChangeRefusal::LosesQuorum {
+                alive: after.alive,
+                voters: after.voters,
+                needed: after.majority(),
+            });
         }
         if after.count() < before.count() && after.count() == 0 && !force {
-            return Err(format!(
-                "ERR all {} voters that answer would then be needed, so one more failure would \
-                 stop all reads and writes, nothing was changed; FORCE does it all the same",
-                after.alive
-            ));
+            return Err(ChangeRefusal::NeedsForce { alive: after.alive });
         }
         Ok(())
     }
@@ -377,20 +337,14 @@ pub enum Begun {
 
 /// Returns the requested id, or the next free one. Skipped ids are lost forever, so a large jump is
 /// refused as a typing error.
-fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, String> {
+fn new_id(wanted: Option<NodeId>, next_id: u64) -> Result<NodeId, ChangeRefusal> {
     let next_id = next_id.max(1);
     let id = wanted.map_or(next_id, |id| id.0);
     if id < next_id {
-        return Err(format!(
-            "ERR id {id} was used before, and ids are never reused: the next free one is {next_id}"
-        ));
+        return Err(ChangeRefusal::IdUsed { id, next_id });
     }
     if id - next_id > ID_LEAP_MAX {
-        return Err(format!(
-            "ERR id {id} is far above the next free one, {next_id}, nothing was changed: the ids between \
-             could never be used; choose one up to {}",
-            next_id.saturating_add(ID_LEAP_MAX)
-        ));
+        return Err(ChangeRefusal::IdLeaps { id, next_id });
     }
     Ok(NodeId(id))
 }
@@ -457,17 +411,13 @@ pub enum MemberChange {
 }
 
 /// Returns the error for an unknown node id, listing the valid ones.
-fn unknown_id(group: &Group, id: NodeId, next_id: u64) -> String {
+fn unknown_id(group: &Group, id: NodeId, next_id: u64) -> ChangeRefusal {
     let ids: Vec<String> = group.members.keys().map(|id| id.0.to_string()).collect();
-    let before = match id.0 < next_id {
-        true => "; it was one before, and its id is not used again",
-        false => "",
-    };
-    format!(
-        "ERR node {} is not a member{before}: the members are {}",
-        id.0,
-        ids.join(", ")
-    )
+    ChangeRefusal::NoMember {
+        id: id.0,
+        was_member: id.0 < next_id,
+        members: ids.join(", "),
+    }
 }
 
 #[cfg(test)]
@@ -484,7 +434,9 @@ mod tests {
             (1005, "choose one up to 1004"),
             (u64::MAX, "far above the next free one, 4"),
         ] {
-            let refused = new_id(Some(NodeId(id)), 4).expect_err("refused");
+            let refused = new_id(Some(NodeId(id)), 4)
+                .expect_err("refused")
+                .to_string();
             assert!(refused.contains(said), "{refused}");
         }
     }

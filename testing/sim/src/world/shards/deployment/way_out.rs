@@ -183,20 +183,32 @@ impl Deployment<'_> {
                     .is_some_and(|it| test(it.group().region_role()))
             }))
         };
+        let unfinished = Vec::from_iter(self.machines(group).filter(|at| {
+            self.replica(*at).is_some_and(|it| {
+                !it.group().is_superseded()
+                    && it.raft().term().era() > it.raft().committed().term.era()
+            })
+        }));
         let mut tools = Vec::new();
         if says("quorate rejoin") {
+            let superseded = with_role(self, |it| it == RegionRole::Superseded);
             tools.extend(
-                with_role(self, RegionRole::is_stopped)
-                    .into_iter()
+                superseded
+                    .iter()
+                    .chain(&unfinished)
+                    .copied()
                     .map(Tool::Rejoin),
             );
         }
         if says("repeat the failover") {
             tools.extend(
-                with_role(self, |it| it == RegionRole::Sealed)
+                unfinished
                     .first()
                     .map(|it| Tool::Failover(self.region(*it))),
             );
+        }
+        if let Some(id) = number_after("quorate remove-node ") {
+            tools.push(Tool::RemoveNode(group, NodeId(id.into())));
         }
         if says("quorate promote") {
             tools.extend(

@@ -1,0 +1,98 @@
+//! The nodes of one region, as a tool reaches them.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use management::{config::Address, status::NodeInfo};
+use replica::internal::{Region, RegionReport};
+use resp::Value;
+
+use super::{NODE_TIMEOUT, step};
+use crate::admin::Members;
+use crate::console::{Console, Waiting};
+use crate::{sharding::ask_view, topology};
+
+pub(super) struct Nodes<'a> {
+    /// The client addresses, as far as they are known.
+    addresses: BTreeMap<u64, Option<Address>>,
+    console: &'a dyn Console,
+    waiting: Waiting<'a>,
+}
+
+impl<'a> Nodes<'a> {
+    pub(super) fn new(console: &'a dyn Console, patience: Duration) -> Nodes<'a> {
+        Nodes {
+            addresses: BTreeMap::new(),
+            console,
+            waiting: Waiting::new(console, patience),
+        }
+    }
+
+    /// Like [`Nodes::add_members`], for a node that has answered at `address`.
+    pub(super) fn add_region(&mut self, region: &str, node: &NodeInfo, address: &Address) {
+        self.add_members(region, node);
+        if node.region_of(node.id) == Some(region) {
+            self.addresses.insert(node.id, Some(address.clone()));
+        }
+    }
+
+    /// Adds the members that a node lists in a region.
+    pub(super) fn add_members(&mut self, region: &str, node: &NodeInfo) {
+        let members = node.members.iter();
+        for (id, member) in members.filter(|(id, _)| node.region_of(**id) == Some(region)) {
+            let known = self.addresses.entry(*id).or_default();
+            *known = known.take().or(member.address.clone());
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.addresses.is_empty()
+    }
+
+    /// Finds the direct port, the links and the old leader of a node of release 0.6.0, whose report lacks them.
+    fn complete(&self, report: &mut RegionReport, address: &Address) {
+        if ask_view(address, self.console).is_ok_and(|it| it.is_sharded()) {
+            let reply = (self.console).call(address, &["CLUSTER", "NODES"], NODE_TIMEOUT);
+            let text = reply.as_ref().ok().and_then(Value::as_bytes);
+            let listed = topology::parse(&String::from_utf8_lossy(text.unwrap_or_default()));
+            report.lacks_port = listed.iter().any(|it| it.is_myself && it.address.is_none());
+        }
+        let reply = (self.console).call(address, &["QUORATE", "MEMBERS"], NODE_TIMEOUT);
+        let Some(list) = reply.ok().as_ref().and_then(Members::parse) else {
+            return;
+        };
+        let linked = || list.members.iter().filter(|it| it.is_alive);
+        report.links = Some(linked().map(|it| it.id).collect());
+        if report.awaits_commit() {
+            let far = linked().filter(|it| !report.nodes.contains(&it.id));
+            let mut far =
+                far.filter_map(|it| step(it.client_addr.as_ref()?, self.console, "STATE").ok());
+            let leader = far.find(|it| it.leader == Some(it.node) && it.era < report.era);
+            report.old_leader = leader.map(|it| (it.node, it.era));
+        }
+    }
+}
+
+impl Region for Nodes<'_> {
+    fn ids(&self) -> Vec<u64> {
+        self.addresses.keys().copied().collect()
+    }
+
+    fn ask(&mut self, id: u64, words: &str) -> Result<RegionReport, String> {
+        let address = self.addresses.get(&id).and_then(Option::as_ref);
+        let address =
+            address.ok_or("its address is unknown, so start it, or add it to --cluster")?;
+        let mut report = step(address, self.console, words)?;
+        if report.links.is_none() && words == "STATE" {
+            self.complete(&mut report, address);
+        }
+        Ok(report)
+    }
+
+    fn pause(&mut self) -> bool {
+        (self.waiting).pause("waiting for links, the silence of the old leader, and an election")
+    }
+
+    fn warn(&mut self, finding: &str) {
+        self.console.say(&format!("quorate: warning: {finding}"));
+    }
+}
