@@ -53,7 +53,7 @@ def follow(server: redis.Redis, db: sqlite3.Connection, last: bytes, scan_end: b
         for _, entries in streams:
             for entry_id, entry in entries:
                 # A jump in the numbers means that the feed has dropped entries.
-                if number(entry_id) != number(last) + 1 or entry[b"event"] == b"swapdb":
+                if number(entry_id) != number(last) + 1 or entry[b"event"] in (b"lost", b"swapdb"):
                     return
                 if entry[b"event"].startswith(b"flush") and entry[b"db"] in (b"0", b"-1"):
                     db.execute("DELETE FROM strings")

@@ -214,6 +214,16 @@ groups:
           summary: The nodes of {{ $labels.cluster }} run different versions.
           first_command: quorate status
 
+      - alert: QuorateUpgradeHeld
+        expr: |
+          max by (cluster) (quorate_feature_level_held_seconds
+            * on (job, instance) group_left (cluster, node) quorate_node_info) > 7 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The upgrade of {{ $labels.cluster }} has been held for a week, so its new features are off.
+          first_command: quorate status
+
       # A node forgets the time of its last backup when it restarts, so this looks back a week.
       - alert: QuorateBackupOld
         expr: |

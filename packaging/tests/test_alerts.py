@@ -25,7 +25,7 @@ HEALTHY = {
     LAG: "3*", "archive_lag_target_seconds": "5*", "archive_failing": "0*", GAP: "0*", RESTORABLE: "1*",
     "shard_number": "1*", "shard_open": "1*", "shards_silent": "0*", "shards_pending": "0*", "slots_lacking": "0*",
     "shards_outdated": "0*", "shards_full": "0*", SPREAD: "0*", "shards_balanced": "1*",
-    "standby_lag_seconds": "0*", "region_stopped": "0*",
+    "standby_lag_seconds": "0*", "region_stopped": "0*", "feature_level_held_seconds": "0*",
 }
 
 # The name, the minute of the check, the number of affected nodes, their series, the firing alerts.
@@ -61,6 +61,8 @@ CASES = [
     ("one day left", 61, 1, {EXPIRY: "86400*"}, ["CertificateExpires warning", "CertificateExpires critical"]),
     ("half an upgrade", 245, 1, {'build_info version="1"': "_", 'build_info version="2"': "1*"}, ["VersionsDiffer warning"]),
     ("another commit", 245, 1, {'build_info version="1"': "_", 'build_info version="1" commit="a"': "1*"}, ["VersionsDiffer warning"]),
+    ("an upgrade held for six days", 11, 3, {"feature_level_held_seconds": "518400+60*"}, []),
+    ("an upgrade held for a week", 12, 1, {"feature_level_held_seconds": "604800+60*"}, ["UpgradeHeld warning"]),
     ("backup of 25 hours", 1500, 1, {BACKUP: "1*"}, []),
     ("backup of 27 hours, then a restart", 1620, 1, {BACKUP: "1 0*"}, ["BackupOld warning"]),
     ("failing store", 3, 3, {"archive_failing": "1*"}, ["ArchiveBehind warning"]),

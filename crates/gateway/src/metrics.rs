@@ -245,6 +245,8 @@ metrics! {
         gauges {
             /// Whole seconds by which the log's time differs from the clocks of a majority
             "log_time_off_seconds" log_time_off_seconds: u64 = group.log_time_off_ms().unwrap_or(0).unsigned_abs() / 1_000;
+            /// Seconds for which this node has known a higher feature level than the cluster has, or 0
+            "feature_level_held_seconds" feature_level_held_seconds: u64 = gateway.held_seconds(group);
             /// Counted data that is compressed or on the spill disk
             "spill_data_bytes" spill_data_bytes: u64 = spill.data_bytes;
             /// Memory that this data still takes, with its cache

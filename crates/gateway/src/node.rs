@@ -115,6 +115,10 @@ pub struct Gateway {
     pub(crate) misled_library: Option<&'static str>,
     /// True once the log has named the configured settings that wait for a higher feature level.
     pub(crate) has_logged_waiting_settings: bool,
+    /// The value of `feature-level-hold`, before any CONFIG SET.
+    pub(crate) started_with_hold: bool,
+    /// The wall-clock time since which this node has run this release, if the shell knows it.
+    pub(crate) upgraded_ms: Option<u64>,
     /// The remedies for refused configured values that the log has named.
     pub(crate) logged_refusals: Vec<&'static str>,
     /// True while the node stops: it takes no more input from clients.
@@ -231,6 +235,8 @@ impl Gateway {
             drain_times: DrainTimes::default(),
             misled_library: None,
             has_logged_waiting_settings: false,
+            started_with_hold: false,
+            upgraded_ms: None,
             logged_refusals: Vec::new(),
             is_stopping: false,
             busy: None,

@@ -8,7 +8,8 @@ use kv::{CONFIGURED_PREFIX, MAXMEMORY, MAXMEMORY_POLICY, SPILL, Setting};
 
 use crate::node::{Gateway, Node};
 
-/// The configured values that wait together. One of them alone could evict the data that another protects.
+/// The configured values that wait together, for a check or a feature level. One of them alone could evict the
+/// data that another protects.
 pub(crate) const HELD_TOGETHER: [&str; 3] = [SPILL.name, MAXMEMORY.name, MAXMEMORY_POLICY.name];
 
 /// The reason why a value cannot take effect now.

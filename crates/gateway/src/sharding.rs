@@ -171,6 +171,20 @@ impl Host for GroupHost<'_> {
         self.0.survives_failover(index)
     }
 
+    fn is_displaced(&self) -> bool {
+        is_displaced(self.0)
+    }
+
+    fn committed(&self) -> (u64, u64) {
+        let entry = self.0.raft().committed();
+        (entry.term.0, entry.index.0)
+    }
+
+    fn lacks_entry(&self, (term, index): (u64, u64)) -> bool {
+        let raft = self.0.raft();
+        index > raft.base().index.0 && !raft.contains(raft::EntryId::new(term, index))
+    }
+
     fn local(&self) -> Local {
         let (group, store, raft) = (self.0, self.0.store(), self.0.raft());
         let (key_count, bytes) = store.client_data();
@@ -267,6 +281,25 @@ pub(crate) fn place(group: &Group, now: Now) -> relay::Place<'_> {
         now_us: now.mono_us,
         timeout_us: group.config().request_timeout_ms * 1_000,
     }
+}
+
+/// See [`Host::is_displaced`].
+pub(crate) fn is_displaced(group: &Group) -> bool {
+    let (state, config, mut has_left) = (group.store().shards(), group.config(), false);
+    for recorded in state.contact().members.iter().filter(|_| state.is_member()) {
+        let id = raft::NodeId(recorded.id);
+        let Some(member) = group.members().get(&id) else {
+            continue;
+        };
+        // The log gets this node's own new address only after an election.
+        let own = config.members.get(&id).filter(|_| id == config.node);
+        match own.map_or(peer_address(member), String::as_str) == recorded.peer_address {
+            true if member.connected => return false,
+            true => {}
+            false => has_left = true,
+        }
+    }
+    has_left
 }
 
 /// A new node takes clients before its log lists it, and other shards must be able to answer it.

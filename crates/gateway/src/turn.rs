@@ -159,21 +159,6 @@ impl Gateway {
         self.pause_in_force().is_some()
     }
 
-    /// Sets `feature-level-hold`.
-    #[doc(hidden)]
-    pub fn hold_feature_level(&mut self, holds: bool) {
-        self.settings.holds_feature_level = holds;
-    }
-
-    /// Returns the highest level to which this node may raise the cluster, or 0 for any.
-    #[doc(hidden)]
-    pub fn feature_level_limit(&self, group: &group::Group) -> u32 {
-        match self.settings.holds_feature_level {
-            true => group.machine().feature_level().max(1),
-            false => self.settings.feature_level_max,
-        }
-    }
-
     /// Returns the present value of `feature-level-max`.
     pub fn feature_level_max(&self) -> u32 {
         self.settings.feature_level_max

@@ -71,6 +71,7 @@ impl Machine {
     /// Returns the state that a snapshot holds. It needs [`Machine::with_commands`] before it applies entries.
     pub(crate) fn of_snapshot(head: Head, mut store: Store) -> Self {
         store.set_feature_level(head.feature_level);
+        store.set_fork_time(head.roster.fork_ms());
         Machine {
             store,
             gateways: head.gateways,

@@ -624,3 +624,88 @@ fn feeds_need_feature_level_5() {
     );
     assert_eq!(replica.store.total_key_count(), 0);
 }
+
+/// Returns the ids that the old region gives after a fork, and the new region. Both write in the same milliseconds.
+fn forked(level: u32, pause_ms: u64) -> (Vec<String>, Replica) {
+    let [mut east, mut west] = [(); 2].map(|()| {
+        let mut replica = with_feed("");
+        replica.store.set_feature_level(level);
+        run_all(&mut replica, "SET both 1; XGROUP CREATE f early $");
+        replica
+    });
+    west.store.set_fork_time(Some(west.time_ms));
+    west.advance(pause_ms);
+    west.store.feed_gap();
+    for _ in 0..8 {
+        east.advance(1);
+        run_all(&mut east, "MSET a 1 b 2 c 3 d 4 e 5 g 6");
+        west.advance(1);
+        run_all(&mut west, "SET west 1");
+    }
+    let ids = entries(&mut east, "f").into_iter().map(|it| it[0].clone());
+    (ids.skip(1).collect(), west)
+}
+
+#[test]
+fn every_id_of_a_lost_region_leads_to_the_event_lost() {
+    for (level, pause_ms) in [(8, 0), (8, 3), (9, 0), (9, 3)] {
+        let (ids, mut west) = forked(level, pause_ms);
+        let own = Vec::from_iter(entries(&mut west, "f").into_iter().map(|it| it[0].clone()));
+        // Without the leap, both regions can give the same id.
+        for id in ids.iter().filter(|it| level >= 9 || !own.contains(it)) {
+            for line in ["XREAD STREAMS f ID", "XRANGE f (ID +", "XREVRANGE f + (ID"] {
+                let reply = west.run(&line.replace("ID", id));
+                assert!(
+                    reply.contains("|lost|"),
+                    "level {level}: {line} with {id}: {reply}"
+                );
+            }
+        }
+        let last = ids.last().expect("an id");
+        assert!(west.run(&format!("XRANGE f {last} +")).contains("|lost|"));
+        assert!(
+            west.run("XREADGROUP GROUP early c STREAMS f >")
+                .contains("|lost|")
+        );
+
+        run_all(
+            &mut west,
+            &format!("XGROUP CREATE f new {last}; XGROUP SETID f early {last}"),
+        );
+        let script = format!(
+            "redis.call('set', 'k', 1) return redis.call('xread', 'streams', 'f', '{last}')"
+        );
+        for reply in [
+            west.run("XREADGROUP GROUP new c STREAMS f >"),
+            west.run("XREADGROUP GROUP early c STREAMS f >"),
+            eval(&mut west, &script),
+        ] {
+            assert_eq!(reply.contains("|lost|"), level >= 9, "{reply}");
+        }
+    }
+}
+
+#[test]
+fn the_ids_of_the_new_region_lead_on_as_before() {
+    let (_, mut west) = forked(kv::FEATURE_LEVEL, 3);
+    let own = Vec::from_iter(entries(&mut west, "f").into_iter().map(|it| it[0].clone()));
+    run_all(
+        &mut west,
+        &format!("XDEL f {} {}", own[4], own[own.len() - 1]),
+    );
+    for id in &own[2..] {
+        let (time, number) = id.split_once('-').expect("an id");
+        let next = number.parse::<u64>().expect("a number") + 1;
+        for line in [
+            format!("XREAD STREAMS f {id}"),
+            format!("XREAD STREAMS f {time}"),
+            "XREAD STREAMS f +".to_owned(),
+            format!("XRANGE f ({id} +"),
+            format!("XRANGE f {id} +"),
+            format!("XRANGE f {time}-{next} +"),
+            format!("XRANGE f {time} +"),
+        ] {
+            assert!(!west.run(&line).contains("|lost|"), "{line}");
+        }
+    }
+}

@@ -11,6 +11,12 @@
 /// The highest level that this release supports.
 pub const NEWEST: u32 = 9;
 
+/// The first release that has each level, from level 1 on.
+#[doc(hidden)]
+pub const RELEASES: [&str; NEWEST as usize] = [
+    "0.1.0", "0.2.0", "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0",
+];
+
 // Level 2
 
 /// Nodes exchange the states of their disks.
@@ -278,6 +284,10 @@ pub const SKETCH_BOUND: u32 = 8;
 /// Members tell each other the space on their disks. The data disk limits a store that spills, and its error says so.
 #[doc(hidden)]
 pub const CAPACITY: u32 = 9;
+
+/// A failover makes the numbers of a feed leap. Scripts and XGROUP recognize the ids of the lost region.
+#[doc(hidden)]
+pub const FEED_FORKS: u32 = 9;
 
 /// A cache accepts writes while it evicts down to a lowered `maxmemory`.
 #[doc(hidden)]

@@ -37,8 +37,8 @@ pub fn run(
     let is_behind = |shard: &&Shard| shard.iter().any(|(_, it)| it.feature_level() < level);
     let (mut waiting, mut is_raised) = (Waiting::new(console, timeout), false);
     for shard in shards.iter().filter(is_behind) {
-        let raised =
-            release(shard, console).and_then(|()| await_level(shard, level, console, &mut waiting));
+        let raised = release(shard, level, console)
+            .and_then(|()| await_level(shard, level, console, &mut waiting));
         raised.map_err(|reason| Failure::running(format!(
             "{reason}; the level may have risen or still rise, so see `quorate status`, and repeat this command"
         )))?;
@@ -57,17 +57,26 @@ pub fn run(
 /// Returns all shards in the order of an upgrade, which ends with the first.
 fn survey_shards(seeds: &[Address], console: &dyn Console) -> Result<Vec<Shard>, String> {
     let (status, own) = answering(survey(seeds, console))?;
+    if let Some((address, _)) = own.iter().find(|(_, it)| it.awaits_enrolment()) {
+        return Err(format!(
+            "{address} belongs to a shard that takes the level of the cluster that adds it, so add it first"
+        ));
+    }
     let mut shards = vec![own];
     for (number, leader) in status.other_leaders() {
-        let leader = leader
+        let rows = leader
             .parse()
-            .map_err(|_| format!("shard {number} has no known leader"))?;
-        let other = answering(survey(&[leader], console));
-        shards.push(
-            other
-                .map_err(|reason| format!("shard {number}: {reason}"))?
-                .1,
-        );
+            .map(|it| survey(&[it], console))
+            .unwrap_or_default();
+        let is_unwilling = |row: &Row| matches!(row.node, Err(Absence::Unwilling { .. }));
+        if !rows.iter().any(is_unwilling) && !Status::new(rows.clone()).is_healthy() {
+            return Err(format!(
+                "shard {number} does not serve, so start its nodes first, or replace it with \
+                 `quorate add-shard PEER-HOST:PORT --replace {number}`"
+            ));
+        }
+        let (_, nodes) = answering(rows).map_err(|reason| format!("shard {number}: {reason}"))?;
+        shards.push(nodes);
     }
     shards.sort_by_key(|it| std::cmp::Reverse(it.first().map(|(_, node)| node.shard_rank())));
     Ok(shards)
@@ -102,9 +111,15 @@ fn answering(rows: Vec<Row>) -> Result<(Status, Shard), String> {
 }
 
 /// Ends the hold on every node, because any of them may lead next.
-fn release(shard: &Shard, console: &dyn Console) -> Result<(), String> {
+fn release(shard: &Shard, level: u64, console: &dyn Console) -> Result<(), String> {
+    let level = level.to_string();
     for (address, node) in shard {
-        for (setting, value) in node.level_holds() {
+        let mut changes: Vec<(&str, &str)> = node.level_holds().collect();
+        if changes.is_empty() && node.shard_rank() > 1 {
+            // Without a limit of its own, the node would wait for the first shard.
+            changes.push(("feature-level-max", &level));
+        }
+        for (setting, value) in changes {
             let reply = console.call(address, &["CONFIG", "SET", setting, value], NODE_TIMEOUT);
             if let Some(error) = reply.map_err(|it| it.to_string())?.as_error() {
                 return Err(format!(

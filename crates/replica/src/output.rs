@@ -63,6 +63,7 @@ impl Output {
         group.take_messages(&mut self.messages);
         group.take_archive_requests(&mut self.archive, &mut self.entry_reads);
         self.outdated = group.take_outdated();
+        gateway.mute_if_displaced(group);
         let turn = gateway.end_turn();
         self.flush.append(&mut turn.orders.flush);
         self.close.append(&mut turn.orders.close);

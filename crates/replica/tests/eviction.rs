@@ -265,7 +265,8 @@ fn the_policies_wait_for_feature_level_5() {
         world.run_ms(3_000);
     };
     configure(&mut world);
-    assert_eq!(world.replica(1).metrics().max_memory_bytes, 5_000);
+    // Without its policy, the limit would refuse writes.
+    assert_eq!(world.replica(1).metrics().max_memory_bytes, 0);
     assert!(ask(&mut world, 1, "CONFIG GET maxmemory-policy").contains("noeviction"));
     for id in 1..=3 {
         world.kill(id);
@@ -275,4 +276,5 @@ fn the_policies_wait_for_feature_level_5() {
     world.await_ready();
     configure(&mut world);
     assert!(ask(&mut world, 1, "CONFIG GET maxmemory-policy").contains("allkeys-lfu"));
+    assert_eq!(world.replica(1).metrics().max_memory_bytes, 5_000);
 }

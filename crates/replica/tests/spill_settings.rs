@@ -251,3 +251,40 @@ fn a_replay_spills_before_it_reaches_the_switch_and_the_state_decides_afterwards
         );
     }
 }
+
+#[test]
+fn the_settings_of_memory_wait_together_for_a_level_and_the_status_names_them() {
+    let mut machines = Machines {
+        world: World::ready_with(3, |config| {
+            config.feature_level_max = SPILL.feature_level - 1
+        }),
+        total_bytes: [LARGE; 3],
+    };
+    machines.configure_all(&[("spill", "no"), ("maxmemory", "5000000")]);
+    assert_eq!(machines.ask("CONFIG GET maxmemory"), "[maxmemory 5000000]");
+    assert!(!machines.ask("INFO status").contains("setting_waits"));
+
+    machines.configure_all(&[
+        ("maxmemory", "0"),
+        ("spill", "yes"),
+        ("lfu-decay-time", "7"),
+    ]);
+    assert_eq!(machines.ask("CONFIG GET maxmemory"), "[maxmemory 5000000]");
+    assert_eq!(
+        machines.ask("CONFIG GET lfu-decay-time"),
+        "[lfu-decay-time 7]"
+    );
+    let status = machines.ask("INFO status");
+    for line in [
+        "setting_waits_0:maxmemory 0 waits with another setting of memory for feature level 8",
+        "setting_waits_1:spill yes waits for feature level 8 (release 0.6.0)",
+    ] {
+        assert!(status.contains(line), "{status}");
+    }
+
+    assert_eq!(machines.ask("CONFIG SET feature-level-max 0"), "OK");
+    machines.run_ms(1_100);
+    assert_eq!(machines.ask("CONFIG GET maxmemory"), "[maxmemory 0]");
+    assert_eq!(machines.ask("CONFIG GET spill"), "[spill yes]");
+    assert!(!machines.ask("INFO status").contains("setting_waits"));
+}

@@ -80,6 +80,37 @@ pub(crate) enum Body {
     Removal(Removal),
     /// Releases before feature level 6 drop it.
     Loan(crate::loans::Note),
+    /// Asks a group to rise to this feature level for its enrolment. Releases before 0.7.0 drop it, and the next two.
+    Level(u32),
+    /// The term and the index of an entry that the sender's shard has committed.
+    Committed((u64, u64)),
+    Sighting(Sighting),
+}
+
+impl Body {
+    /// Returns true for the messages that a [displaced](crate::Host::is_displaced) node still sends. None speaks for
+    /// its shard.
+    pub(crate) fn is_of_meeting(&self) -> bool {
+        matches!(
+            self,
+            Body::Ask { .. }
+                | Body::Introduction { .. }
+                | Body::AskTerms { .. }
+                | Body::Terms { .. }
+                | Body::Level(_)
+                | Body::Sighting(_)
+        )
+    }
+}
+
+/// A node's knowledge of another shard, for a group that claims to be that shard at new addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Sighting {
+    pub(crate) contact_version: u64,
+    /// The age of the shard's last report. Only a leader knows it, and the next field.
+    pub(crate) silent_us: Option<u64>,
+    /// The shard's last [`Body::Committed`].
+    pub(crate) committed: Option<(u64, u64)>,
 }
 
 /// A leader's terms, for the leader of another shard.

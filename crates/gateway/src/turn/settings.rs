@@ -24,9 +24,8 @@ impl Node<'_> {
         {
             return;
         }
-        let level = self.group.machine().feature_level();
         let settings = self.gateway.changed_settings(self.group);
-        let settings = settings.filter(|it| it.setting.level_of(it.value) <= level);
+        let settings = settings.filter(|it| self.gateway.awaited_level(self.group, it).is_none());
         let settings =
             settings.filter(|it| refusal.is_none() || !HELD_TOGETHER.contains(&it.setting.name));
         let pairs = settings.flat_map(|it| {
@@ -70,16 +69,8 @@ impl Node<'_> {
             return;
         }
         self.gateway.has_logged_waiting_settings = true;
-        let level = self.group.machine().feature_level();
-        for it in self.gateway.changed_settings(self.group) {
-            let needed = it.setting.level_of(it.value);
-            if needed > level {
-                tracing::info!(
-                    "{} {} takes effect at feature level {needed}, and the cluster is at {level}; see: quorate status",
-                    it.setting.name,
-                    it.text
-                );
-            }
+        for line in self.waiting_settings() {
+            tracing::warn!("{line}; see: quorate status");
         }
     }
 }

@@ -59,6 +59,18 @@ impl Gateway {
         }
     }
 
+    /// Drops this turn's requests to other shards while this group may be a copy. They would outdate the original's.
+    #[doc(hidden)]
+    #[inline]
+    pub fn mute_if_displaced(&mut self, group: &group::Group) {
+        let relayed = self.relaying.as_mut().map(|it| &mut it.links);
+        for links in relayed.into_iter().chain([&mut self.all_shards.links]) {
+            if !links.is_empty() && crate::sharding::is_displaced(group) {
+                links.clear();
+            }
+        }
+    }
+
     /// Notes that bytes of an unfinished message have come from a peer address.
     pub fn link_sending(&mut self, address: &str) {
         if let Some(relaying) = &mut self.relaying {

@@ -16,6 +16,8 @@
 //! every node can go back to the previous release. Operators who want to keep that option set
 //! `feature-level-hold` or `feature-level-max`.
 //!
+//! A shard that waits for its enrolment rises only to the level of its cluster, so a new one begins low.
+//!
 //! # Programs that are too old
 //! A program that does not support the cluster's level must not apply entries, acknowledge them or
 //! vote. It is refused when it joins, when it starts on a data directory at that level, and when it
@@ -60,6 +62,22 @@ impl FeatureLevels {
             level if level < least => Err(FeatureLevelError::Older { level, least }),
             _ => Ok(()),
         }
+    }
+
+    /// Names a level with its release, as in "level 8 (release 0.6.0)".
+    #[doc(hidden)]
+    pub fn name(level: u64) -> String {
+        match FeatureLevels::release(level) {
+            Some(release) => format!("level {level} (release {release})"),
+            None => format!("level {level}"),
+        }
+    }
+
+    /// Returns the first release that has a level, unless that is later than this one.
+    #[doc(hidden)]
+    pub fn release(level: u64) -> Option<&'static str> {
+        let place = usize::try_from(level.checked_sub(1)?).ok()?;
+        levels::RELEASES.get(place).copied()
     }
 
     /// Returns the first level of a new cluster: the newest that is not above `max`. A `max` of 0

@@ -106,6 +106,12 @@ pub(crate) enum RosterError {
 }
 
 impl Roster {
+    /// Returns the time of the last fork at which writes may have been lost.
+    pub(crate) fn fork_ms(&self) -> Option<u64> {
+        let fork = self.regions.forks.iter().rfind(|it| !it.is_retry);
+        fork.map(|it| it.time_ms)
+    }
+
     /// The roster of a cluster's first members.
     pub(crate) fn of_first(members: impl IntoIterator<Item = (NodeId, String)>) -> Roster {
         let entry = |peer_addr| RosterEntry {

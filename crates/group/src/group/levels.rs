@@ -26,8 +26,8 @@ impl Group {
             return;
         }
         self.raise = None;
-        // A node that is being added may know a lower level.
-        if self.is_changing() || !self.machine.is_bootstrapped() {
+        // A node that is being added may know a lower level. The limit of a shard depends on its applied state.
+        if self.is_changing() || !self.raft.has_applied_current_term() {
             return;
         }
         let mut members = self.raft.conf().members();

@@ -170,6 +170,7 @@ impl Group {
                     self.machine.store.close_shard();
                 }
             }
+            self.machine.store.set_fork_time(roster.fork_ms());
             self.machine.roster = roster;
         }
         self.changes.is_dirty = true;

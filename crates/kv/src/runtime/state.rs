@@ -104,6 +104,8 @@ pub(crate) struct State {
     pub(super) memory: MemoryLimit,
     pub(crate) following: Following,
     pub(crate) feeds: Feeds,
+    /// The time of the last entry that the last failover has kept. It is a copy from the group's state.
+    pub(crate) fork_ms: Option<u64>,
     pub(super) shards: shards::State,
     pub(crate) loans: Loans,
     pub(crate) indexes: Indexes,
@@ -139,6 +141,7 @@ impl State {
             memory: MemoryLimit::of(system),
             following: Following::of(system),
             feeds: Feeds::of(system),
+            fork_ms: None,
             shards: super::shard::load(system),
             loans: Loans::of(system, (applied, time_ms)),
             skew: tables::SKEW.get(system, &()).unwrap_or_default(),

@@ -217,6 +217,12 @@ impl Store {
         crate::runtime::feeds::append_gap(&mut self.state);
     }
 
+    /// Sets the time of the last entry that the last failover has kept. Snapshots of the store do not have it.
+    #[doc(hidden)]
+    pub fn set_fork_time(&mut self, time_ms: Option<u64>) {
+        self.state.fork_ms = time_ms;
+    }
+
     /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
     /// keys.
     pub fn freeze(&self) -> Frozen {

@@ -1,5 +1,12 @@
 //! The progress of an upgrade: the feature level, and the way back.
 
+use std::collections::BTreeMap;
+
+use replica::FeatureLevels;
+use shards::ShardId;
+
+use super::problems::{Problem, Severity};
+use super::text::counted;
 use super::{Absence, NodeInfo, Status, node_list};
 
 impl NodeInfo {
@@ -31,17 +38,17 @@ impl Status {
     pub(super) fn can_roll_back(&self) -> Option<bool> {
         // This program counts too, because another shard may already run it.
         let known = self.nodes().map(|node| node.raft.level_known);
-        let known = known.fold(
-            replica::FeatureLevels::OF_THIS_RELEASE.newest.into(),
-            u64::max,
-        );
+        let known = known.fold(FeatureLevels::OF_THIS_RELEASE.newest.into(), u64::max);
         (self.level() > 0).then(|| self.highest_level() < known)
     }
 
     pub(super) fn rollback_line(&self) -> Option<String> {
         let level = self.highest_level();
         Some(match self.can_roll_back()? {
-            true => format!("a rollback is possible, to the release of level {level}"),
+            true => match FeatureLevels::release(level) {
+                Some(release) => format!("a rollback is possible, to release {release}"),
+                None => format!("a rollback is possible, to the release of level {level}"),
+            },
             false => "no rollback is possible: the features of this release are on".to_owned(),
         })
     }
@@ -64,7 +71,10 @@ impl Status {
             true => "it can rise",
             false => "it rises",
         };
-        let why = if let Some(behind) = node_list(behind.filter_map(|row| row.id)) {
+        let next = FeatureLevels::name(next);
+        let why = if self.nodes().all(NodeInfo::awaits_enrolment) {
+            "this shard takes the level of the cluster that adds it".to_owned()
+        } else if let Some(behind) = node_list(behind.filter_map(|row| row.id)) {
             format!("{rises} to {next} when a newer Quorate runs on {behind}, too")
         } else if let Some(away) = node_list(away.filter_map(|row| row.id)) {
             format!("{rises} to {next} when {away} answers or is removed")
@@ -72,10 +82,59 @@ impl Status {
             format!(
                 "{setting} holds it back on node {leader}, which leads; `quorate finish-upgrade` lets it rise to {next}"
             )
+        } else if self.waits_for_first_shard() {
+            format!("it rises to {next} with the first shard")
         } else {
             format!("it rises to {next} now")
         };
-        Some(format!("feature level {level}: {why}"))
+        let seconds = self.nodes().map(|it| it.raft.held_seconds).max();
+        let age = match seconds.unwrap_or(0) / 86_400 {
+            0 => String::new(),
+            days => format!(", held for {}", counted(days, "day")),
+        };
+        Some(format!(
+            "feature {}{age}: {why}",
+            FeatureLevels::name(level)
+        ))
+    }
+
+    /// Names each setting that waits for a level, and the nodes that would end a hold by surprise.
+    pub(super) fn level_problems(&self) -> Vec<Problem> {
+        let mut waiting: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+        for node in self.nodes() {
+            for line in node.status.waiting_settings.values() {
+                waiting.entry(line).or_default().push(node.id);
+            }
+        }
+        let waiting = waiting.into_iter().filter_map(|(line, ids)| {
+            Some(Severity::Warning.problem(
+                format!("at {}, {line}", node_list(ids.into_iter())?),
+                "It is not in force until then. Remove it, or end the way back to the last release",
+                "quorate finish-upgrade",
+            ))
+        });
+        waiting.chain(self.partial_hold()).collect()
+    }
+
+    fn partial_hold(&self) -> Option<Problem> {
+        let upgraded = self.nodes().filter(|it| it.raft.level_known > self.level());
+        let (holding, free): (Vec<_>, Vec<_>) =
+            upgraded.partition(|it| it.level_holds().next().is_some());
+        // Such a shard waits for the first, but only while that runs this release.
+        let is_waiting = free.len() == self.rows.len() && self.waits_for_first_shard();
+        let nodes = node_list(free.iter().map(|it| it.id));
+        let nodes = nodes.filter(|_| is_waiting || !holding.is_empty())?;
+        Some(Severity::Warning.problem(
+            format!("feature-level-hold is missing on {nodes}, so the level can rise by surprise"),
+            "Start all nodes with QUORATE_FEATURE_LEVEL_HOLD=yes. Until then, on each",
+            "quorate cli config set feature-level-hold yes",
+        ))
+    }
+
+    /// Returns true if the first shard is another one, and has no higher level.
+    fn waits_for_first_shard(&self) -> bool {
+        let mut first = self.other_shards().filter(|it| it.number == ShardId::FIRST);
+        first.any(|it| it.level() <= Some(self.level()))
     }
 
     fn highest_level(&self) -> u64 {

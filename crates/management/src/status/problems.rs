@@ -107,6 +107,7 @@ impl Status {
         problems.extend(self.pauses());
         problems.extend(self.nodes().find_map(misled_library));
         problems.extend(self.unfinished_upgrade());
+        problems.extend(self.level_problems());
         problems.sort_by_key(|problem| problem.severity);
         problems
     }

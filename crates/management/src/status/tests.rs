@@ -289,10 +289,29 @@ fn the_reason_for_a_low_feature_level_is_named() {
             vec![knows(1, 2, 1)],
             "feature-level-max holds it back on node 1",
         ),
-        (vec![knows(1, 2, 0)], "it rises to 2 now"),
+        (
+            vec![knows(1, 2, 0)],
+            "feature level 1 (release 0.1.0): it rises to level 2 (release 0.2.0) now",
+        ),
     ] {
         let line = Status::new(rows).level_line().expect("a line");
         assert!(line.contains(reason), "{line}");
+    }
+}
+
+#[test]
+fn a_held_upgrade_shows_its_age_its_waiting_settings_and_the_nodes_that_would_end_it() {
+    let held = "feature_level:7\nfeature_level_known:9\nfeature_level_held_seconds:700000";
+    let waits = format!("{held}\nfeature_level_hold:1\nsetting_waits_0:spill yes waits");
+    let status = Status::new(vec![node(1, &waits), node(2, &waits), node(3, held)]);
+    let text = status.to_text();
+    for part in [
+        "feature level 7 (release 0.5.0), held for 8 days: ",
+        "a rollback is possible, to release 0.5.0",
+        "at nodes 1, 2, spill yes waits",
+        "feature-level-hold is missing on node 3",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! The ways back to the last release: before `finish-upgrade`, and after it.
 
-use harness::{Cluster, Node, Output, Plan, Shards, output, quorate, text};
+use harness::{Cluster, Node, Output, Plan, Shards, output, quorate, text, wait_until};
 use kv::FEATURE_LEVEL;
 
 use super::{level, make_new, old_level, old_program, restart};
@@ -65,6 +65,40 @@ fn a_held_level_keeps_the_way_back_until_one_command_raises_all_shards() {
     }
     assert_eq!(level(shards.group(2), 1), Some(FEATURE_LEVEL.to_string()));
     assert_eq!(can_roll_back(shards.node((1, 1))), Some(false));
+}
+
+#[test]
+fn a_held_cluster_replaces_a_lost_shard_and_keeps_the_way_back() {
+    let mut shards = Shards::of(2, &last_release());
+    restart(shards.group_mut(1), 1, upgrade);
+    shards.node_mut((2, 1)).kill();
+    let refused = tool(shards.node((1, 1)), &["finish-upgrade"]);
+    assert!(
+        refused.code == 1 && refused.stderr.contains("--replace 2"),
+        "{refused:?}"
+    );
+
+    let heir = shards.new_group(&Plan::of(1).set("shard-of", &shards.peer_address(1)));
+    shards.group_mut(heir).start_all();
+    wait_until("the shard is replaced", || {
+        let address = shards.peer_address(heir);
+        tool(
+            shards.node((1, 1)),
+            &["add-shard", &address, "--replace", "2", "--accept-loss"],
+        )
+        .code
+            == 0
+    });
+    assert_eq!(can_roll_back(shards.node((1, 1))), Some(true));
+    restart(shards.group_mut(heir), 1, roll_back);
+    assert_eq!(text(&shards.node((1, 1)).ask(&["SET", "a", "1"])), "OK");
+
+    restart(shards.group_mut(heir), 1, make_new);
+    assert_eq!(tool(shards.node((1, 1)), &["finish-upgrade"]).code, 0);
+    assert_eq!(
+        level(shards.group(heir), 1),
+        Some(FEATURE_LEVEL.to_string())
+    );
 }
 
 #[test]

@@ -41,6 +41,8 @@ pub struct Startup<'a> {
     pub drain_times: DrainTimes,
     /// The value of `feature-level-hold`.
     pub holds_feature_level: bool,
+    /// The wall-clock time since which the node has run this release. `None` stands for this start.
+    pub upgraded_ms: Option<u64>,
     /// The shell's protection of the client ports.
     pub protection: Protection,
 }
@@ -72,6 +74,7 @@ impl Replica {
             region: "",
             drain_times: DrainTimes::default(),
             holds_feature_level: false,
+            upgraded_ms: None,
             protection: Protection::None,
         })
     }
@@ -97,6 +100,7 @@ impl Replica {
             region,
             drain_times,
             holds_feature_level,
+            upgraded_ms,
             protection,
         } = startup;
         if let Some(snapshot) = &snapshot {
@@ -113,7 +117,7 @@ impl Replica {
         gateway.configure_cluster(cluster_settings);
         gateway.configure_node(output_limits, parameters);
         gateway.set_drain_times(drain_times);
-        gateway.hold_feature_level(holds_feature_level);
+        gateway.hold_feature_level(holds_feature_level, upgraded_ms);
         gateway.set_protection(protection);
         Ok(Replica {
             gateway,

@@ -125,6 +125,7 @@ fn open(
         region,
         drain_times: DrainTimes::default(),
         holds_feature_level: false,
+        upgraded_ms: None,
         protection: Protection::None,
     })
 }

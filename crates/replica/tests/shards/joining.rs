@@ -51,7 +51,7 @@ impl Shards {
     }
 
     /// Runs until the shards rest, and the log of each lists them at these hosts.
-    fn await_hosts(&mut self, hosts: &[usize]) {
+    pub(super) fn await_hosts(&mut self, hosts: &[usize]) {
         let expected = Vec::from_iter(hosts.iter().map(|it| format!("127.0.0.{it}:8001")));
         self.run_until("each log has all addresses", |shards| {
             hosts.iter().all(|group| {

@@ -15,6 +15,7 @@ mod farewell;
 mod feeds;
 mod harmless_loans;
 mod health;
+mod held;
 mod independent_reads;
 mod joining;
 mod joint_reads;
@@ -36,6 +37,7 @@ mod publish;
 mod read_copies;
 mod receivers;
 mod relay;
+mod relocation;
 mod removal;
 mod routing;
 mod script_flushes;
@@ -64,6 +66,8 @@ pub struct Shards {
     pub groups: Vec<World>,
     /// Directed links between groups that lose everything.
     pub cut: BTreeSet<(usize, usize)>,
+    /// The messages that have reached a running node of any group.
+    pub delivered_count: usize,
     node_count: u64,
     config: fn(&mut Config),
 }
@@ -74,6 +78,7 @@ impl Shards {
         let mut shards = Shards {
             groups: Vec::new(),
             cut: BTreeSet::new(),
+            delivered_count: 0,
             node_count,
             config,
         };
@@ -282,6 +287,7 @@ impl Shards {
             let now = self.group(to).local_now(id);
             if let Some(replica) = &mut self.group(to).node(id).replica {
                 replica.link_message(now, bytes);
+                self.delivered_count += 1;
             } else if let Some(replica) = &mut self.group(from).node(sender).replica {
                 replica.link_broken(now, address, true);
             }

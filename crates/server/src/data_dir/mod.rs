@@ -6,4 +6,5 @@ pub(crate) mod identity;
 pub(crate) mod ownership;
 pub(crate) mod receipt;
 pub(crate) mod rejoin;
+pub(crate) mod upgrade;
 mod write_probe;

@@ -41,6 +41,7 @@ use crate::data_dir::identity::Identity;
 use crate::data_dir::ownership;
 use crate::data_dir::receipt::Receipts;
 use crate::data_dir::rejoin;
+use crate::data_dir::upgrade;
 use crate::disk::{Disk, DiskMetrics, GuardedVfs, Log, OnFailure};
 use crate::error::ServeError;
 use crate::follow::Links;
@@ -168,6 +169,7 @@ struct Run {
     known_peers: Option<KnownPeers>,
     drawn: Drawn,
     has_real_files: bool,
+    upgraded_ms: Option<u64>,
     /// True if the node listens for other members before it serves clients.
     listens: bool,
 }
@@ -349,6 +351,9 @@ impl Run {
             identity,
             directory_id: data_dir.directory_id(drawn.directory)?,
             known_peers: data_dir.take_known_peers(),
+            upgraded_ms: has_real_files
+                .then(|| upgrade::note_start(config, data_dir.incarnation()))
+                .flatten(),
             data_dir,
             drawn,
             has_real_files,
@@ -413,6 +418,7 @@ impl Run {
             region: config.region_name(),
             drain_times: config.drain_times(),
             holds_feature_level: config.feature_level_hold,
+            upgraded_ms: self.upgraded_ms,
             protection: config.protection(),
         })?;
         let receipts = match self.has_real_files {

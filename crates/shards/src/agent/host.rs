@@ -47,6 +47,25 @@ pub trait Host {
         true
     }
 
+    /// Returns true if a node of this enrolled shard has left its recorded address, and this node reaches none that
+    /// has stayed. The group may then be a copy.
+    #[doc(hidden)]
+    fn is_displaced(&self) -> bool {
+        false
+    }
+
+    /// Returns the term and the index of the last committed entry.
+    #[doc(hidden)]
+    fn committed(&self) -> (u64, u64) {
+        (0, 0)
+    }
+
+    /// Returns true if the log certainly lacks the entry with this term and index.
+    #[doc(hidden)]
+    fn lacks_entry(&self, _entry: (u64, u64)) -> bool {
+        false
+    }
+
     /// Returns the part of [`Space::memory_room_bytes`] that is room on a spill disk.
     #[doc(hidden)]
     fn disk_room_bytes(&self) -> u64 {

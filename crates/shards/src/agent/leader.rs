@@ -88,6 +88,7 @@ impl<C: Default> Leader<C> {
         let from = message.sender.number;
         match message.body {
             Body::Report(..) => self.peers.hear(turn, message),
+            Body::Committed(entry) => self.peers.hear_committed(from, entry),
             Body::Offer(offer) => {
                 let sender = (message.sender, message.address.as_str());
                 self.comparison.hear(turn, sender, offer);

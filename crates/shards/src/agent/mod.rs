@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `requests` | adds and removes shards for the operator |
 //! | `strangers`, `vetting` | answer groups that are not listed, and check a new one |
+//! | `level` | keeps a shard at the feature level of its cluster |
+//! | `relocation` | tells a shard that has moved from a copy of it |
 //! | `removal`, `late` | check that a shard may leave or stay, and carry its notices once it is removed |
 //! | `farewell` | tells a removed shard of its removal, and of later changes |
 //! | `common/` | passes changes of users, functions and settings on, and copies their state |
@@ -29,11 +31,13 @@ mod host;
 mod lasting;
 mod late;
 mod leader;
+mod level;
 mod loans;
 mod losses;
 mod outbox;
 mod peers;
 mod range;
+mod relocation;
 mod removal;
 mod requests;
 mod resend;
@@ -59,6 +63,7 @@ use self::farewell::Inquiries;
 use self::late::LateNotices;
 use self::leader::Leader;
 use self::outbox::Outbox;
+use self::relocation::Relocation;
 use self::requests::Requests;
 
 pub use self::host::{Chunk, Host, Limits, Local, SlotSize};
@@ -141,6 +146,8 @@ pub struct Agent<C> {
     leader: Option<Leader<C>>,
     late_notices: LateNotices,
     inquiries: Inquiries,
+    relocation: Relocation,
+    named_level: u32,
     /// The last overview of this shard's leader, and the time at which it came.
     overview: Option<(Overview, u64)>,
     /// The peer addresses of new shards that wait to be added, each with the time of its last message.
@@ -173,6 +180,8 @@ impl<C: Default> Agent<C> {
             leader: None,
             late_notices: LateNotices::default(),
             inquiries: Inquiries::default(),
+            relocation: Relocation::default(),
+            named_level: 0,
             overview: None,
             waiting: BTreeMap::new(),
             polled_version: None,
@@ -226,7 +235,7 @@ impl<C: Default> Agent<C> {
         let sharded = self.shard_broadcast.take_packets().into_iter();
         let bodies = (plain.map(|(address, it)| (address, Body::Broadcast(it))))
             .chain(sharded.map(|(address, it)| (address, Body::ShardBroadcast(it))));
-        let bodies = bodies.filter(|(address, _)| !address.is_empty());
+        let bodies = bodies.filter(|(to, body)| !to.is_empty() && outbox::may_send(host, body));
         bodies.map(|(address, body)| (address, outbox::encode(host, body)))
     }
 
@@ -269,6 +278,9 @@ impl<C: Default> Agent<C> {
         let Some(message) = Message::decode(bytes, host.state().identity()) else {
             return tracing::debug!("dropped a malformed or misdirected message of another shard");
         };
+        if host.is_displaced() {
+            return self.receive_displaced(host, message, bytes, now_us);
+        }
         let broadcast = match message.body {
             Body::ShardBroadcast(_) => &mut self.shard_broadcast,
             _ => &mut self.broadcast,
@@ -394,10 +406,14 @@ impl<C: Default> Agent<C> {
             leader.poll(turn, &self.limits);
         }
         // A shard that has just been enrolled must not look as if it had no leader.
-        if now_us < self.survey_us && (overview.is_some() || !is_enrolled) {
+        let lacks_overview = is_enrolled && overview.is_none() && !host.is_displaced();
+        if now_us < self.survey_us && !lacks_overview {
             return;
         }
         self.survey_us = now_us + SURVEY_US;
+        if host.is_displaced() {
+            return self.relocation.poll(turn, self.shard_of.as_deref());
+        }
         record_contact(turn, self.identity, self.shard_of.is_some());
         if is_enrolled {
             let overview = leader.overview(turn);
@@ -412,9 +428,8 @@ impl<C: Default> Agent<C> {
                 self.search_us = now_us + search::SEARCH_US;
                 search::ask(turn, &leader.peers, self.shard_of.as_deref());
             }
-        } else if let Some(address) = self.shard_of.as_deref().filter(|_| turn.state.is_sharded()) {
-            let (token, about) = (0, introduction(turn, true));
-            turn.send([address], Body::Introduction { token, about });
+        } else if let Some(address) = self.shard_of.as_deref() {
+            strangers::apply(turn, address);
         }
     }
 

@@ -76,7 +76,9 @@ impl Outbox {
         addresses: impl IntoIterator<Item = &'a str>,
         body: Body,
     ) {
-        self.send_bytes(addresses, encode(host, body));
+        if may_send(host, &body) {
+            self.send_bytes(addresses, encode(host, body));
+        }
     }
 
     /// Sends a message that only the shard with this identity takes.
@@ -87,9 +89,11 @@ impl Outbox {
         body: Body,
         identity: u64,
     ) {
-        let mut bytes = encode(host, body);
-        bytes.extend(identity.to_le_bytes());
-        self.send_bytes(addresses, bytes);
+        if may_send(host, &body) {
+            let mut bytes = encode(host, body);
+            bytes.extend(identity.to_le_bytes());
+            self.send_bytes(addresses, bytes);
+        }
     }
 
     fn send_bytes<'a>(&mut self, addresses: impl IntoIterator<Item = &'a str>, bytes: Vec<u8>) {
@@ -100,6 +104,10 @@ impl Outbox {
             self.outputs.push(Output::Send { address, bytes });
         }
     }
+}
+
+pub(super) fn may_send(host: &impl Host, body: &Body) -> bool {
+    body.is_of_meeting() || !host.is_displaced()
 }
 
 /// Encodes a message of this node.

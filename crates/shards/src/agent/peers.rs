@@ -39,6 +39,8 @@ pub(super) struct Heard {
     pub(super) leads_since_us: u64,
     /// The lead of its log's time over that of this shard.
     pub(super) clock_off_ms: i64,
+    /// The term and the index of an entry that it has committed. An older copy of the shard lacks it.
+    pub(super) committed: Option<(u64, u64)>,
     life: u64,
     address: String,
 }
@@ -61,6 +63,8 @@ struct Told {
     catalog: Option<(u64, u64)>,
     /// The life and id of the shard's last move that has ended here, and an index at which it had.
     ended: ((u64, u64), u64),
+    /// The last [`Body::Committed`], and the time at which it was sent.
+    committed: Option<((u64, u64), u64)>,
 }
 
 impl Told {
@@ -136,9 +140,11 @@ impl Peers {
         }
         let same = known.filter(|known| known.address == message.address);
         let leads_since_us = same.map_or(turn.now_us, |it| it.leads_since_us);
+        let committed = known.and_then(|it| it.committed);
         if same.is_none() {
             // A new leader knows nothing yet.
             self.repeat_to(from);
+            self.told.entry(from).or_default().committed = None;
         }
         let is_about_this_life = addressee.partner.life == turn.state.life();
         let times = [report.figures.time_ms, turn.local.figures.time_ms];
@@ -150,12 +156,20 @@ impl Peers {
             leads_since_us,
             at_us: turn.now_us,
             clock_off_ms: times[0].wrapping_sub(times[1]).cast_signed(),
+            committed,
             life: message.sender.life,
             address: message.address,
             report: *report,
         };
         self.heard.insert(from, heard);
         self.unlearnt.insert(from);
+    }
+
+    /// Takes a [`Body::Committed`] of a shard's current life. It follows a report.
+    pub(super) fn hear_committed(&mut self, from: ShardId, entry: (u64, u64)) {
+        if let Some(heard) = self.heard.get_mut(&from) {
+            heard.committed = heard.committed.max(Some(entry));
+        }
     }
 
     /// Makes the next report to a shard due at once.
@@ -190,6 +204,7 @@ impl Peers {
             last_partner: Partner::default(),
             at_us: turn.now_us,
             clock_off_ms: 0,
+            committed: None,
             life: state.life(),
             address: turn.host.address().to_owned(),
         };
@@ -219,6 +234,12 @@ impl Peers {
         }
         (told.report_us, told.news) = (Some(turn.now_us), self.news);
         (told.partner, told.transfer) = (partner, transfer);
+        let entry = turn.host.committed();
+        let has_grown = (told.committed)
+            .is_none_or(|(known, at_us)| known != entry && turn.now_us >= at_us + REPORT_US);
+        if has_grown {
+            told.committed = Some((entry, turn.now_us));
+        }
         let addressee = Addressee {
             number,
             group: (shard.contact.name, shard.contact.history),
@@ -226,6 +247,9 @@ impl Peers {
         };
         let body = Body::Report(Box::new(report.clone()), addressee);
         self.send(turn, number, body);
+        if has_grown {
+            self.send(turn, number, Body::Committed(entry));
+        }
     }
 
     /// Sends the roster to a shard that has another one, or that may not know this shard.

@@ -13,7 +13,7 @@ use super::outbox::Output;
 use super::removal::{self, Survey};
 use super::resend::Resend;
 use super::vetting::Vetting;
-use super::{Turn, farewell};
+use super::{Turn, farewell, level};
 
 const TIMEOUT_US: u64 = 10_000_000;
 const ASK_US: u64 = 200_000;
@@ -184,7 +184,8 @@ impl Open {
         };
         let (state, own_contact) = (turn.state, turn.contact());
         check_own(state, &own_contact, turn.local.figures.level, replaces)?;
-        if self.ask.take_due((), ASK_US, turn.now_us) {
+        let is_due = self.ask.take_due((), ASK_US, turn.now_us);
+        if is_due {
             let token = self.token;
             self.vetting.ask(turn, address);
             turn.send([address.as_str()], Body::Ask { token });
@@ -225,17 +226,17 @@ impl Open {
                 (it.identity == 0 && !about.is_meant_as_shard)
                     || it.contact.history == about.contact.history
             });
-            let is_fit =
-                check_candidate(state, (sender, about), turn.local.figures.level, replaces)
-                    .and_then(|()| {
-                        Ok(is_awaited
-                            || self
-                                .vetting
-                                .check(turn, about, replaces.is_some(), is_late)?)
-                    })
-                    .map_err(|reason| format!("the group of {address} {reason}"))?;
+            let of_group = |reason| format!("the group of {address} {reason}");
+            check_candidate(state, (sender, about), replaces).map_err(of_group)?;
+            let is_fit = is_awaited
+                || (self.vetting.check(turn, about, replaces.is_some(), is_late))
+                    .map_err(of_group)?;
             check_lost(overview, replaces)?;
-            if !is_fit {
+            if is_fit && is_due {
+                level::name(turn, sender.identity, about);
+            }
+            let others = overview.filter(|_| replaces.is_some());
+            if !is_fit || !level::fits(turn, about, others, is_late).map_err(of_group)? {
                 return Ok(Vec::new());
             }
         }
@@ -330,7 +331,6 @@ fn check_own(
 fn check_candidate(
     state: &State,
     (sender, about): (&Sender, &Introduction),
-    level: u32,
     replaces: Option<ShardId>,
 ) -> Result<(), String> {
     // A restored first shard that began a cluster of its own by mistake must be restored again.
@@ -350,12 +350,6 @@ fn check_candidate(
             ));
         }
         _ => {}
-    }
-    if about.level != level {
-        let theirs = about.level;
-        return Err(format!(
-            "runs at feature level {theirs}, and this shard at {level}; upgrade first"
-        ));
     }
     match lacks_port(&about.contact, replaces) {
         Some(id) => Err(format!(

@@ -1,8 +1,9 @@
 //! Finds shards that have returned at new addresses.
 //!
-//! A shard that moves alone still reaches the others, and its reports carry its new contact. Two shards that
-//! move together dial only old addresses. So a leader that misses a shard asks the node of its setting
-//! `shard-of`, and a shard that it hears. Any node answers with its catalog if that has news.
+//! A shard that moves alone still reaches the others. Once it has [shown](super::relocation) that it is no copy, its
+//! reports carry its new contact. Two shards that move together dial only old addresses. So a leader that misses
+//! a shard asks the node of its setting `shard-of`, and a shard that it hears. Any node answers with its catalog if
+//! that has news.
 
 use crate::message::{Body, Search};
 use crate::slots::SlotSet;

@@ -3,7 +3,9 @@
 use crate::message::{Body, Message, Removal};
 
 use super::host::Host;
-use super::{Agent, Turn, WAITING_MAX, farewell, introduction, is_recent, search};
+use super::{
+    Agent, Turn, WAITING_MAX, farewell, introduction, is_recent, level, relocation, search,
+};
 
 impl<C> Agent<C> {
     /// Handles such a message, and returns any other.
@@ -17,8 +19,16 @@ impl<C> Agent<C> {
         let (state, sender) = (turn.state, message.sender);
         let is_enrolled =
             || state.is_member() && state.roster().number_of(sender.identity).is_some();
+        if let Some(level) = level::named_by(&message.body) {
+            self.named_level = self.named_level.max(level);
+            return None;
+        }
         let reply = match message.body {
             Body::Ask { token } => {
+                if token == relocation::TOKEN {
+                    let peers = self.leader.as_ref().map(|it| &it.peers);
+                    relocation::testify(turn, peers, sender, &message.address);
+                }
                 let about = introduction(turn, self.shard_of.is_some());
                 Some(Body::Introduction { token, about })
             }
@@ -65,5 +75,32 @@ impl<C> Agent<C> {
         };
         turn.send([message.address.as_str()], reply?);
         None
+    }
+
+    /// Takes a message while this group may be a copy. It then only meets others.
+    pub(super) fn receive_displaced(
+        &mut self,
+        host: &impl Host,
+        message: Message,
+        bytes: &[u8],
+        now_us: u64,
+    ) {
+        self.polled_version = None;
+        let turn = &mut Turn::new(host, now_us, &mut self.outbox);
+        self.relocation.hear(turn, &message, bytes);
+        self.meet(host, message, now_us);
+    }
+}
+
+/// Tells the node of `shard-of` that this group waits for its enrolment. A new group also asks for the feature level.
+pub(super) fn apply(turn: &mut Turn<'_, impl Host>, address: &str) {
+    let is_closed = turn.state.is_sharded();
+    if turn.state.number().is_none() && (is_closed || turn.local.figures.key_count == 0) {
+        let token = level::TOKEN;
+        turn.send([address], Body::Ask { token });
+    }
+    if is_closed {
+        let (token, about) = (0, introduction(turn, true));
+        turn.send([address], Body::Introduction { token, about });
     }
 }

@@ -355,7 +355,9 @@ impl State {
         self.own.life
     }
 
-    pub(crate) fn contact(&self) -> &Contact {
+    /// Returns the nodes of this shard, as its log last recorded them.
+    #[doc(hidden)]
+    pub fn contact(&self) -> &Contact {
         &self.own.contact
     }
 

@@ -353,6 +353,7 @@ impl Node {
                 false => DrainTimes::default(),
             },
             holds_feature_level: swarm.level == Level::Held,
+            upgraded_ms: None,
             protection: shards::Protection::None,
             config,
         };

@@ -90,6 +90,9 @@ record! {
     "feature_level_max" pub level_max: u64 = gateway.settings.feature_level_max.into();
     /// The setting `feature-level-hold`.
     "feature_level_hold" pub holds_level: bool = gateway.settings.holds_feature_level;
+    /// The time for which the node has known a higher level than the cluster has, or 0.
+    #[doc(hidden)]
+    "feature_level_held_seconds" pub held_seconds: u64 = gateway.held_seconds(group);
     /// The lead of the node's wall clock over the median of the voters.
     "clock_off_ms" pub clock_off_ms: Option<i64> =
         group.log_clock().off_ms(gateway.config.node, &group.ids(true).collect());
@@ -157,6 +160,9 @@ record! {
     /// The reason why a setting of the cluster in this node's configuration cannot take effect.
     #[doc(hidden)]
     "setting_refused" pub refused_setting: Option<String> = node.check_configured_settings().map(|it| it.of_configuration());
+    /// A sentence for each setting of this node that waits for a feature level.
+    #[doc(hidden)]
+    "setting_waits_" pub waiting_settings: BTreeMap<u64, String> = numbered(node.waiting_settings());
     /// True if a certificate without a user gets all rights.
     #[doc(hidden)]
     "certificate_fallback_open" pub has_open_fallback: Option<bool> = node.has_open_fallback().then_some(true);

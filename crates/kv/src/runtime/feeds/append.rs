@@ -81,6 +81,10 @@ pub(crate) fn append_gap(state: &mut State) {
     );
     let fields = gap_fields(position.as_bytes(), b"1");
     for feed in &list {
+        let is_here = feed.merged.is_none_or(|(_, role)| role == Role::Appends);
+        if is_here && state.feature_level() >= levels::FEED_FORKS {
+            super::forks::leap(state, feed);
+        }
         match feed.merged {
             Some(_) => append_merged(state, feed, &fields, false),
             None => append_to_stream(state, feed, &fields, false, true),

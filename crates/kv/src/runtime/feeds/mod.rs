@@ -7,6 +7,7 @@
 //! | `pressure` | makes values and old entries give way in a full store |
 //! | `merged` | the feeds that cover all shards: their definitions, and this shard's role |
 //! | `outbox` | takes their entries from each shard to the one stream |
+//! | `forks` | leads the readers from a lost region to the event `lost` |
 //! | `guard` | keeps other writes, flushes and swaps away from the streams |
 //!
 //! Staging has three uses. An undone unit only drops its changes. The last entry of a unit is known
@@ -16,6 +17,7 @@
 //! meaning. A change needs a new feature level.
 
 mod append;
+mod forks;
 mod guard;
 mod merged;
 mod outbox;
@@ -35,6 +37,7 @@ use crate::system::{FeedDefinition, System, tables};
 
 pub(super) use self::append::Listed;
 pub(crate) use self::append::{append, append_gap, feed_bytes_max};
+pub(crate) use self::forks::rewound;
 pub use self::guard::FEED_REFUSAL;
 pub(super) use self::guard::{end_flush, record_results, refusal, streams, unswap};
 pub(crate) use self::merged::{hand_marks_over, hand_over, take_over};

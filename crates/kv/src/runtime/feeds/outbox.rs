@@ -28,7 +28,7 @@ const END: usize = 9;
 const FIELD_COUNT_MIN: usize = 10;
 
 /// The event that stands for changes which the stream lacks.
-const GAP: &[u8] = b"lost";
+pub(super) const GAP: &[u8] = b"lost";
 
 /// The bytes that one [`Entry::Drain`] moves.
 const DRAINED_BYTES_MAX: usize = 1 << 20;

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use resp::Encoder;
 
+use super::read::rewound;
 use crate::data::Stream;
 use crate::data::values::stream::{StreamId, reply_entry};
 use crate::runtime::ReadContext;
@@ -36,7 +37,12 @@ fn range(
 ) {
     let (first, last, count) = or_reply!(out, parse(ends, &args[4..]));
     let stream = existing!(context.lookup::<Stream>(args[1], out), out.array(0));
-    let places = stream.places(first, last);
+    // A reader goes on with `(id`, with the next possible id, or with its last id.
+    let is_exclusive = ends[0].starts_with(b"(");
+    let rewind = |id| rewound(context, args[1], stream, id);
+    let after = first.previous().filter(|_| first < last).and_then(rewind);
+    let after = after.filter(|_| is_exclusive || rewind(first).is_some());
+    let places = stream.places(after.unwrap_or(first), last);
     if count == 0 {
         return out.null_array();
     }

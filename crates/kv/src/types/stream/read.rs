@@ -5,7 +5,7 @@ use resp::{Encoder, Protocol};
 use super::ranges::reply_in_parts;
 use crate::data::values::stream::StreamId;
 use crate::data::{Stream, Variant};
-use crate::runtime::{ReadContext, ReadWait, Remainder, Replied};
+use crate::runtime::{ReadContext, ReadWait, Remainder, Replied, feeds};
 use crate::syntax::{StreamRequest, or_reply, unbalanced};
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
@@ -35,7 +35,13 @@ pub(crate) fn read_again(context: &ReadContext<'_>, args: &[&[u8]], out: &mut En
             .zip(request.ids)
             .flat_map(|(key, id)| match *id {
                 b"+" => Ok(before_last(context.get(key).and_then(Stream::of))),
-                id => StreamId::parse(id, 0),
+                id => StreamId::parse(id, 0).map(|id| {
+                    let (state, place) = (context.state(), (context.database_number(), *key));
+                    let stream = state.fork_ms.and_then(|_| Stream::of(context.get(key)?));
+                    stream
+                        .and_then(|it| feeds::rewound(state, place, it, id))
+                        .unwrap_or(id)
+                }),
             });
         let after = Vec::from_iter(after);
         read(context, &request, &after, out)
@@ -90,7 +96,11 @@ pub(crate) fn positions(
             b">" => Err(
                 "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
             ),
-            id => StreamId::parse(id, 0),
+            id => StreamId::parse(id, 0).map(|id| {
+                stream
+                    .and_then(|it| rewound(context, key, it, id))
+                    .unwrap_or(id)
+            }),
         };
         match id {
             Ok(id) => after.push(id),
@@ -101,6 +111,19 @@ pub(crate) fn positions(
         }
     }
     Ok(after)
+}
+
+/// See [`feeds::rewound`]. A script may run on every replica, so it waits for the feature level.
+#[inline]
+pub(super) fn rewound(
+    context: &ReadContext<'_>,
+    key: &[u8],
+    stream: &Stream,
+    id: StreamId,
+) -> Option<StreamId> {
+    let state = context.state();
+    let may_rewind = context.local.is_some() || state.feature_level() >= levels::FEED_FORKS;
+    may_rewind.then(|| feeds::rewound(state, (context.database_number(), key), stream, id))?
 }
 
 /// Writes each stream's entries after its id in `after`. If there are none, writes nothing and

@@ -5,7 +5,7 @@ use resp::Encoder;
 use super::changes;
 use crate::data::values::stream::{Consumer, Group, REDIS_8_LEVEL, StreamId};
 use crate::data::{KeyEvent, Stream};
-use crate::runtime::{Replied, WriteContext};
+use crate::runtime::{Replied, WriteContext, feeds};
 use crate::syntax::{errors, or_reply, or_return, parse_integer};
 use crate::work::steps;
 
@@ -72,11 +72,17 @@ impl Options {
         })
     }
 
-    /// Sends the request to replicas, and corrects a count that Redis 7.0 would not limit.
-    fn propagate(&self, context: &mut WriteContext<'_>, args: &[&[u8]], stored: Option<u64>) {
+    /// Sends the request to replicas, and corrects a rewound id, or a count that Redis 7.0 would not limit.
+    fn propagate(
+        &self,
+        context: &mut WriteContext<'_>,
+        args: &[&[u8]],
+        stored: Option<u64>,
+        is_rewound: bool,
+    ) {
         context.propagate(|it| {
             it.command(args);
-            if stored != self.entries_read {
+            if is_rewound || stored != self.entries_read {
                 changes::group_position(it, args[2], args[3]);
             }
         });
@@ -100,6 +106,8 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         id => StreamId::parse(id, 0),
     };
     let last_id = or_reply!(out, last_id);
+    let rewound = stream.and_then(|it| rewound(context, key, it, last_id));
+    let last_id = rewound.unwrap_or(last_id);
     if stream.is_some_and(|stream| stream.groups().get(name).is_some()) {
         return out.error("BUSYGROUP Consumer Group name already exists");
     }
@@ -116,9 +124,21 @@ pub(super) fn create(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
         (entries_read, Some(KeyEvent::Stream("xgroup-create")))
     });
     if let Ok(entries_read) = created {
-        options.propagate(context, args, entries_read);
+        options.propagate(context, args, entries_read, rewound.is_some());
         out.ok();
     }
+}
+
+/// See [`feeds::rewound`].
+fn rewound(
+    context: &WriteContext<'_>,
+    key: &[u8],
+    stream: &Stream,
+    id: StreamId,
+) -> Option<StreamId> {
+    let place = (context.database_number(), key);
+    (context.feature_level() >= levels::FEED_FORKS)
+        .then(|| feeds::rewound(context.state(), place, stream, id))?
 }
 
 /// Looks up a stream's group. Replies with an error if either is missing.
@@ -151,6 +171,8 @@ pub(super) fn setid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         id => StreamId::parse_or_end(id, 0),
     };
     let last_id = or_reply!(out, last_id);
+    let rewound = rewound(context, args[2], stream, last_id);
+    let last_id = rewound.unwrap_or(last_id);
     let entries_read = options.entries_read(stream, context.feature_level());
     let updated = context.update(args[2], out, |stream: &mut Stream| {
         let group = Group {
@@ -162,7 +184,7 @@ pub(super) fn setid(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         ((), Some(KeyEvent::Stream("xgroup-setid")))
     });
     if updated.is_ok() {
-        options.propagate(context, args, entries_read);
+        options.propagate(context, args, entries_read, rewound.is_some());
         out.ok();
     }
 }

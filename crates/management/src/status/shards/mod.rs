@@ -118,7 +118,7 @@ impl Status {
 
     /// Returns the feature levels that the other shards have reported.
     pub(super) fn other_levels(&self) -> impl Iterator<Item = u64> {
-        self.other_shards().filter_map(|it| Some(it.figures?.level))
+        self.other_shards().filter_map(ShardInfo::level)
     }
 
     /// Returns "shard 2", or `None` in an unsharded cluster.
@@ -161,6 +161,12 @@ impl Status {
     }
 }
 
+impl ShardInfo {
+    pub(super) fn level(&self) -> Option<u64> {
+        Some(self.figures?.level)
+    }
+}
+
 impl NodeInfo {
     /// Returns the number of the node's shard. An unsharded cluster counts as the first shard, and
     /// a new shard as the last.
@@ -177,6 +183,12 @@ impl NodeInfo {
         let histories = [self.history(), other.history()];
         let is_same_group = histories[0] == histories[1] || histories.contains(&"");
         !is_same_group && self.shard_rank() != other.shard_rank()
+    }
+
+    /// Returns true if the node belongs to a new, recovered or restored shard that no cluster has added.
+    #[doc(hidden)]
+    pub fn awaits_enrolment(&self) -> bool {
+        (self.shell.membership.as_ref()).is_some_and(|it| !it.is_enrolled)
     }
 
     /// Returns true if the node belongs to a shard, be it open or not.

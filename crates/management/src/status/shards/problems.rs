@@ -12,11 +12,16 @@ const RANGES_SHOWN: usize = 4;
 
 impl Status {
     pub(in crate::status) fn shard_problems(&self) -> Vec<Problem> {
-        let mut problems = Vec::from_iter(self.membership().and_then(|it| self.closure(it)));
+        let failover = self.unfinished_failover();
+        let closure = self.membership().and_then(|it| self.closure(it));
+        let is_failing_over = failover.is_some();
+        let mut problems = Vec::from_iter(failover.or(closure));
         if let Some(table) = self.shard_table() {
             problems.extend(lacking_slots(table));
             for shard in table.shards.values() {
-                problems.extend(silence(shard).or_else(|| pending(table, shard)));
+                if !is_failing_over || shard.status != shards::Status::Pending {
+                    problems.extend(silence(shard).or_else(|| pending(table, shard)));
+                }
                 // The rows of the status cover this shard's own nodes.
                 if self.membership().and_then(|it| it.number) != Some(shard.number) {
                     problems.extend(nodes_down(shard));
@@ -41,14 +46,43 @@ impl Status {
         problems.extend(self.other_shards().filter_map(unspread_voters));
         problems.extend(self.other_shards().filter_map(troubled_standbys));
         problems.extend(self.weak_settings());
-        problems.extend(self.waiting_shards().into_iter().map(|address| {
-            Severity::Warning.problem(
+        problems.extend(self.waiting_shards().into_iter().map(|it| self.waiting(it)));
+        problems
+    }
+
+    /// Explains shards that a failover has closed, and has not enrolled again. Their nodes have all the kept data.
+    fn unfinished_failover(&self) -> Option<Problem> {
+        let region = self.regions().filter(|it| it.kept.is_some())?;
+        let own = self.membership().filter(|it| it.number.is_some())?;
+        let mut shards = self
+            .shard_table()
+            .into_iter()
+            .flat_map(|it| it.shards.values());
+        let is_waiting = !own.is_enrolled && own.standing == Standing::Closed;
+        (is_waiting || shards.any(is_awaited)).then(|| {
+            Severity::Alarm.problem(
+                "the failover of the shards is unfinished, so they are closed".to_owned(),
+                "Restore nothing. Start a majority of each shard's nodes in this region, name one of each, and repeat it",
+                format!("quorate failover {} --yes --accept-loss --cluster NODES", region.name),
+            )
+        })
+    }
+
+    /// Names a shard that waits. While the cluster misses a shard, the waiting one is probably meant to replace it.
+    fn waiting(&self, address: &str) -> Problem {
+        let is_closed = self.membership().is_some_and(|it| !it.is_enrolled);
+        match is_closed || self.other_shards().any(ShardInfo::is_silent) {
+            true => Severity::Warning.problem(
+                format!("the shard of {address} waits to be added"),
+                "If it was restored, or replaces a lost shard, give that shard's number. At the first shard",
+                format!("quorate add-shard {address} --replace N"),
+            ),
+            false => Severity::Warning.problem(
                 format!("the new shard of {address} waits to be added"),
                 "It gets no slots until then. At the first shard",
                 format!("quorate add-shard {address}"),
-            )
-        }));
-        problems
+            ),
+        }
     }
 
     /// Names the nodes that cannot reach a shard that the leader hears.
@@ -100,6 +134,11 @@ impl Status {
                 "It serves nothing until then",
                 format!("quorate add-shard {address} --cluster FIRST-SHARD"),
             ),
+            (_, Some(ShardId::FIRST)) if !self.waiting_shards().is_empty() => Severity::Alarm.problem(
+                "shard 1 was recovered or restored, and is closed".to_owned(),
+                "If all shards were restored, it opens once you have added the others. If another shard still serves",
+                replacement(address, ShardId::FIRST),
+            ),
             (_, Some(number)) => Severity::Alarm.problem(
                 format!("shard {number} was recovered or restored, and is closed"),
                 "It may remember slots that it gave away, so it serves nothing until you enrol it again",
@@ -147,12 +186,17 @@ fn lacking_slots(table: &ShardTable) -> Option<Problem> {
     })
 }
 
+/// Returns true if a cluster that has begun again has no group for this shard yet.
+fn is_awaited(shard: &ShardInfo) -> bool {
+    shard.status == shards::Status::Pending && shard.node_count == 0
+}
+
 fn silence(shard: &ShardInfo) -> Option<Problem> {
     if !shard.is_silent() {
         return None;
     }
     let (number, time) = (shard.number, duration_text(shard.silent_seconds()));
-    if shard.status == shards::Status::Pending && shard.node_count == 0 {
+    if is_awaited(shard) {
         return Some(Severity::Alarm.problem(
             format!("the restored cluster waits for shard {number}"),
             "No shard opens before all are back. Restore it from the same backup, start it, and enrol it",
@@ -267,8 +311,10 @@ fn levels(table: &ShardTable) -> Option<Problem> {
     (lowest < highest).then(|| {
         Severity::Warning.problem(
             format!(
-                "shard {} runs at feature level {lowest} and another at {highest}, so no slots move between them",
-                shard.number
+                "shard {} runs at feature {} and another at {}, so no slots move between them",
+                shard.number,
+                replica::FeatureLevels::name(lowest),
+                replica::FeatureLevels::name(highest)
             ),
             "Finish the upgrade. To see what holds it back",
             tool(shard, "status"),

@@ -207,6 +207,9 @@ impl Deployment<'_> {
                     .map(|it| Tool::Failover(self.region(*it))),
             );
         }
+        if says("the failover of the shards is unfinished") {
+            tools.extend((self.leader(group)).map(|(at, _)| Tool::Failover(self.region(at))));
+        }
         if let Some(id) = number_after("quorate remove-node ") {
             tools.push(Tool::RemoveNode(group, NodeId(id.into())));
         }
@@ -217,7 +220,7 @@ impl Deployment<'_> {
                     .map(Tool::Promote),
             );
         }
-        if says("quorate finish-upgrade") || says("Finish the upgrade") || says("upgrade first") {
+        if says("quorate finish-upgrade") || says("Finish the upgrade") {
             tools.push(Tool::FinishUpgrade);
         }
         if let Some(id) = number_after("quorate replace-node ").map(|it| NodeId(it.into())) {
