@@ -276,9 +276,16 @@ class Shards(Case):
         text = "restore: {from: s3://b/a, time: 2025-06-01T12:30:00Z, shards: [1, 4]}\nshards: 2\n"
         objects = {name: it.get("spec") for name, it in parse(helm_template(CHART, (), text + yaml.dump(REQUIRED))).items()}
         # With another name, an upgrade of the chart would restore again.
-        self.assertEqual(objects["StatefulSet-r3ab833-s2"]["template"]["spec"]["initContainers"][0]["args"],
-                         ["restore", "--from=s3://b/a", "--time=2025-06-01T12:30:00Z", "--shard=4", "$(RESTORE_FLAG)"])
+        pod = objects["StatefulSet-r3ab833-s2"]["template"]["spec"]
+        self.assertNotIn("initContainers", pod)
+        self.assertEqual([it for it in pod["containers"][0]["args"] if it.startswith("--restore")],
+                         ["--restore-from=s3://b/a", "--restore-time=2025-06-01T12:30:00Z", "--restore-shard=4"])
         self.assertIn("--replace=4", job_commands(objects)[2])
+
+    def test_a_shard_beyond_the_restored_ones_begins_empty(self) -> None:
+        text = template(restore={"from": "s3://b/a", "shards": [1, 2]}, shards=3)
+        self.assertEqual((text.count("--restore-from"), text.count("--replace")), (2, 1))
+        self.assertNotIn("helm.sh/hook", text)
 
     def test_each_selector_finds_its_own_pods(self) -> None:
         objects = render(shards=3, podMonitor={"enabled": True})

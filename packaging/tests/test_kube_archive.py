@@ -8,7 +8,7 @@ from kube.addons import DOMAIN
 from kube.argo import sync
 from kube.release import Client, Release
 from store import ADDRESS
-from support import QUORATE, get, run
+from support import QUORATE, run
 
 STORE = {"s3": {"existingSecret": "s3"}}
 
@@ -29,15 +29,6 @@ class Archive(Release):
             self.wait_for_archive(pod, stopped)
         self.lose_volumes(*pods)
         return client
-
-    def wait_for_archive(self, pod: str, moment: float) -> None:
-        def archived() -> float:
-            # The time of an idle log stands still.
-            self.quorate("cli", "incr", "clock", pod=pod)
-            metrics = get(f"http://{self.kubelet.pods[pod].host.address}:8379/metrics")[1]
-            return float(re.findall(r"^quorate_archive_restorable_to_timestamp_seconds (.*)", metrics, re.M)[0])
-
-        self.api.wait("the archive", archived, lambda until: until > moment + 1)
 
     def lose_volumes(self, *pods: str) -> None:
         # No pod returns before all have ended.
@@ -74,6 +65,24 @@ class Archive(Release):
         self.step("a later shard restores nothing")
         self.upgrade("--wait", "--wait-for-jobs", shards=3)
         client.check_keys()
+
+    def test_kept_values_do_not_restore_again_and_the_advice_leads_to_the_later_writes(self) -> None:
+        values = STORE | {"replicas": 1, "founders": 1, "archive": {"address": ADDRESS}}
+        self.install("--wait", **values)
+        self.write_and_lose_all()
+        self.upgrade("--wait", "--set=restore.time=latest")
+        [pod] = self.first_pods()
+        self.quorate("cli", "set", "new", "kept", pod=pod)
+        self.wait_for_archive(pod, time.time())
+
+        self.step("the release and its volumes are lost, and the same values are installed again")
+        self.api.helm("uninstall", "quorate", "--wait")
+        self.api.kubectl("delete", f"pvc/data-{pod}")
+        self.install("--no-hooks", restore={"time": "latest"}, **values)
+        self.api.wait("a refusal", lambda: "a restore has happened already" in self.log(pod).read_text())
+        source = re.findall(r"set restore-from = (\S+)", self.log(pod).read_text())[0]
+        self.upgrade("--wait", f"--set=restore.from={source}")
+        self.assertEqual(self.quorate("cli", "get", "new", pod=self.first_pods()[0]), "kept\n")
 
     def test_argo_cd_installs_and_restores_and_further_syncs_change_nothing(self) -> None:
         certs = self.directory / "certs"
@@ -126,6 +135,8 @@ class Archive(Release):
         self.step("one value restores, although one pod gets its volume late")
         self.api.create("resourcequotas", "claims", spec={"hard": {"persistentvolumeclaims": "5"}})
         self.upgrade(f"--set=restore.time={moment.isoformat()}")
+        [restored] = self.api.items("statefulsets")
+        self.api.wait("two pods", lambda: self.api.call("GET", f"statefulsets/{restored}")["status"].get("readyReplicas") == 2)
         self.api.call("DELETE", "resourcequotas/claims")
         self.settle()
         first, _, last = pods = self.first_pods()
@@ -146,16 +157,13 @@ class Archive(Release):
         self.assertEqual(self.quorate("cli", "get", "new", pod=last), "kept\n")
         self.assertIn("Keep the values", self.upgrade("--set=restore.time=", code=1))
 
-        self.step("a second restore has more pods than founders, and is interrupted before its hooks")
+        self.step("a second restore has more pods than founders, and its pods are deleted at once")
         again = f"--set=restore.time={datetime.now(UTC).isoformat()}"
         self.wait_for_archive(first, time.time())
-        [source] = re.findall(r"--set (restore.from=\S+)", self.upgrade(again, code=1))
-        self.upgrade(again, f"--set={source}", "--no-hooks")
-        third = self.first_pods()[2]
-        self.api.wait("three pods", lambda: self.api.call("GET", f"statefulsets/{third[:-2]}")["status"].get("readyReplicas") == 3)
-        self.api.kubectl("delete", "pod", third)
-        self.assertIn("is not empty", self.wait_for_exit(third, 2))
+        [source] = re.findall(r"--set (restore.from=\S+)\. ", self.upgrade(again, code=1))
         self.upgrade(again, f"--set={source}")
+        self.api.wait("the pods", lambda: set(self.first_pods()) <= set(self.kubelet.pods))
+        self.api.kubectl("delete", "pods", *self.first_pods())
         self.settle()
         self.assertEqual(self.quorate("cli", "get", "new", pod=self.first_pods()[3]), "kept\n")
         self.assertIn("restored before", self.upgrade(f"--set=restore.from=,restore.time={moment.isoformat()}", code=1))

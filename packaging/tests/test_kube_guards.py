@@ -92,15 +92,26 @@ class Guards(Release):
             self.assertEqual(self.api.kubectl("diff", *flags, "--filename=-", input=self.api.helm(*arguments)), "")
         self.assertEqual(self.api.helm(*arguments, "--dry-run=server", "--take-ownership"), self.api.helm(*arguments))
 
-    def test_a_finished_restore_is_installed_again_only_with_its_volumes(self) -> None:
+    def restored_shards(self) -> list[str]:
+        """Returns the number that each StatefulSet would restore."""
+        pods = [it["spec"]["template"]["spec"] for _, it in sorted(self.api.items("statefulsets").items())]
+        return [word.partition("=")[2] for it in pods for word in it["containers"][0]["args"] if word.startswith("--restore-shard")]
+
+    def test_only_the_shards_of_a_restore_restore(self) -> None:
+        self.upgrade("--no-hooks", "--set=restore.from=s3://b/a", shards=3)
+        for count, restored in [(4, "123"), (2, "12"), (3, "12")]:
+            self.upgrade(shards=count)
+            self.assertEqual(self.restored_shards(), list(restored))
+        # That image does not know the flags.
+        self.upgrade(image={"tag": "0.6.0"})
+        self.assertEqual(self.restored_shards(), [])
+
+    def test_a_restore_does_not_return_to_old_volumes(self) -> None:
         self.upgrade("--no-hooks", "--set=restore.from=s3://b/a")
         [name] = self.api.items("statefulsets")
-        self.api.create("configmaps", f"{name}-done")
-        self.api.helm("uninstall", "quorate")
-        values = "--set=image.repository=q,auth.existingSecret=a,tls.existingSecret=t,restore.from=s3://b/a"
-        self.assertIn(f"delete configmap {name}-done", self.api.helm("install", "quorate", CHART, values, code=1))
         self.create_claim(f"data-{name}-1")
-        self.api.helm("install", "quorate", CHART, values)
+        self.upgrade("--no-hooks", "--set=restore.from=s3://b/c")
+        self.assertIn("restored before", self.upgrade("--set=restore.from=s3://b/a", code=1))
 
     def test_values_that_cannot_work_are_refused(self) -> None:
         source = {"from": "s3://b/a"}
@@ -111,6 +122,7 @@ class Guards(Release):
                 ({"restore": source | {"time": "2025-06-01T12:30:00Z", "before": 7}}, "one point"),
                 ({"restore": source | {"before": 7}, "shards": 2}, "only restore.time"),
                 ({"restore": source | {"shards": [1]}, "shards": 2}, "one number for each"),
+                ({"restore": source, "image": {"tag": "0.6.0"}}, "an image of 0.7.0"),
                 ({"shards": 2, "join": "a:1", "region": "west", "clusterName": "a"}, "one address for each shard"),
                 ({"requireThreeZones": True, "replicas": 1, "founders": 1}, "three replicas"),
                 ({"settings": {"maxmemory": 2**53 + 1}}, "in quotes"), ({"env": {"SWITCH": False}}, "SWITCH"),

@@ -487,6 +487,8 @@ impl Group {
             Notice::Demand(demand) => self.on_demand(from, demand),
             Notice::MemorySize(bytes) => self.on_memory_size(from, bytes),
             Notice::Capacity(capacity) => self.on_capacity(from, capacity),
+            Notice::Overfull(bytes) => self.on_overfull(from, bytes),
+            Notice::Fits(index) => self.on_fits(from, index),
             Notice::AwaitedKeys(keys) => {
                 (keys.iter()).for_each(|key| self.store().renew_loan(key, self.due_ms()));
             }

@@ -9,7 +9,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
-use raft::{NodeId, Signal};
+use raft::{LogIndex, NodeId, Signal};
 
 use crate::entry::fork::Fork;
 use crate::message::PeerMessage;
@@ -22,6 +22,8 @@ const AWAITED_KEYS: u8 = 3;
 const LINEAGE: u8 = 4;
 const SNAPSHOTTING: u8 = 5;
 const CAPACITY: u8 = 6;
+const OVERFULL: u8 = 7;
+const FITS: u8 = 8;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -79,6 +81,12 @@ pub enum Notice {
     /// A member tells all others what it can take. The bytes are Borsh.
     #[doc(hidden)]
     Capacity(Capacity),
+    /// A standby that takes no entries tells the leader the bytes of data that it could hold, as a little-endian `u64`.
+    #[doc(hidden)]
+    Overfull(u64),
+    /// The leader answers that its snapshots from this entry on are small enough. The index is a little-endian `u64`.
+    #[doc(hidden)]
+    Fits(LogIndex),
 }
 
 /// The data that a member's disks can still take, and its need for a pause.
@@ -177,6 +185,8 @@ impl Notice {
             }
             [TAG, SNAPSHOTTING] => Some(Notice::Snapshotting),
             [TAG, CAPACITY, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Capacity),
+            [TAG, OVERFULL, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Overfull),
+            [TAG, FITS, rest @ ..] => Some(Notice::Fits(LogIndex(borsh::from_slice(rest).ok()?))),
             [TAG, LINEAGE, rest @ ..] => {
                 let lineage: Lineage = borsh::from_slice(rest).ok()?;
                 Placement::new(&lineage.region, 0).map(|_| Notice::Lineage(lineage))
@@ -244,6 +254,14 @@ impl From<Notice> for PeerMessage {
                     .serialize(&mut out)
                     .expect("a vector takes all bytes");
             }
+            Notice::Overfull(bytes) => {
+                out.extend([TAG, OVERFULL]);
+                out.extend(bytes.to_le_bytes());
+            }
+            Notice::Fits(index) => {
+                out.extend([TAG, FITS]);
+                out.extend(index.0.to_le_bytes());
+            }
             Notice::Demand(demand) => {
                 let rest = (demand.growth_bytes + Demand::GROWTH_BYTES_MAX).cast_unsigned();
                 return match demand.holds_producers {
@@ -293,6 +311,21 @@ mod tests {
         let bytes = Bytes::from_static(b"\xff\x06\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\x01");
         assert_eq!(message, PeerMessage::ArchiveReport(bytes));
         assert_eq!(Notice::of(&message), Some(notice));
+    }
+
+    #[test]
+    fn the_notices_about_an_overfull_standby_have_fixed_bytes() {
+        for (notice, bytes) in [
+            (Notice::Overfull(2), b"\xff\x07\x02\0\0\0\0\0\0\0"),
+            (Notice::Fits(LogIndex(3)), b"\xff\x08\x03\0\0\0\0\0\0\0"),
+        ] {
+            let message = PeerMessage::from(notice.clone());
+            assert_eq!(
+                message,
+                PeerMessage::ArchiveReport(Bytes::from_static(bytes))
+            );
+            assert_eq!(Notice::of(&message), Some(notice));
+        }
     }
 
     #[test]

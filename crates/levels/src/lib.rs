@@ -300,3 +300,7 @@ pub const UNSPILLABLE: u32 = 9;
 /// A reopened home drops the returns of loans that it has ended. A sender can set pieces aside for late standbys.
 #[doc(hidden)]
 pub const LASTING_LOANS: u32 = 9;
+
+/// A standby without memory tells the leader how much data it could hold, and gets a snapshot once that suffices.
+#[doc(hidden)]
+pub const OVERFULL: u32 = 9;

@@ -51,6 +51,8 @@ pub(crate) enum Prepared {
     Serve,
     /// Restore the data from the archive, and then start the node.
     Restore,
+    /// Restore the state that `restore-from` names, and then start the node.
+    RestorePoint,
     /// The node was told to stop while it waited for other nodes.
     Stop,
 }
@@ -91,6 +93,7 @@ impl JoinArguments {
             Ok(server::Start::Join) => Ok((Prepared::Serve, true)),
             Ok(server::Start::Stop) => Ok((Prepared::Stop, false)),
             Ok(server::Start::Restore) => Ok((Prepared::Restore, false)),
+            Ok(server::Start::RestorePoint) => Ok((Prepared::RestorePoint, false)),
             Ok(_) => Ok((Prepared::Serve, false)),
             Err(error) => Err(Failure::of_node(&error, config)),
         }

@@ -3,6 +3,7 @@
 use std::{
     io::{IsTerminal, Write},
     os::fd::AsFd,
+    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -16,6 +17,11 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// Erases a terminal, and moves the cursor to its top.
 pub(crate) const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
+/// Takes the lines in the place of standard error, while a node restores itself.
+static REPORTER: Mutex<Option<Reporter>> = Mutex::new(None);
+
+type Reporter = Box<dyn Fn(&str) + Send>;
+
 /// A progress line. It does not appear for short tasks.
 pub(crate) struct Progress {
     is_terminal: bool,
@@ -26,7 +32,7 @@ pub(crate) struct Progress {
 impl Progress {
     pub(crate) fn new() -> Self {
         Self {
-            is_terminal: std::io::stderr().is_terminal(),
+            is_terminal: std::io::stderr().is_terminal() && reporter().is_none(),
             is_shown: false,
             last: Instant::now(),
         }
@@ -44,6 +50,9 @@ impl Progress {
         self.last = Instant::now();
         self.is_shown = true;
         let line = line();
+        if let Some(report) = &*reporter() {
+            return report(&line);
+        }
         // Progress that cannot be shown is no reason to stop.
         let _ = match self.is_terminal {
             true => {
@@ -72,6 +81,18 @@ impl Drop for Progress {
     fn drop(&mut self) {
         self.clear();
     }
+}
+
+/// Runs work whose progress goes to `report`.
+pub(crate) fn reported<T>(report: impl Fn(&str) + Send + 'static, work: impl FnOnce() -> T) -> T {
+    *reporter() = Some(Box::new(report));
+    let result = work();
+    *reporter() = None;
+    result
+}
+
+fn reporter() -> MutexGuard<'static, Option<Reporter>> {
+    REPORTER.lock().expect("a panic ends the process")
 }
 
 /// Returns a [`snapshot::Watch`] that shows how much of a snapshot is read.

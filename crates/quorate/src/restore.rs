@@ -3,38 +3,34 @@
 //! All nodes are restored to the same state. The new cluster's id is a hash of its settings and that
 //! state, so it refuses nodes of the old cluster. It also refuses nodes that start empty or from another
 //! state. Two such nodes could otherwise form a majority and serve the wrong data.
+//!
+//! A node can also run the same steps itself, [at its start](at_start).
 
 pub(crate) mod at_start;
+mod directory;
 mod latest;
 mod lent;
 mod state;
 
-use std::{
-    collections::BTreeMap, fs, io::Write, path::Path, path::PathBuf, process::ExitCode, sync::Arc,
-};
+use std::{collections::BTreeMap, io::Write, path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use raft::NodeId;
-use rustix::fs::{Access, access};
 use serde_json::json;
-use server::{config::Config, inspect::time_text, write_charter};
-use snapshot::{Directory, Meta, Writer, verify};
-use vfs::{StdVfs, Vfs};
-use wal::{Charter, DataDir};
+use server::{config::Config, inspect::time_text};
+use snapshot::Meta;
 
-use self::state::{Blocks, FromArchive, State};
+use self::directory::Unfinished;
+use self::state::{FromArchive, State};
 use crate::{
     archived::PointArguments,
-    backup::{about, about_usage},
+    backup::about,
     enrolment,
     failure::Failure,
     outcome::{Format, cluster_id},
     progress::grouped,
     serve_arguments::ServeArguments,
 };
-
-/// The snapshot directory within a data directory.
-const SNAPSHOTS_NAME: &str = "snapshots";
 
 /// Arguments of `quorate restore`: the data, and the settings with which the node will start.
 #[derive(Debug, Args)]
@@ -45,7 +41,8 @@ pub(crate) struct RestoreArguments {
     /// The backup.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// An archive: `s3://BUCKET/PREFIX` or a directory. If it holds only backups, the newest is restored.
+    /// An archive: `s3://BUCKET/PREFIX` or a directory. If it holds only backups, the newest is restored
+    /// [default: the setting restore-from, with its point].
     #[arg(long, value_name = "ADDRESS", conflicts_with = "file")]
     from: Option<PathBuf>,
     #[command(flatten)]
@@ -69,21 +66,23 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
     for warning in config.warnings() {
         eprintln!("quorate: warning: {warning}");
     }
-    let Some(place) = arguments.file.as_ref().or(arguments.from.as_ref()) else {
-        return Err(Failure::usage("name a backup, or give --from ADDRESS"));
+    let given = arguments.file.clone().or(arguments.from.clone());
+    let (place, point) = match (given, at_start::source(&config)) {
+        (Some(place), _) => (place, arguments.point.clone()),
+        (None, Some(place)) if !arguments.point.is_given() && arguments.point.shard().is_none() => {
+            (place, PointArguments::of_settings(&config)?)
+        }
+        _ => return Err(Failure::usage("name a backup, or give --from ADDRESS")),
     };
-    check_directory(&config.data_dir)?;
-    let state = State::read(place, &arguments.point, arguments.without_users)?;
-    let mut meta = adopted(&config, &state).map_err(|error| about(place, error))?;
+    directory::check(&config)?;
+    let state = State::read(&place, &point, arguments.without_users)?;
+    let mut meta = adopted(&config, &state).map_err(|error| about(&place, error))?;
     // Nodes with and without the users differ in their state, and must refuse each other.
     meta.cluster ^= u64::from(arguments.without_users);
     if !arguments.serve.only_checks() {
         // Reading the state may have taken hours.
-        check_directory(&config.data_dir)?;
-        make_directory(state.blocks, &config, &meta).inspect_err(|_| {
-            let _ = fs::remove_dir(config.data_dir.join(SNAPSHOTS_NAME));
-            let _ = fs::remove_dir(&config.data_dir);
-        })?;
+        directory::check(&config)?;
+        Unfinished::begin(&config)?.finish(state.blocks, &meta)?;
     }
     describe(
         &config,
@@ -114,73 +113,6 @@ fn cluster_of(config: &Config, identity: &[u64]) -> u64 {
     // FNV-1a, going on from the hash of the settings.
     bytes.fold(config.cluster_id(), |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
-}
-
-/// Refuses a directory that holds anything, or that this user cannot create.
-fn check_directory(dir: &Path) -> Result<(), Failure> {
-    let nearest = dir.ancestors().find(|path| path.is_dir());
-    access(nearest.unwrap_or(Path::new(".")), Access::WRITE_OK)
-        .map_err(|error| about_usage(dir, format!("cannot be written: {error}")))?;
-    match fs::read_dir(dir).map(Iterator::count) {
-        Ok(0) => Ok(()),
-        Ok(_) => Err(about_usage(
-            dir,
-            "is not empty; a restore needs a new directory: choose another --data-dir",
-        )),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(about_usage(dir, error)),
-    }
-}
-
-/// Writes the snapshot before the identity, so that a directory with an identity is complete. A failure
-/// removes both.
-fn make_directory(blocks: Blocks, config: &Config, meta: &Meta) -> Result<(), Failure> {
-    let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(StdVfs::new()), &config.data_dir);
-    let directory = Directory::open(Arc::clone(&vfs), &dir.join(SNAPSHOTS_NAME));
-    let directory = directory.map_err(Failure::running)?;
-    let mut writer = Writer::create(&directory, meta).map_err(Failure::running)?;
-    blocks.write_to(&mut writer)?;
-    let file = writer.finish().map_err(Failure::running)?.path;
-    let verified = verify(vfs.as_ref(), &file).map_err(Failure::running);
-    let written = verified.and_then(|_| write_identity(vfs, config, meta.cluster));
-    written.inspect_err(|_| drop(fs::remove_file(&file)))
-}
-
-/// Writes the files that make the directory a node's. A failure removes them.
-fn write_identity(vfs: Arc<dyn Vfs>, config: &Config, cluster: u64) -> Result<(), Failure> {
-    let dir = &config.data_dir;
-    if server::has_data(config).map_err(Failure::running)? {
-        let problem = "a node was started here meanwhile; stop it, and restore to a new directory";
-        return Err(about(dir, problem));
-    }
-    let charter = Charter {
-        cluster,
-        former_cluster: config.cluster_id(),
-        node: config.node_id,
-        cluster_name: config.cluster_name.clone(),
-        members: config
-            .members()
-            .into_iter()
-            .map(|(id, address)| (id, address.to_string()))
-            .collect(),
-        ..Charter::default()
-    };
-    let entries = || {
-        fs::read_dir(dir)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|it| it.path())
-    };
-    let earlier: Vec<PathBuf> = entries().collect();
-    let opened = write_charter(dir, &charter)
-        .and_then(|()| DataDir::open(vfs, dir, cluster, config.node_id));
-    opened.map(drop).map_err(|error| {
-        for path in entries().filter(|path| !earlier.contains(path)) {
-            let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir(&path));
-        }
-        Failure::running(error)
     })
 }
 

@@ -42,21 +42,27 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::SUCCESS);
     }
     server::check_ownership(&config.data_dir).map_err(Failure::usage)?;
+    if arguments.exit_with_parent {
+        let deadline = config.shutdown_timeout + ORPHAN_GRACE;
+        std::thread::spawn(move || stop_when_input_ends(deadline));
+    }
+    at_start::check_unfinished(&config, arguments.join.may_join())?;
+    at_start::remove_unfinished(&config)?;
     if !server::has_data(&config).map_err(Failure::usage)? {
-        at_start::remove_unfinished(&config.data_dir)?;
         match arguments.join.prepare(&config)? {
             Prepared::Serve => {}
-            Prepared::Restore => at_start::run(&config)?,
+            Prepared::Restore => at_start::restore_latest(&config)?,
+            Prepared::RestorePoint => at_start::restore_point(&config)?,
             Prepared::Stop => return Ok(ExitCode::SUCCESS),
         }
+    }
+    let start = server::confirm_restored(&config);
+    if start.map_err(|error| Failure::of_node(&error, &config))? == server::Start::Stop {
+        return Ok(ExitCode::SUCCESS);
     }
     if let Some(peer_bind) = arguments.join.peer_bind(&config)? {
         arguments = arguments.with_flags(vec![("peer-bind", peer_bind)]);
         config = arguments.load_for_serving()?;
-    }
-    if arguments.exit_with_parent {
-        let deadline = config.shutdown_timeout + ORPHAN_GRACE;
-        std::thread::spawn(move || stop_when_input_ends(deadline));
     }
     let reload = move || match arguments.load_all() {
         (config, errors) if errors.is_empty() => Ok(config),
@@ -90,11 +96,10 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     }
     let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
     // With mistakes in the settings, the ports and the directory may not be the intended ones.
-    let errors = match lines.is_empty() {
-        true => check_surroundings(arguments)?,
-        false => server::check_certificate_files(&config),
-    };
-    lines.extend(errors.iter().map(ToString::to_string));
+    match lines.is_empty() {
+        true => lines = check_surroundings(arguments)?,
+        false => lines.extend(texts(server::check_certificate_files(&config))),
+    }
     if !lines.is_empty() {
         return Err(Failure::Usage(lines.join("\nquorate: ")));
     }
@@ -107,19 +112,43 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
 
 /// Returns the faults of the node's files and ports. A node serves while the archive's store is
 /// away, so that is only a warning: scripts start the node only if the check passes.
-fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<server::ServeError>, Failure> {
-    let config = arguments.load_for_serving()?;
+fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure> {
+    let (config, may_join) = (arguments.load_for_serving()?, arguments.join.may_join());
     let mut errors = server::check(&config);
-    if arguments.join.may_join() {
+    if may_join {
         // The start finishes an interrupted join.
         errors.retain(|error| !matches!(error, server::ServeError::NotJoined { .. }));
     }
+    let mut lines = texts(errors);
+    let unfinished = at_start::check_unfinished(&config, may_join);
+    lines.extend(unfinished.err().map(Failure::into_line));
     match server::check_archive(&config) {
-        Ok(()) => {}
-        Err(error) if arguments.require_archive => errors.push(error),
+        Err(error) if arguments.require_archive => lines.push(error.to_string()),
         Err(error) => eprintln!("quorate: warning: {error}"),
+        // A node that only joins ignores the archive.
+        Ok(()) if !lines.is_empty() || (may_join && config.cluster.is_empty()) => {}
+        Ok(()) => match server::foresee(&config) {
+            Ok(server::Start::RestorePoint) if arguments.require_archive => {
+                lines.extend(
+                    at_start::check_source(&config)
+                        .err()
+                        .map(Failure::into_line),
+                );
+            }
+            Ok(_) => {}
+            Err(error)
+                if config.serves_peers() || (error.may_pass() && !arguments.require_archive) =>
+            {
+                eprintln!("quorate: warning: unless another node has this cluster's data: {error}");
+            }
+            Err(error) => lines.push(error.to_string()),
+        },
     }
-    Ok(errors)
+    Ok(lines)
+}
+
+fn texts(errors: Vec<server::ServeError>) -> Vec<String> {
+    errors.iter().map(ToString::to_string).collect()
 }
 
 /// Stops this process when standard input closes, which happens however the parent dies. Tries a

@@ -119,7 +119,7 @@ impl Args for ServeArguments {
                 Arg::new("check")
                     .long("check")
                     .action(ArgAction::SetTrue)
-                    .help("Check settings, certificates, ports, data and archive, and exit"),
+                    .help("Check settings, certificates, ports, directories and archive, and exit"),
             )
             .arg(
                 Arg::new("require-archive")
@@ -127,7 +127,7 @@ impl Args for ServeArguments {
                     .action(ArgAction::SetTrue)
                     .requires("check")
                     .help(
-                        "Make `serve --check` fail if the archive's store does, and not only warn",
+                        "Make `serve --check` fail if the archive's store does, or if restore-from lacks its point",
                     ),
             )
             .arg(

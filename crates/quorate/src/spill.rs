@@ -1,4 +1,4 @@
-//! The temporary directory for the data of a tool that exceeds its memory. A node has a directory of its own.
+//! The temporary directory for the data of a tool that exceeds its memory. A node that restores itself lends its own.
 
 use std::sync::{Arc, Mutex};
 
@@ -19,6 +19,17 @@ pub(crate) fn temporary() -> Arc<Spill> {
 /// Begins to load a whole snapshot with that spill.
 pub(crate) fn loader(meta: &Meta) -> Result<ParallelLoader, Unloadable> {
     ParallelLoader::begin_with(meta, &temporary())
+}
+
+/// Runs work with a node's directory in the place of the temporary one.
+pub(crate) fn with_directory<T>(own: SpillDirectory, work: impl FnOnce() -> T) -> T {
+    let directory = || DIRECTORY.lock().expect("a panic ends the process");
+    *directory() = Some(own);
+    let result = work();
+    if let Some(own) = directory().take() {
+        own.clear();
+    }
+    result
 }
 
 /// Removes the directory, once the tool has ended.

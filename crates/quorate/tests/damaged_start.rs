@@ -58,11 +58,19 @@ fn damage_entry(node: &mut Node, key: usize) {
 
 /// Lets a node cut its log behind a snapshot, stops it, and damages that snapshot.
 fn damage_snapshot(node: &mut Node) {
+    cut_log(node);
+    node.kill();
+    flip_bit_in_snapshots(node);
+}
+
+fn cut_log(node: &Node) {
     node.connect().call(&["SAVE"]);
     wait_until("the log is cut", || {
         dump(node).contains("a snapshot replaces the log")
     });
-    node.kill();
+}
+
+fn flip_bit_in_snapshots(node: &Node) {
     for file in fs::read_dir(node.data_dir().join("snapshots")).expect("a directory") {
         let path = file.expect("a file").path();
         let mut bytes = fs::read(&path).expect("a snapshot");
@@ -301,4 +309,78 @@ fn an_offline_repair_copies_a_snapshot_where_entries_do_not_help() {
     cluster.start_all();
     assert_whole(&cluster);
     assert!(!cluster.node(1).log().contains(REPAIRED));
+}
+
+#[test]
+fn no_repair_crosses_a_failover_and_the_advice_leads_out() {
+    let peer = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let plan = Plan::of(1).set("peer-bind", &peer).set("region", "east");
+    let mut cluster = Cluster::start(&plan.set("log-tail-size", "0KiB"));
+    let tool = |node: &Node, line: &str| {
+        let address = format!("127.0.0.1:{}", node.port);
+        output(
+            quorate()
+                .args(line.split(' '))
+                .args(["--cluster", &address]),
+        )
+    };
+    let west = cluster.join(1, &[("region", "west")]);
+    cluster.await_ready(&[west]);
+    cut_log(cluster.node(1));
+    assert_eq!(tool(cluster.node(1), "status --wait standby").code, 0);
+    cluster.node_mut(west).kill();
+    cluster.node(1).connect().call(&["SET", "stranded", "1"]);
+    cluster.node_mut(1).kill();
+    cluster.node_mut(west).start();
+    wait_until("the failover", || {
+        tool(cluster.node(west), "failover west --yes").code == 0
+    });
+
+    let assert_stops = |node: &mut Node, flag: &str, list: &[&str]| {
+        flip_bit_in_snapshots(node);
+        node.start();
+        let exit = poll("the node stops", || node.exit());
+        let line = exit.stderr.lines().last().expect("a line");
+        assert_eq!(exit.code, Some(2), "{exit:?}");
+        assert!(
+            line.contains(flag) && line.contains("remove-node 1"),
+            "{line}"
+        );
+        let lost = output(
+            quorate()
+                .args(["wal", "dump"])
+                .args(list)
+                .arg(node.data_dir()),
+        );
+        assert!(
+            lost.code == 0 && lost.stdout.contains("SET stranded"),
+            "{lost:?}"
+        );
+    };
+    assert_stops(cluster.node_mut(1), "--since", &["--since", "1"]);
+
+    // Without its damage, the node runs and hears that it is superseded.
+    flip_bit_in_snapshots(cluster.node(1));
+    cluster.node_mut(1).start();
+    let dir = cluster.node(1).data_dir().to_owned();
+    wait_until("the node is superseded", || {
+        output(quorate().args(["wal", "dump", "--lost"]).arg(&dir)).code == 0
+    });
+    cluster.node_mut(1).kill();
+    assert_stops(cluster.node_mut(1), "--lost", &["--lost"]);
+    cluster.node_mut(west).kill();
+    assert_repair(
+        cluster.node(1),
+        cluster.node(west).data_dir(),
+        1,
+        "failover",
+    );
+
+    cluster.node_mut(west).start();
+    cluster.await_ready(&[west]);
+    let removal = tool(cluster.node(west), "remove-node 1");
+    assert_eq!(removal.code, 0, "{removal:?}");
+    let joined = cluster.join(west, &[("region", "east")]);
+    cluster.await_ready(&[joined]);
+    assert_eq!(tool(cluster.node(west), "status --wait standby").code, 0);
 }

@@ -134,6 +134,29 @@ fn a_check_accepts_an_audit_log_in_the_data_directory_that_the_start_would_creat
 }
 
 #[test]
+fn a_check_and_a_start_refuse_the_same_paths_in_the_same_words() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let taken = directory.path().join("taken");
+    let mut node = serve(directory.path(), free_port(), &["--spill-dir", "taken"]);
+    let mut node = Running::start(&mut node);
+    node.wait_for("started");
+    assert!(taken.is_dir());
+    for flags in [
+        ["--data-dir=new", "--spill-dir=/dev/null/spill"],
+        ["--data-dir=new", "--spill-dir=taken"],
+        ["--data-dir=new", "--audit-log=taken"],
+        ["--data-dir=new", "--audit-log=absent/audit"],
+        ["--data-dir=/dev/null/data", "--audit-log=-"],
+    ] {
+        let command = || serve(directory.path(), free_port(), &flags);
+        let (check, start) = (output(command().arg("--check")), output(&mut command()));
+        assert_refused(&check, "quorate: cannot ");
+        assert!(start.code != 0 && start.stderr == check.stderr, "{start:?}");
+        assert!(!directory.path().join("new").exists(), "{flags:?}");
+    }
+}
+
+#[test]
 fn a_check_names_all_mistakes_at_once() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let flags = "--check --tick 5s --max-clients 0 --max-batch-size 1gb --tls-cert no --tls-key no";

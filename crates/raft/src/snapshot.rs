@@ -183,6 +183,28 @@ impl Raft {
         }
     }
 
+    /// Asks the caller to send a standby a snapshot that reaches `least`, although the log may still have the entries
+    /// that it lacks. Returns false while any standby gets a snapshot, so that the others stay able to fail over.
+    #[doc(hidden)]
+    pub fn send_snapshot_to_standby(&mut self, to: NodeId, least: LogIndex) -> bool {
+        let State::Leader(leader) = &mut self.state else {
+            return false;
+        };
+        let mut standbys = (self.standbys.iter()).filter_map(|id| leader.progress.get(id));
+        if standbys.any(|it| it.is_snapshot()) || !self.standbys.contains(&to) {
+            return false;
+        }
+        let Some(progress) = leader.progress.get_mut(&to) else {
+            return false;
+        };
+        progress.needs_snapshot();
+        progress.take_snapshot_due();
+        let least = least.max(self.log.base().index);
+        self.snapshots_to_send.push(SendSnapshot { to, least });
+        self.check();
+        true
+    }
+
     /// Reports the end of a snapshot transfer. If the follower installed it or did not need it,
     /// appends resume after `last`. A failed transfer is retried after a delay.
     pub fn snapshot_sent(&mut self, to: NodeId, last: EntryId, is_installed: bool) {

@@ -1,6 +1,7 @@
 //! Members with little free memory.
 
 mod disks;
+mod standbys;
 
 use crate::common::{TICK_MS, World};
 use replica::{FeatureLevels, MemorySample};

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -13,9 +13,12 @@ use std::time::Duration;
 
 use replica::Replica;
 use replica::internal::{AuditEvent, AuditOutcome};
+use rustix::fs::{Access, access};
 use serde_json::{Value, json};
 use tracing::{error, info};
 
+use crate::config::Config;
+use crate::data_dir::ownership::check_writable;
 use crate::error::ServeError;
 
 /// The value of `audit-log` that stands for standard output.
@@ -46,11 +49,32 @@ struct Counts {
 }
 
 impl AuditLog {
-    pub(crate) fn start(path: &Path, replica: &mut Replica) -> Result<AuditLog, ServeError> {
-        let fail = |error| ServeError::System {
-            what: "open audit-log",
-            source: io::Error::other(format!("{}: {error}", path.display())),
+    /// Checks that the file can be opened, and creates nothing. A file of root's check would lock the node out.
+    pub(crate) fn check(config: &Config) -> Result<(), ServeError> {
+        let path = config.audit_log.as_deref();
+        let Some(path) = path.filter(|it| *it != Path::new(STANDARD_OUTPUT)) else {
+            return Ok(());
         };
+        let try_file = || {
+            if path.is_dir() {
+                return Err(io::ErrorKind::IsADirectory.into());
+            }
+            if path.exists() {
+                return Ok(access(path, Access::WRITE_OK)?);
+            }
+            let file = absolute(path)?;
+            let folder = file.parent().unwrap_or(&file);
+            // The node creates its data directory first.
+            if !absolute(&config.data_dir)?.starts_with(folder) {
+                folder.metadata()?;
+            }
+            check_writable(folder)
+        };
+        try_file().map_err(|error| open_error(path, &error))
+    }
+
+    pub(crate) fn start(path: &Path, replica: &mut Replica) -> Result<AuditLog, ServeError> {
+        let fail = |error| open_error(path, &error);
         // Opening a pipe waits for its reader.
         let is_pipe = fs::metadata(path).is_ok_and(|it| it.file_type().is_fifo());
         let mut sink = Sink {
@@ -211,6 +235,13 @@ fn open(path: &Path) -> io::Result<File> {
             .create(true)
             .mode(0o640)
             .open(path),
+    }
+}
+
+fn open_error(path: &Path, error: &io::Error) -> ServeError {
+    ServeError::System {
+        what: "open audit-log",
+        source: io::Error::other(format!("{}: {error}", path.display())),
     }
 }
 

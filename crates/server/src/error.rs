@@ -114,6 +114,10 @@ pub enum ServeError {
     #[doc(hidden)]
     #[error("this node rejoins as node {}: start it again", .0.node)]
     Rejoins(replica::internal::Rejoin),
+    /// The data is damaged, and the members' snapshots belong to another branch of the log.
+    #[doc(hidden)]
+    #[error("{0}")]
+    Forked(String),
     /// The replica cannot continue safely.
     #[error("{0}")]
     Replicated(String),
@@ -139,6 +143,7 @@ impl ServeError {
             | ServeError::Storage { .. }
             | ServeError::Replica(_)
             | ServeError::FeatureLevel(_)
+            | ServeError::Forked(_)
             | ServeError::Outdated(_) => EXIT_USAGE,
             ServeError::Removed(_) => EXIT_REMOVED,
             ServeError::System { .. }

@@ -81,6 +81,8 @@ pub use disaster_recovery::{RecoverError as RebirthError, SurvivingData as Remai
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
+#[doc(hidden)]
+pub use founding::{confirm_restored, foresee};
 pub use net::blocking::BlockingStream;
 pub use net::tls_failures::tls_error_in_words;
 pub use os::allocator::set_allocator;

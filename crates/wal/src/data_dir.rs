@@ -161,11 +161,7 @@ impl DataDir {
     ) -> Result<DataDir, DataDirError> {
         // Check before creating the lock file, so that a refusal changes nothing. Check again under
         // the lock.
-        check_owner(path, read_identity(vfs.as_ref(), path)?, cluster, node)?;
-        if vfs.exists(&path.join(COPY_NAME)).map_err(failed(path))? {
-            let path = path.to_path_buf();
-            return Err(DataDirError::Copy { path });
-        }
+        DataDir::check(vfs.as_ref(), path, cluster, node)?;
         vfs::create_dir_durable(vfs.as_ref(), path).map_err(failed(path))?;
         let lock = lock(vfs.as_ref(), path)?;
         let found = read_identity(vfs.as_ref(), path)?;
@@ -193,6 +189,17 @@ impl DataDir {
             known_peers: Some(known_peers),
             _lock: lock,
         })
+    }
+
+    /// Refuses a directory that is foreign, outdated, removed or a copy. Changes nothing, and takes no lock.
+    #[doc(hidden)]
+    pub fn check(vfs: &dyn Vfs, path: &Path, cluster: u64, node: u64) -> Result<(), DataDirError> {
+        check_owner(path, read_identity(vfs, path)?, cluster, node)?;
+        if vfs.exists(&path.join(COPY_NAME)).map_err(failed(path))? {
+            let path = path.to_path_buf();
+            return Err(DataDirError::Copy { path });
+        }
+        Ok(())
     }
 
     /// Locks the directory of a stopped node for reading, without changing it. Returns `None` if it

@@ -74,6 +74,7 @@ restore:
   before: ""
   timeline: ""
   # The shards' numbers in the archive if they have gaps, such as [1, 2, 4].
+  # With Argo CD, list them before you raise `shards` in a restored release.
   shards: []
 
 # A CronJob writes backups to an address or to a volume. Both empty: no backups.

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from image import Image
 from store import Store
-from support import OUTPUT, PACKAGING, QUORATE, Case, Host, json_of, run
+from support import OUTPUT, PACKAGING, QUORATE, Case, Host, get, json_of, run
 
 from kube.addons import DOMAIN, Network, provision_volumes
 from kube.control_plane import NAMESPACE, PATIENCE_SECONDS, ControlPlane, Object, is_true, kubeconfig
@@ -130,6 +130,15 @@ class Release(Case):
         self.api.wait(f"{pod} to exit", lambda: code in self.kubelet.pods[pod].exit_codes)
         self.api.wait(f"{pod} to be unready", lambda: not is_true(self.api.call("GET", f"pods/{pod}"), "Ready"))
         return self.kubelet.pods[pod].log.read_text()
+
+    def wait_for_archive(self, pod: str, moment: float) -> None:
+        def archived() -> float:
+            # The time of an idle log stands still.
+            self.quorate("cli", "incr", "clock", pod=pod)
+            metrics = get(f"http://{self.kubelet.pods[pod].host.address}:8379/metrics")[1]
+            return float(re.findall(r"^quorate_archive_restorable_to_timestamp_seconds (.*)", metrics, re.M)[0])
+
+        self.api.wait("the archive", archived, lambda until: until > moment + 1)
 
     def jobs(self, prefix: str, condition: str) -> set[str]:
         return {name for name, job in self.api.items("jobs").items() if name.startswith(prefix) and is_true(job, condition)}

@@ -144,11 +144,13 @@ impl Group {
         })
     }
 
-    /// Returns this node's peer address, if its log has another.
+    /// Returns this node's peer address, unless its log lists it as a member there.
     pub fn new_address(&self) -> Option<&str> {
         let own = self.config.node;
-        let (address, recorded) = (self.config.members.get(&own)?, self.roster().address(own)?);
-        (address != recorded).then_some(address)
+        let address = self.config.members.get(&own)?.as_str();
+        let is_listed =
+            self.raft.conf().contains(own) && self.roster().address(own) == Some(address);
+        (!is_listed).then_some(address)
     }
 
     /// Returns a leader of the other region that this node has left for an unfinished failover, but still hears, and
@@ -215,7 +217,7 @@ impl Group {
             _ => last.term.era() == era,
         };
         let is_admitted =
-            is_of_branch && self.takes_term(self.raft.term()) && !self.is_overfull_standby();
+            is_of_branch && self.takes_term(self.raft.term()) && self.has_memory_for(last);
         self.failover.loads_snapshot |= is_admitted;
         is_admitted
     }

@@ -12,12 +12,13 @@ mod overflow;
 mod peers;
 mod relief;
 mod spilling;
+mod standby;
 mod window;
 
 use std::collections::BTreeMap;
 
 use kv::{MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, Relief};
-use raft::{LogIndex, Message, NodeId, Term};
+use raft::{LogIndex, NodeId, Term};
 
 use crate::message::PeerMessage;
 use crate::notice::{Demand, Notice};
@@ -26,8 +27,8 @@ use self::data_disk::{DataDisk, Outlook};
 use self::ladder::{Holdings, Ladder};
 use self::peers::Peers;
 use self::relief::Demands;
+use self::standby::Standbys;
 use super::Group;
-use super::disks::without_entries;
 
 pub use self::data_disk::DiskSample;
 pub use self::gauge::MemorySample;
@@ -72,6 +73,7 @@ pub(crate) struct Memories {
     reports: BTreeMap<NodeId, (MemoryRoom, u64)>,
     demands: Demands,
     peers: Peers,
+    standbys: Standbys,
     disk_sample: Option<DiskSample>,
     data_disk: DataDisk,
     /// Exists while the store spills.
@@ -143,25 +145,6 @@ impl Group {
     pub fn release_unapplied(&mut self) {
         if self.memories.spares_cache {
             self.raft.release_unapplied();
-        }
-    }
-
-    /// Returns true if this standby takes no entries, because they might end its process. Nobody slows down for it.
-    #[doc(hidden)]
-    #[inline]
-    pub fn is_overfull_standby(&self) -> bool {
-        let is_short =
-            |it: MemorySample| it.is_in_force() && it.free_bytes <= it.reserve_bytes() / 2;
-        self.is_standby(self.config.node)
-            && !self.raft.is_between_eras()
-            && self.memory_sample().is_some_and(is_short)
-    }
-
-    #[inline]
-    pub(super) fn admit_to_memory(&self, message: Message) -> Message {
-        match &message {
-            Message::AppendEntries(append) if self.is_overfull_standby() => without_entries(append),
-            _ => message,
         }
     }
 
@@ -293,6 +276,7 @@ impl Group {
         if self.machine.feature_level() >= levels::RELIEF {
             self.announce_capacity(sample);
         }
+        self.report_overfull(sample);
     }
 
     /// Also returns true if the spill disk takes no writes.

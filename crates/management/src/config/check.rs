@@ -26,6 +26,7 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
         super::placement::check(config),
         super::shards::check(config),
         super::archive::check_directory(config),
+        super::restore::check(config),
         check_client_protection(config),
         check_peer_protection(config),
     ];

@@ -24,6 +24,7 @@ mod placement;
 mod print;
 mod redis;
 pub mod reload;
+mod restore;
 mod sentinel;
 mod shards;
 mod source;
@@ -44,6 +45,8 @@ use replica::FeatureLevels;
 
 #[doc(hidden)]
 pub use self::cluster::Spilling;
+#[doc(hidden)]
+pub use self::restore::{RestoreEntry, RestoreTime, RestoreTimeline};
 use self::table::settings;
 #[doc(hidden)]
 pub use self::tls::{AllowedNames, PeerTlsMode, TlsMode, TlsProtocols, UserField};
@@ -382,6 +385,24 @@ settings! {
     /// `allow` starts empty.
     "archive-empty-start" archive_empty_start: value::EmptyStart, "stop|restore|allow", "stop";
 
+    /// Archive or backup from which a node without data restores, instead of founding an empty cluster:
+    /// s3://BUCKET/PREFIX, a directory or a file. Use the same point on all first members. The setting
+    /// may stay, because `archive` shows that the restore has happened.
+    "restore-from" restore_from: Option<bucket::Address>, "ADDRESS", "";
+
+    /// Time of the restored state, with its date and zone, such as 2025-06-01T12:30:00Z. Not set: the
+    /// latest state.
+    "restore-time" restore_time: Option<RestoreTime>, "TIME", "";
+
+    /// Entry of the log before which the restored state ends, instead of a time.
+    "restore-before" restore_before: Option<RestoreEntry>, "POSITION", "";
+
+    /// Timeline to restore, if the archive has several.
+    "restore-timeline" restore_timeline: Option<RestoreTimeline>, "ID", "";
+
+    /// Shard to restore, if the source is a sharded cluster.
+    "restore-shard" restore_shard: Option<u32>, "N", "";
+
     /// Format of log messages on standard error.
     "log-format" log_format: LogFormat, "text|json", "text";
 
@@ -627,8 +648,8 @@ impl Config {
             }
             _ => (setting.write)(self, text),
         };
-        let is_secret =
-            setting.is_secret() || (setting.key == "archive" && archive::may_hold_secret(text));
+        let is_address = matches!(setting.key, "archive" | "restore-from");
+        let is_secret = setting.is_secret() || (is_address && archive::may_hold_secret(text));
         written.map_err(|expected| Problem::BadValue {
             key: setting.key,
             value: if is_secret {

@@ -14,6 +14,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Shards", "direct-bind"),
     ("Log, snapshots and upgrades", "wal-segment-size"),
     ("Archive", "archive"),
+    ("Restore", "restore-from"),
     ("Logging", "log-format"),
 ];
 

@@ -547,7 +547,7 @@ words! {
         Stop = "stop",
         /// A cluster of one restores the latest state.
         Restore = "restore",
-        /// The node founds an empty cluster, and does not look at the archive.
+        /// The node founds an empty cluster.
         Allow = "allow",
     }
 }

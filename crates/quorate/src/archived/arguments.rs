@@ -33,6 +33,21 @@ pub(crate) struct PointArguments {
 }
 
 impl PointArguments {
+    /// Returns the point of the settings `restore-…`.
+    pub(crate) fn of_settings(config: &server::Config) -> Result<PointArguments, Failure> {
+        let time = config.restore_time.as_ref().map(|it| parse_time(&it.0));
+        let before = config
+            .restore_before
+            .map(|it| parse_point(&it.0.to_string()));
+        let refuse = |key| move |reason| Failure::usage(format!("{key}: {reason}"));
+        Ok(PointArguments {
+            time: time.transpose().map_err(refuse("restore-time"))?,
+            before: before.transpose().map_err(refuse("restore-before"))?,
+            timeline: config.restore_timeline.map(|it| it.0),
+            shard: config.restore_shard,
+        })
+    }
+
     pub(crate) fn point(&self) -> Point {
         let typed = self.time.as_ref().or(self.before.as_ref());
         match typed.map(|it| it.point(ANY_INDEX)) {

@@ -205,6 +205,12 @@ impl Plan {
                     continue 'shards;
                 }
             }
+            if configs.iter().any(|it| it.restore_from.is_some()) {
+                return Err(Failure::usage(
+                    "`quorate dev` founds empty clusters, so nothing was started: remove restore-from, and load the \
+                     data with `quorate import`",
+                ));
+            }
             for config in &configs {
                 server::found(config).map_err(Failure::running)?;
             }

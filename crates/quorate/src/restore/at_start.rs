@@ -1,90 +1,156 @@
-//! `archive-empty-start = restore`: a cluster of one restores itself before it serves.
+//! A node without data restores itself before it serves, with its own directories and limits.
 //!
-//! Nobody watches this restore, so it makes no choice that a person could dispute. It refuses shards,
-//! clusters that ran side by side, and a log with a hole.
-//!
-//! The file [`MARKER_NAME`] says that the snapshots in the directory belong to an unfinished restore.
-//! So the start after a kill may remove them, and never removes any others.
+//! `restore-from` names a state, as the arguments of `quorate restore` do. `archive-empty-start = restore` takes the
+//! latest state of a cluster of one. Nobody has chosen that state, so the node makes no choice that a person could
+//! dispute. It refuses shards, clusters that ran side by side, and a log with a hole.
 
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-};
+use std::path::PathBuf;
 
 use archive::{PlanError, Point, SEGMENTS_IN_FLIGHT_MAX, Span};
-use server::{Waiting, config::Config};
-use vfs::StdVfs;
-
-use super::{SNAPSHOTS_NAME, adopted, make_directory, state::State};
-use crate::{
-    archived::{Archive, position_text},
-    backup::{about, about_usage},
-    failure::Failure,
-    progress::grouped,
+use server::{
+    ServeError, SpillDirectory, Waiting,
+    config::{Config, value::EmptyStart},
 };
 
-/// Exists, and is locked, while a starting node writes its data directory.
-const MARKER_NAME: &str = "RESTORING";
+use super::{
+    adopted,
+    directory::{self, Unfinished},
+    state::State,
+};
+use crate::{
+    archived::{Archive, PointArguments, position_text},
+    backup::about_usage,
+    enrolment,
+    failure::Failure,
+    progress::{self, grouped},
+    saved::Saved,
+    spill,
+};
 
 const IS_SHARD: &str = "it belongs to a sharded cluster";
 
+/// Returns the place that `restore-from` names.
+pub(super) fn source(config: &Config) -> Option<PathBuf> {
+    let address = config.restore_from.as_ref()?;
+    Some((address.directory()).map_or_else(|| address.to_string().into(), PathBuf::from))
+}
+
+/// Creates the data directory from the state that `restore-from` names.
+pub(crate) fn restore_point(config: &Config) -> Result<(), Failure> {
+    let place = source(config).expect("only a node with restore-from restores a point");
+    let point = PointArguments::of_settings(config)?;
+    restore(config, &place.to_string_lossy(), || {
+        State::read(&place, &point, false).map_err(in_settings)
+    })
+}
+
+/// Finds the state that `restore-from` names, and reads no more than a listing or a head.
+pub(crate) fn check_source(config: &Config) -> Result<(), Failure> {
+    let place = source(config).expect("only a node with restore-from restores a point");
+    let point = PointArguments::of_settings(config)?;
+    let find = || match Saved::find(&place, &point)? {
+        Some(Saved::Archive(archive)) => archive.plan(point.point(), point.timeline()).map(drop),
+        Some(Saved::Backup(backup)) => backup.open().map(drop),
+        Some(Saved::Set(set)) => set.part(point.shard()).map(drop),
+        None => Err(Saved::absent(&place)),
+    };
+    find().map_err(in_settings)
+}
+
 /// Creates the data directory from the archive's latest state.
-pub(crate) fn run(config: &Config) -> Result<(), Failure> {
-    let (dir, address) = (&config.data_dir, config.archive.as_ref());
-    let address = address.expect("only a node with an archive restores");
-    let waiting = Waiting::begin(config, "restoring the data from the archive");
-    let _waiting = waiting.map_err(|error| Failure::of_node(&error, config))?;
-    if fs::read_dir(dir.join(SNAPSHOTS_NAME)).is_ok_and(|mut files| files.next().is_some()) {
-        let problem = "holds snapshots but no identity, so nothing was restored; move them away";
-        return Err(about_usage(dir, problem));
-    }
-    eprintln!(
-        "quorate: {} holds no data; restoring it from {address}",
-        dir.display()
-    );
+pub(crate) fn restore_latest(config: &Config) -> Result<(), Failure> {
+    let address = config.archive.as_ref();
+    let address = address.expect("only a node with an archive restores its latest state");
     let refuse = |reason: &str| {
         Failure::usage(format!(
             "the node does not restore the archive by itself, because {reason}; nothing was started: \
              run `quorate restore --from {address}` with this node's settings"
         ))
     };
-    let archive = Archive::of_node(address, config)?;
-    let span = choose(&archive).map_err(|reason| refuse(&reason))?;
-    let state = State::of_archive(&archive, Some(span.timeline.number), Point::Latest, false)?;
-    if state.shard.is_sharded() {
-        return Err(refuse(IS_SHARD));
-    }
-    let meta =
-        adopted(config, &state).map_err(|error| Failure::running(format!("{address}: {error}")))?;
-    let summary = replica::summary(&meta.head).map_err(Failure::running)?;
-    let _marker = mark(dir).map_err(|error| about(dir, error))?;
-    make_directory(state.blocks, config, &meta)?;
-    fs::remove_file(dir.join(MARKER_NAME)).map_err(|error| about(dir, error))?;
-    eprintln!(
-        "quorate: restored {} keys as of {} (entry {}) from cluster {:016x}; later writes are lost",
-        grouped(summary.keys),
-        server::inspect::time_text(meta.time_ms),
-        meta.index,
-        span.timeline.origin.cluster
-    );
-    Ok(())
+    restore(config, &address.to_string(), || {
+        let archive = Archive::of_node(address, config)?;
+        let span = choose(&archive).map_err(|reason| refuse(&reason))?;
+        let state = State::of_archive(&archive, Some(span.timeline.number), Point::Latest, false)?;
+        match state.shard.is_sharded() {
+            true => Err(refuse(IS_SHARD)),
+            false => Ok(state),
+        }
+    })
 }
 
-/// Removes the files of a killed restore from a directory that has no identity.
-pub(crate) fn remove_unfinished(dir: &Path) -> Result<(), Failure> {
-    if !dir.join(MARKER_NAME).exists() {
+/// Refuses the directory of a killed restore if the node would found an empty cluster there by mistake.
+pub(crate) fn check_unfinished(config: &Config, may_join: bool) -> Result<(), Failure> {
+    let has_plan =
+        may_join || config.restore_from.is_some() || config.archive_empty_start != EmptyStart::Stop;
+    if has_plan
+        || !directory::is_marked(&config.data_dir)
+        || server::has_data(config).map_err(Failure::usage)?
+    {
         return Ok(());
     }
-    let remove = || {
-        let _marker = mark(dir)?;
-        if dir.join(SNAPSHOTS_NAME).exists() {
-            fs::remove_dir_all(dir.join(SNAPSHOTS_NAME))?;
+    Err(about_usage(
+        &config.data_dir,
+        "holds an unfinished restore, so nothing was started: repeat the restore, or delete the directory to start empty",
+    ))
+}
+
+/// Removes the files of a killed restore. If that had written its identity, only its marker goes.
+pub(crate) fn remove_unfinished(config: &Config) -> Result<(), Failure> {
+    match directory::is_marked(&config.data_dir) {
+        true => Unfinished::begin(config).map(drop),
+        false => Ok(()),
+    }
+}
+
+/// Reads a state and writes it, while the admin port answers and shows the progress.
+fn restore(
+    config: &Config,
+    place: &str,
+    read: impl FnOnce() -> Result<State, Failure>,
+) -> Result<(), Failure> {
+    let of_node = |error: ServeError| Failure::of_node(&error, config);
+    let waiting = Waiting::begin(config, "restoring the data").map_err(of_node)?;
+    let directory = Unfinished::begin(config)?;
+    let own_spill = SpillDirectory::open(config).map_err(of_node)?;
+    let dir = config.data_dir.display();
+    eprintln!("quorate: {dir} holds no data; restoring it from {place}");
+    let work = || -> Result<(), Failure> {
+        let state = read()?;
+        let meta = adopted(config, &state);
+        let meta = meta.map_err(|error| Failure::running(format!("{place}: {error}")))?;
+        let summary = replica::summary(&meta.head).map_err(Failure::running)?;
+        directory.finish(state.blocks, &meta)?;
+        eprintln!(
+            "quorate: restored {} keys as of {} (entry {}) from cluster {:016x}; later writes are lost",
+            grouped(state.shard_keys.unwrap_or(summary.keys)),
+            server::inspect::time_text(meta.time_ms),
+            meta.index,
+            state.meta.cluster
+        );
+        if let Some(advice) = enrolment::advice(&state.shard, &config.reached_at().to_string()) {
+            eprintln!("{advice}");
         }
-        File::open(dir)?.sync_all()?;
-        fs::remove_file(dir.join(MARKER_NAME))
+        Ok(())
     };
-    remove().map_err(|error| about(dir, format!("cannot remove an unfinished restore: {error}")))
+    progress::reported(waiting.reporter(), || {
+        spill::with_directory(own_spill, work)
+    })
+}
+
+/// Names the settings in the place of the flags of `quorate restore`.
+fn in_settings(failure: Failure) -> Failure {
+    let rename = |line: String| {
+        let flags = ["time", "before", "shard"].into_iter();
+        let line = flags.fold(line, |line, flag| {
+            line.replace(&format!(" --{flag}"), &format!(" --restore-{flag}"))
+        });
+        format!("restore-from: {line}")
+    };
+    match failure {
+        Failure::Usage(line) => Failure::Usage(rename(line)),
+        Failure::Running(line) => Failure::Running(rename(line)),
+        other => other,
+    }
 }
 
 /// Returns the range that ends with the cluster's last archived write, or the reason for doubt.
@@ -115,16 +181,4 @@ fn choose(archive: &Archive) -> Result<Span, String> {
             position_text(span.to)
         )),
     }
-}
-
-/// Creates the marker durably, and locks it.
-fn mark(dir: &Path) -> io::Result<File> {
-    vfs::create_dir_durable(&StdVfs::new(), dir)?;
-    let marker = File::create(dir.join(MARKER_NAME))?;
-    marker.try_lock().map_err(|error| match error {
-        fs::TryLockError::WouldBlock => io::Error::other("another process is restoring here"),
-        fs::TryLockError::Error(error) => error,
-    })?;
-    File::open(dir)?.sync_all()?;
-    Ok(marker)
 }

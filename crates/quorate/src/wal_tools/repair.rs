@@ -100,6 +100,13 @@ fn cover(
             needed.index
         )));
     };
+    if needed.is_across_fork(found.meta.term) {
+        return Ok(Cover::Lacking(
+            "a failover lies between its log and the other node's snapshot; list its lost writes with \
+             `quorate wal dump`, and replace the node"
+                .to_owned(),
+        ));
+    }
     let source = Source::open(&StdVfs, &found)?;
     let directory = Directory::open(Arc::new(StdVfs), &own.snapshots_path())?;
     let (mut receiver, begin) = Receiver::begin(&directory, found.id())?;

@@ -9,14 +9,14 @@ use tempfile::TempDir;
 use super::{Store, archive_field, files};
 
 /// Returns a directory, and the plan of a cluster that archives there.
-fn plan(nodes: usize) -> (TempDir, Plan) {
+pub(super) fn plan(nodes: usize) -> (TempDir, Plan) {
     let place = tempfile::tempdir().expect("a directory");
     let plan = Plan::of(nodes).set("archive", &place.path().to_string_lossy());
     (place, plan.set("archive-lag", "100ms"))
 }
 
 /// Writes a key, and waits until the archive has it.
-fn archive_key(cluster: &Cluster, key: &str) {
+pub(super) fn archive_key(cluster: &Cluster, key: &str) {
     // `find` does not see the writes in the first snapshot.
     wait_until("the archive runs", || {
         archive_field(cluster, "state").as_deref() == Some("running")
@@ -30,7 +30,7 @@ fn is_found(cluster: &Cluster, key: &str) -> bool {
     output(quorate().args(["archive", "find", &address, "--key", key])).code == 0
 }
 
-fn lose_volumes(cluster: &mut Cluster) {
+pub(super) fn lose_volumes(cluster: &mut Cluster) {
     for node in &mut cluster.nodes {
         node.kill();
         fs::remove_dir_all(node.data_dir()).expect("deleted");
@@ -38,7 +38,7 @@ fn lose_volumes(cluster: &mut Cluster) {
 }
 
 /// Starts a node that must stop and write nothing. Returns its last line.
-fn refusal(node: &mut Node, code: i32) -> String {
+pub(super) fn refusal(node: &mut Node, code: i32) -> String {
     node.start();
     let Exit {
         code: found,
@@ -49,7 +49,7 @@ fn refusal(node: &mut Node, code: i32) -> String {
     stderr.lines().last().expect("a line").to_owned()
 }
 
-fn has_key(cluster: &Cluster, key: &str) -> bool {
+pub(super) fn has_key(cluster: &Cluster, key: &str) -> bool {
     cluster.node(1).ask(&["EXISTS", key]).as_integer() == Some(1)
 }
 

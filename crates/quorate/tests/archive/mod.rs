@@ -4,6 +4,7 @@ mod crafted;
 mod disaster;
 mod empty_start;
 mod outages;
+mod restore_from;
 mod retention;
 mod tools;
 mod writers;

@@ -75,7 +75,7 @@ fn tools_find_the_local_node_and_print_json() {
 fn the_sample_configuration_has_groups() {
     let sample = output(quorate().args(["generate", "config"])).stdout;
     let groups: Vec<&str> = sample.split("\n#### ").skip(1).collect();
-    assert_eq!(groups.len(), 11);
+    assert_eq!(groups.len(), 12);
     assert!(groups[2].starts_with("TLS") && groups[2].contains("# peer-tls-ca ="));
 }
 

@@ -51,13 +51,31 @@ pub fn own_objects(
     bucket: &Bucket,
     config: &Config,
 ) -> Result<impl Iterator<Item = Result<Object, bucket::Error>> + use<>, bucket::Error> {
-    let mut clusters = BTreeSet::from([config.cluster_id()]);
+    let mut clusters = restored_clusters(bucket, config)?;
+    clusters.insert(config.cluster_id());
+    Ok(objects_of(bucket, clusters))
+}
+
+/// Returns the clusters that were restored or recovered with this configuration's name and first members, and have
+/// begun to archive.
+pub(crate) fn restored_clusters(
+    bucket: &Bucket,
+    config: &Config,
+) -> Result<BTreeSet<u64>, bucket::Error> {
+    let mut clusters = BTreeSet::new();
     for marker in bucket.list(&Origin::markers_of(config.cluster_id())) {
         clusters.extend(Origin::cluster_in_marker(&marker?.path));
     }
+    Ok(clusters)
+}
+
+pub(crate) fn objects_of(
+    bucket: &Bucket,
+    clusters: BTreeSet<u64>,
+) -> impl Iterator<Item = Result<Object, bucket::Error>> + use<> {
     let bucket = bucket.clone();
     let objects = move |cluster| jobs::objects(&bucket, &Origin::prefix_of(cluster));
-    Ok(clusters.into_iter().flat_map(objects))
+    clusters.into_iter().flat_map(objects)
 }
 
 /// Warns if the address is probably a bucket's without its scheme. Its text alone cannot show that.

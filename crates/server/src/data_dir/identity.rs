@@ -122,9 +122,14 @@ impl Identity {
         let mut members: BTreeMap<NodeId, String> =
             members.map(|(id, address)| (NodeId(id), address)).collect();
         members.insert(NodeId(charter.node), config.reached_at().to_string());
+        // A node that got a restored cluster's data from its peers must mark the archive as they do.
+        let restores = config.restore_from.is_some() && !config.cluster.is_empty();
+        let configured = restores.then(|| config.cluster_id());
         Identity {
             cluster: charter.cluster,
-            former_cluster: Some(charter.former_cluster).filter(|id| *id != 0),
+            former_cluster: Some(charter.former_cluster)
+                .filter(|id| *id != 0)
+                .or(configured.filter(|id| *id != charter.cluster)),
             cluster_name: charter.cluster_name,
             node: charter.node,
             members,

@@ -1,6 +1,7 @@
 //! Checks the permissions of the data directory before anything is written.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -47,6 +48,17 @@ pub fn check_ownership(data_dir: &Path) -> Result<(), ServeError> {
         });
     }
     Ok(())
+}
+
+/// Checks that this user may write into a directory, or create it.
+pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
+    let existing = path.ancestors().find(|path| path.exists());
+    match existing.unwrap_or(Path::new(".")) {
+        directory if directory.is_dir() => {
+            Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?)
+        }
+        _ => Err(io::ErrorKind::NotADirectory.into()),
+    }
 }
 
 /// Removes other users' permissions. Copied files and those of earlier releases may have them.

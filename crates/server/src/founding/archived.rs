@@ -1,26 +1,31 @@
-//! Keeps a node from founding an empty cluster while the archive has its cluster's data.
+//! Keeps a node from beginning a cluster again whose later writes the archive has.
 //!
 //! If all disks are lost, no other node remembers the cluster, and only the archive does. A node that
-//! joins or enters a running cluster ignores the archive. So does a new shard: it serves nothing until
-//! it is added, and its settings may equal those of another shard.
+//! joins or enters a running cluster ignores the archive. So does a new shard without `restore-from`: it serves
+//! nothing until it is added, and its settings may equal those of another shard.
+//!
+//! With `restore-from`, the restore takes the place of the empty cluster, and only restored clusters count.
+//! So the source may be the node's own archive, and the setting does nothing once a restore has happened.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
 use archive::{Kind, Object, Origin};
 use bucket::Bucket;
-use tracing::warn;
+use tracing::{info, warn};
 
-use super::{Start, found};
+use super::Start;
 use crate::admin::Admin;
-use crate::archive::own_objects;
+use crate::archive::{objects_of, restored_clusters};
 use crate::config::Config;
 use crate::config::value::EmptyStart;
 use crate::disk::DiskMetrics;
 use crate::error::ServeError;
-use crate::os::signals::ExitOnStop;
-use crate::os::supervisor::Loading;
+use crate::os::signals::{ExitOnStop, survive_sighup};
+use crate::os::supervisor::{self, Loading};
 use crate::ports::tls::CertificateMetrics;
 use crate::server::{bind_admin, start_admin};
 use crate::status::Published;
@@ -28,10 +33,13 @@ use crate::status::Published;
 /// The longest time by which a store that hangs delays a first start.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The data that the archive has of clusters with this node's settings.
+/// The data that the archive has of the clusters that a node would begin again.
 pub(super) enum Archived {
-    /// There is none, or it does not matter to this node.
+    /// There is no archive, or it does not matter to this node.
+    Ignored,
     Nothing,
+    /// A cluster may have run, but has not finished its first snapshot.
+    NoSnapshot,
     /// This origin has a snapshot.
     Data(Origin),
     /// The store has failed, for this reason.
@@ -41,28 +49,91 @@ pub(super) enum Archived {
 /// Keeps a node's supervisors content during long work before its start. Until it is dropped, the admin
 /// port answers, systemd waits, and SIGTERM ends the process.
 pub struct Waiting {
+    phase: &'static str,
+    published: Arc<Published>,
     _admin: Option<Admin>,
     _loading: Loading,
     _exit_on_stop: ExitOnStop,
 }
 
 impl Archived {
-    pub(super) fn look(config: &Config, bucket: Option<Bucket>) -> Result<Archived, ServeError> {
-        let matters = config.archive_empty_start != EmptyStart::Allow
-            && config.shard_of.is_none()
-            && config.members().contains_key(&config.node_id);
-        let Some(bucket) = bucket.filter(|_| matters) else {
-            return Ok(Archived::Nothing);
+    /// Looks for the clusters with the settings of a node without data.
+    pub(super) fn of_settings(
+        config: &Config,
+        bucket: Option<Bucket>,
+    ) -> Result<Archived, ServeError> {
+        let restores = config.restore_from.is_some();
+        let may_start_empty =
+            config.archive_empty_start == EmptyStart::Allow || config.shard_of.is_some();
+        let matters =
+            (restores || !may_start_empty) && config.members().contains_key(&config.node_id);
+        let config = config.clone();
+        Archived::look(bucket.filter(|_| matters), move |bucket| {
+            let mut clusters = restored_clusters(bucket, &config)?;
+            clusters.extend((!restores).then(|| config.cluster_id()));
+            Archived::of_clusters(bucket, clusters, config.restore_shard)
+        })
+    }
+
+    /// Looks for one cluster.
+    pub(super) fn of_cluster(cluster: u64, bucket: Option<Bucket>) -> Result<Archived, ServeError> {
+        Archived::look(bucket, move |bucket| {
+            Archived::of_clusters(bucket, BTreeSet::from([cluster]), None)
+        })
+    }
+
+    /// Chooses the start of a node that would found a cluster. [`Start::Serve`] stands for an empty one.
+    pub(super) fn choose_start(self, config: &Config) -> Result<Start, ServeError> {
+        let (action, restores) = (config.archive_empty_start, config.restore_from.is_some());
+        let dir = config.data_dir.display();
+        let is_alone = config.cluster.len() <= 1 && config.shard_of.is_none();
+        match self {
+            Archived::Data(_) if action == EmptyStart::Allow => {
+                warn!(
+                    "this node starts empty, because the restore of restore-from has happened already"
+                );
+                Ok(Start::Serve)
+            }
+            Archived::Data(_) if action == EmptyStart::Restore && is_alone => Ok(Start::Restore),
+            Archived::Data(origin) => Err(ServeError::NotFounded(advice(config, origin))),
+            Archived::Unknown(reason) if restores => Err(ServeError::ArchiveUnread(format!(
+                "{dir} holds no data, and the node does not restore before its own archive has shown that no \
+                 restore has happened yet: {reason}; to restore anyway, set archive to a new address"
+            ))),
+            Archived::Unknown(reason) if action == EmptyStart::Restore => {
+                Err(ServeError::ArchiveUnread(format!(
+                    "{dir} holds no data, and the node does not start before it has read the archive: \
+                     {reason}; to start empty, set archive-empty-start = allow"
+                )))
+            }
+            Archived::Unknown(reason) => {
+                warn!(
+                    reason,
+                    "this node starts empty, and could not check if the archive has data of its cluster: if \
+                     this is not its first start, stop it and restore"
+                );
+                Ok(Start::Serve)
+            }
+            _ if restores => Ok(Start::RestorePoint),
+            _ => Ok(Start::Serve),
+        }
+    }
+
+    /// Runs a search on another thread, because the store may hang.
+    fn look(
+        bucket: Option<Bucket>,
+        search: impl FnOnce(&Bucket) -> Result<Archived, bucket::Error> + Send + 'static,
+    ) -> Result<Archived, ServeError> {
+        let Some(bucket) = bucket else {
+            return Ok(Archived::Ignored);
         };
-        let _waiting = Waiting::begin(config, "looking for this cluster's data in the archive")?;
-        let ((sender, answer), config) = (channel(), config.clone());
+        let (sender, answer) = channel();
         thread::Builder::new()
             .name("archive".into())
-            .spawn(move || sender.send(first_snapshot(&bucket, &config)).is_ok())
+            .spawn(move || sender.send(search(&bucket)).is_ok())
             .map_err(ServeError::system("start a thread for the archive"))?;
         Ok(match answer.recv_timeout(PATIENCE) {
-            Ok(Ok(None)) => Archived::Nothing,
-            Ok(Ok(Some(snapshot))) => Archived::Data(snapshot.name.timeline.origin),
+            Ok(Ok(archived)) => archived,
             Ok(Err(error)) => Archived::Unknown(error.to_string()),
             Err(_) => Archived::Unknown(format!(
                 "the store has not answered for {} s; check the store and the network",
@@ -71,29 +142,27 @@ impl Archived {
         })
     }
 
-    /// Founds a new cluster, unless the archive and `archive-empty-start` demand something else.
-    pub(super) fn found_or_restore(self, config: &Config) -> Result<Start, ServeError> {
-        let must_know = config.archive_empty_start == EmptyStart::Restore;
-        let dir = config.data_dir.display();
-        match self {
-            Archived::Nothing => {}
-            Archived::Data(_) if must_know && config.cluster.len() <= 1 => {
-                return Ok(Start::Restore);
+    /// Reads only the start of each listing, because a timeline begins with a snapshot.
+    fn of_clusters(
+        bucket: &Bucket,
+        clusters: BTreeSet<u64>,
+        shard: Option<u32>,
+    ) -> Result<Archived, bucket::Error> {
+        let mut found = Archived::Nothing;
+        for cluster in clusters {
+            found = Archived::NoSnapshot;
+            for object in objects_of(bucket, BTreeSet::from([cluster])) {
+                let Object { name, .. } = object?;
+                // Shards of one node each can have equal settings.
+                if shard.is_some_and(|it| u64::from(it) != name.timeline.origin.shard) {
+                    break;
+                }
+                if name.kind == Kind::Snapshot {
+                    return Ok(Archived::Data(name.timeline.origin));
+                }
             }
-            Archived::Data(origin) => return Err(ServeError::NotFounded(advice(config, origin))),
-            Archived::Unknown(reason) if must_know => {
-                return Err(ServeError::ArchiveUnread(format!(
-                    "{dir} holds no data, and the node does not start before it has read the archive: \
-                     {reason}; to start empty, set archive-empty-start = allow"
-                )));
-            }
-            Archived::Unknown(reason) => warn!(
-                reason,
-                "this node starts empty, and could not check if the archive has data of its cluster: if \
-                 this is not its first start, stop it and restore"
-            ),
         }
-        found(config).map(|()| Start::Serve)
+        Ok(found)
     }
 }
 
@@ -105,6 +174,7 @@ impl Waiting {
     pub fn begin(config: &Config, phase: &'static str) -> Result<Waiting, ServeError> {
         let (disk, certificates) = (DiskMetrics::new(), CertificateMetrics::default());
         let published = Published::new(phase);
+        survive_sighup().map_err(ServeError::system("handle signals"))?;
         Ok(Waiting {
             _admin: start_admin(
                 config,
@@ -115,7 +185,21 @@ impl Waiting {
             )?,
             _loading: Loading::begin(),
             _exit_on_stop: ExitOnStop::install().map_err(ServeError::system("handle signals"))?,
+            phase,
+            published,
         })
+    }
+
+    /// Returns a function that shows the work's progress in the log, on the admin port and to systemd.
+    #[doc(hidden)]
+    pub fn reporter(&self) -> impl Fn(&str) + Send + use<> {
+        let (phase, published) = (self.phase, Arc::clone(&self.published));
+        move |progress| {
+            let line = format!("{phase}: {progress}");
+            info!("{line}");
+            supervisor::progress(&line);
+            *published.start_phase() = line;
+        }
     }
 }
 
@@ -125,18 +209,38 @@ impl std::fmt::Debug for Waiting {
     }
 }
 
-/// Reads only the start of a listing, because a timeline begins with a snapshot.
-fn first_snapshot(bucket: &Bucket, config: &Config) -> Result<Option<Object>, bucket::Error> {
-    let mut objects = own_objects(bucket, config)?;
-    let is_segment = |object: &Object| object.name.kind != Kind::Snapshot;
-    objects
-        .find(|it| !it.as_ref().is_ok_and(is_segment))
-        .transpose()
+/// Returns the refusal of a restored directory whose cluster has already run elsewhere.
+pub(super) fn repeated_restore(config: &Config, origin: Origin) -> ServeError {
+    let address = config.archive.as_ref().map(ToString::to_string);
+    ServeError::NotFounded(format!(
+        "{} is a new restore of cluster {:016x}, but that cluster has run before and the archive has its later \
+         writes, so the node does not start: for those, run `quorate restore --from {}` into a new data directory; \
+         to begin again at this state, set archive to a new address",
+        config.data_dir.display(),
+        origin.cluster,
+        address.unwrap_or_default()
+    ))
 }
 
 fn advice(config: &Config, origin: Origin) -> String {
     let address = config.archive.as_ref().map(ToString::to_string);
     let (address, dir) = (address.unwrap_or_default(), config.data_dir.display());
+    if config.restore_from.is_some() {
+        let timeline = match config.restore_from == config.archive {
+            true => ", and set restore-timeline to that cluster's in `quorate archive list`",
+            false => "",
+        };
+        let empty = match config.shard_of {
+            Some(_) => "; to start as an empty shard, set archive-empty-start = allow",
+            None => "",
+        };
+        return format!(
+            "{dir} holds no data, but a restore has happened already, and the archive has the later writes of its \
+             cluster {:016x}, so the node does not start: mount the data, or set archive to a new address, which \
+             restores again; for the newest state, also set restore-from = {address} and remove the point{timeline}{empty}",
+            origin.cluster
+        );
+    }
     let restore = match config.cluster.len() > 1 {
         true => "for each first member, with its settings",
         false => "with this node's settings, or set archive-empty-start = restore",

@@ -4,7 +4,7 @@
 //! connection gets a thread, which blocks with short timeouts. All of this happens before the node
 //! serves.
 //!
-//! A node that would found a cluster also heeds the archive: see `archived`.
+//! A node that would found or restore a cluster also heeds the archive: see `archived`.
 //!
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
@@ -19,12 +19,13 @@ use std::time::{Duration, Instant};
 
 use raft::{ClusterId, NodeId};
 use replica::admission::{Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose};
-use replica::founding::{Answer, Decision, Founding, Place, Plan};
+use replica::founding::{Answer, Decision, Founding, LISTEN_US, Place, Plan};
 use tracing::{info, warn};
 use wal::{Charter, DataDirError};
 
 use self::archived::Archived;
 pub use self::archived::Waiting;
+use crate::config::value::EmptyStart;
 use crate::config::{Config, logging};
 use crate::data_dir::identity::{draw_token, read_charter, write_charter};
 use crate::disk::DiskMetrics;
@@ -36,7 +37,7 @@ use crate::peer::codec::Greeting;
 use crate::peer::question::Connection;
 use crate::ports::tls::{CertificateMetrics, Renewal};
 use crate::ports::{listener, tls};
-use crate::server::{bind_admin, check_ports, start_admin};
+use crate::server::{bind_admin, check_first, start_admin};
 use crate::status::Published;
 
 /// The polling interval.
@@ -50,6 +51,11 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 /// The most nodes that may dial the peer port at the same time.
 const VISITORS_MAX: usize = 64;
 
+/// The time for which a first restore waits for a member that has met this node.
+const RESTORE_LISTEN_US: u64 = 3 * LISTEN_US;
+
+const LOOKING: &str = "looking for this cluster's data in the archive";
+
 /// The next step of a node without data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -62,6 +68,9 @@ pub enum Start {
     Stop,
     /// It restores its cluster from the archive.
     Restore,
+    /// It restores the state that `restore-from` names.
+    #[doc(hidden)]
+    RestorePoint,
 }
 
 /// The operator's flags for a node without data, beside its configuration.
@@ -73,6 +82,15 @@ pub struct StartOptions {
     pub is_new_cluster: bool,
 }
 
+/// The end of a round of questions.
+enum Outcome {
+    Decided(Decision),
+    /// The caller has heard enough without a decision.
+    Enough,
+    /// A signal has asked the node to stop.
+    Stopped,
+}
+
 /// Decides how a node without data starts, and records that in its data directory. Waits
 /// indefinitely for the other nodes' answers, and logs which are missing.
 ///
@@ -80,14 +98,125 @@ pub struct StartOptions {
 /// Fails if a port is taken, or if other nodes or the archive show that the node's data is missing.
 pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeError> {
     logging::init(config);
-    let bucket = crate::archive::open_bucket(config)?;
-    check_ports(config)?;
+    let bucket = check_first(config)?;
     // The other founders wait for this node's answer, so the archive cannot hold their first upload yet.
-    let archived = Archived::look(config, bucket)?;
-    if !config.serves_peers() {
-        // This node has no peer port, so it cannot have had peers.
-        return archived.found_or_restore(config);
+    let archived = {
+        let _waiting = Waiting::begin(config, LOOKING)?;
+        Archived::of_settings(config, bucket)?
+    };
+    // A restore follows a disaster, so a founder may be missing. The archive then answers for it.
+    let is_first_restore = config.restore_from.is_some() && matches!(archived, Archived::Nothing);
+    let is_enough = |_: &Founding, now_us: u64| is_first_restore && now_us >= RESTORE_LISTEN_US;
+    // A node without a peer port cannot have had peers.
+    if config.serves_peers() {
+        match ask_others(config, options, is_enough)? {
+            (Outcome::Stopped, _) => return Ok(Start::Stop),
+            (Outcome::Decided(Decision::Found), true) => {
+                return found(config).map(|()| Start::Serve);
+            }
+            (Outcome::Decided(Decision::Found) | Outcome::Enough, _) => {}
+            (Outcome::Decided(Decision::Enter(place)), _) => {
+                return enter(config, place).map(|()| Start::Serve);
+            }
+            (Outcome::Decided(Decision::Join), _) => return Ok(Start::Join),
+            (Outcome::Decided(Decision::Stop(line)), _) => {
+                return Err(ServeError::NotFounded(line));
+            }
+            (Outcome::Decided(Decision::Removed(line)), _) => {
+                return Err(ServeError::Removed(line));
+            }
+        }
     }
+    let start = archived.choose_start(config)?;
+    if start == Start::Serve {
+        found(config)?;
+    }
+    Ok(start)
+}
+
+/// Keeps a restored directory from its first start if its cluster has run before, and only the archive remembers that.
+/// A founder that is merely late finds a running member. Does nothing for any other directory.
+///
+/// # Errors
+/// Fails if no other node has the cluster's data, or if one has met this node before.
+#[doc(hidden)]
+pub fn confirm_restored(config: &Config) -> Result<Start, ServeError> {
+    let Some(cluster) = unstarted_restore(config)? else {
+        return Ok(Start::Serve);
+    };
+    logging::init(config);
+    let bucket = check_first(config)?;
+    let archived = {
+        let _waiting = Waiting::begin(config, LOOKING)?;
+        Archived::of_cluster(cluster, bucket)?
+    };
+    let origin = match archived {
+        Archived::Data(origin) => origin,
+        Archived::Unknown(reason) => {
+            warn!(
+                reason,
+                "this restored node starts, and could not check if the archive has later writes of its cluster: \
+                 if this state was restored before, stop it"
+            );
+            return Ok(Start::Serve);
+        }
+        _ => return Ok(Start::Serve),
+    };
+    if config.serves_peers() {
+        info!(
+            "the archive has later writes of this restored cluster, so this node starts only beside a member that runs"
+        );
+        match ask_others(config, StartOptions::default(), Founding::knows_cluster)? {
+            (Outcome::Stopped, _) => return Ok(Start::Stop),
+            (Outcome::Decided(Decision::Stop(line) | Decision::Removed(line)), _) => {
+                return Err(ServeError::NotFounded(format!(
+                    "{} was restored again, so delete it first: {line}",
+                    config.data_dir.display()
+                )));
+            }
+            (_, true) => return Ok(Start::Serve),
+            (_, false) => {}
+        }
+    }
+    Err(archived::repeated_restore(config, origin))
+}
+
+/// Returns the start that the archive would allow if no other node had data. Asks no node, and changes nothing.
+///
+/// # Errors
+/// Fails as [`prepare`] or [`confirm_restored`] would then.
+#[doc(hidden)]
+pub fn foresee(config: &Config) -> Result<Start, ServeError> {
+    let bucket = crate::archive::open_bucket(config)?;
+    if !has_data(config)? {
+        return Archived::of_settings(config, bucket)?.choose_start(config);
+    }
+    let archived = unstarted_restore(config)?.map(|it| Archived::of_cluster(it, bucket));
+    match archived.transpose()? {
+        Some(Archived::Data(origin)) => Err(archived::repeated_restore(config, origin)),
+        _ => Ok(Start::Serve),
+    }
+}
+
+/// Returns the cluster of a restored directory on which no node has run, if the archive matters to it.
+fn unstarted_restore(config: &Config) -> Result<Option<u64>, ServeError> {
+    if config.archive.is_none() || config.archive_empty_start == EmptyStart::Allow {
+        return Ok(None);
+    }
+    let charter = read_charter(&config.data_dir)?;
+    let Some(charter) = charter.filter(|it| it.former_cluster != 0 && !it.is_joined()) else {
+        return Ok(None);
+    };
+    let identity = wal::data_dir::read_identity(&vfs::StdVfs, &config.data_dir)?;
+    Ok((identity.is_none_or(|it| !it.log_exists)).then_some(charter.cluster))
+}
+
+/// Asks the other nodes, and answers them as a node without data. Also returns true if the cluster exists.
+fn ask_others(
+    config: &Config,
+    options: StartOptions,
+    is_enough: impl Fn(&Founding, u64) -> bool,
+) -> Result<(Outcome, bool), ServeError> {
     let tls = tls::peer_port(config)?;
     let listeners = listener::bind("peer-bind", &config.peer_address())?;
     // The wait may be long, and the node counts as healthy meanwhile.
@@ -123,18 +252,8 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
         events,
         visitors: 0,
         said: None,
-        knows_cluster: false,
     };
-    let decision = shell.run();
-    match decision {
-        None => Ok(Start::Stop),
-        Some(Decision::Found) if shell.knows_cluster => found(config).map(|()| Start::Serve),
-        Some(Decision::Found) => archived.found_or_restore(config),
-        Some(Decision::Enter(place)) => enter(config, place).map(|()| Start::Serve),
-        Some(Decision::Join) => Ok(Start::Join),
-        Some(Decision::Stop(line)) => Err(ServeError::NotFounded(line)),
-        Some(Decision::Removed(line)) => Err(ServeError::Removed(line)),
-    }
+    Ok(shell.run(is_enough))
 }
 
 /// Creates a founder's data directory. A node that starts on it skips the questions.
@@ -241,18 +360,16 @@ struct Shell {
     visitors: usize,
     /// The current reason for waiting, its start time, and the time it was last logged.
     said: Option<(String, Instant, Option<Instant>)>,
-    /// True if the cluster existed at the time of the decision.
-    knows_cluster: bool,
 }
 
 impl Shell {
-    /// Runs until there is a decision; `None` if a signal came first.
-    fn run(&mut self) -> Option<Decision> {
+    /// Also returns true if the cluster exists at the end.
+    fn run(&mut self, is_enough: impl Fn(&Founding, u64) -> bool) -> (Outcome, bool) {
         loop {
             let asked = self.signals.take();
             if asked.stop {
                 info!("asked to stop by a signal");
-                return None;
+                return (Outcome::Stopped, false);
             }
             if asked.reload {
                 self.renewal.ask();
@@ -263,9 +380,9 @@ impl Shell {
             self.accept();
             let now_us = self.started.elapsed().as_micros() as u64;
             let todo = self.founding.poll(now_us);
-            if todo.decision.is_some() {
-                self.knows_cluster = self.founding.knows_cluster(now_us);
-                return todo.decision;
+            if todo.decision.is_some() || is_enough(&self.founding, now_us) {
+                let outcome = todo.decision.map_or(Outcome::Enough, Outcome::Decided);
+                return (outcome, self.founding.knows_cluster(now_us));
             }
             for address in todo.ask {
                 self.ask(address);

@@ -1,62 +1,86 @@
-//! `quorate serve --check`: finds the reasons not to start, without starting.
+//! The checks with which every start begins. They change nothing, so `quorate serve --check` runs them too.
 
 use std::io;
-use std::path::{Path, absolute};
 use std::sync::mpsc;
 use std::time::Duration;
 
 use bucket::Bucket;
-use rustix::fs::{Access, access};
+use wal::{DataDir, DataDirError};
 
 use super::{Bound, Options};
 use crate::archive::open_bucket;
+use crate::audit::AuditLog;
 use crate::config::Config;
 use crate::data_dir::identity::Identity;
-use crate::data_dir::ownership;
+use crate::data_dir::ownership::{check_ownership, check_writable};
 use crate::error::ServeError;
 use crate::ports::tls::{self, NodeTls};
+use crate::spill::SpillDirectory;
 
 /// The time that the archive's store gets. A network mount that is away may never answer.
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(15);
 
-/// Returns the faults of the certificates, the ports, the data directory and the archive's variables.
-/// Skips the ports if this node [runs](is_running).
-pub fn check(config: &Config) -> Vec<ServeError> {
-    let mut errors = check_certificate_files(config);
-    if errors.is_empty() {
-        errors.extend(tls::verify_client_port_certificate(config).err());
-        errors.extend(tls::verify_peer_certificate(config).err());
-    }
-    if !is_running(config) {
-        errors.extend(Bound::with_tls(config, &mut Options::default(), NodeTls::default()).err());
-    }
-    errors.extend(check_data_dir(config).err());
-    errors.extend(open_bucket(config).err());
-    errors.extend(check_audit_log(config).err());
-    errors
+/// The faults that the checks have found, and the ports and the store that they have opened.
+pub(super) struct Checked {
+    faults: Vec<ServeError>,
+    bound: Option<Bound>,
+    bucket: Option<Bucket>,
 }
 
-/// Checks the folder of `audit-log`. A file that root's check created would lock the node out.
-fn check_audit_log(config: &Config) -> Result<(), ServeError> {
-    let folder = config
-        .audit_log
-        .as_deref()
-        .filter(|it| !it.exists())
-        .and_then(|it| it.parent());
-    // The node creates its data directory first.
-    let is_created = |folder: &Path| match (absolute(&config.data_dir), absolute(folder)) {
-        (Ok(data_dir), Ok(folder)) => data_dir.starts_with(folder),
-        _ => false,
-    };
-    let Some(folder) = folder.filter(|it| !it.as_os_str().is_empty() && !is_created(it)) else {
-        return Ok(());
-    };
-    let with_path = |error| io::Error::other(format!("{}: {error}", folder.display()));
-    folder
-        .metadata()
-        .and_then(|_| check_writable(folder))
-        .map_err(with_path)
-        .map_err(ServeError::system("open audit-log"))
+impl Checked {
+    /// Runs all checks, also after a fault.
+    pub(super) fn run(config: &Config, options: &mut Options, binds_ports: bool) -> Checked {
+        let mut faults = Vec::new();
+        let tls = NodeTls::load(config).unwrap_or_else(|error| {
+            faults = check_certificate_files(config);
+            if faults.is_empty() {
+                faults.push(error);
+            }
+            NodeTls::default()
+        });
+        let bound = binds_ports.then(|| Bound::new(config, options, tls));
+        let bound = bound.and_then(|it| it.map_err(|error| faults.push(error)).ok());
+        if options.vfs.is_none() {
+            faults.extend(check_data_dir(config).err());
+            // The running node holds the lock of its own spill directory.
+            faults.extend(SpillDirectory::check(config, !is_running(config)).err());
+            faults.extend(AuditLog::check(config).err());
+        }
+        let bucket = open_bucket(config).map_err(|error| faults.push(error));
+        Checked {
+            bucket: bucket.ok().flatten(),
+            faults,
+            bound,
+        }
+    }
+
+    /// Returns the bound ports and the store, or the first fault.
+    pub(super) fn pass(self) -> Result<(Bound, Option<Bucket>), ServeError> {
+        match self.faults.into_iter().next() {
+            Some(fault) => Err(fault),
+            None => Ok((self.bound.expect("a start binds its ports"), self.bucket)),
+        }
+    }
+}
+
+/// Returns the faults of the certificates, the ports, the node's directories and files, and the archive's variables.
+/// Skips the ports if this node [runs](is_running).
+pub fn check(config: &Config) -> Vec<ServeError> {
+    let mut faults = Checked::run(config, &mut Options::default(), !is_running(config)).faults;
+    // A node starts with these faults, but clients or peers refuse it.
+    if !faults.iter().any(|it| matches!(it, ServeError::Tls { .. })) {
+        faults.extend(tls::verify_client_port_certificate(config).err());
+        faults.extend(tls::verify_peer_certificate(config).err());
+    }
+    faults
+}
+
+/// Runs the checks before the work that precedes a start, and releases the ports again. Returns the store.
+pub(crate) fn check_first(config: &Config) -> Result<Option<Bucket>, ServeError> {
+    let mut checked = Checked::run(config, &mut Options::default(), true);
+    // That work finishes an interrupted join.
+    (checked.faults).retain(|it| !matches!(it, ServeError::NotJoined { .. }));
+    checked.pass().map(|(_, bucket)| bucket)
 }
 
 /// Tries the requests that a leader sends to the archive's store.
@@ -109,19 +133,12 @@ pub fn is_running(config: &Config) -> bool {
 }
 
 fn check_data_dir(config: &Config) -> Result<(), ServeError> {
-    ownership::check_ownership(&config.data_dir)?;
-    check_writable(&config.data_dir)
-        .map_err(ServeError::system("write into the data directory"))?;
-    Identity::of(config, &vfs::StdVfs).map(drop)
-}
-
-/// Checks that this user may write into a directory, or create it.
-fn check_writable(path: &Path) -> io::Result<()> {
-    let existing = path.ancestors().find(|path| path.exists());
-    match existing.unwrap_or(Path::new(".")) {
-        directory if directory.is_dir() => {
-            Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?)
-        }
-        _ => Err(io::ErrorKind::NotADirectory.into()),
-    }
+    let (path, vfs) = (&config.data_dir, &vfs::StdVfs);
+    check_ownership(path)?;
+    let identity = Identity::of(config, vfs)?;
+    check_writable(path).map_err(|source| DataDirError::Io {
+        path: path.clone(),
+        source,
+    })?;
+    Ok(DataDir::check(vfs, path, identity.cluster, identity.node)?)
 }

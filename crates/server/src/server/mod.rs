@@ -1,6 +1,6 @@
 //! Starts a node, in an order that changes nothing if the start fails.
 //!
-//! 1. Read the certificates and the archive's variables, and bind every port.
+//! 1. Read the certificates and the archive's variables, bind every port, and check the directories.
 //! 2. Lock and check the data directory, then raise its incarnation. Refuse a directory that is
 //!    foreign, in use, too new or damaged.
 //! 3. Load the newest valid snapshot and recover the log, both at once. If they have lost entries,
@@ -31,7 +31,7 @@ use wal::{DataDir, KnownPeers};
 
 use crate::admin::Admin;
 use crate::admin::metrics;
-use crate::archive::{Archive, open_bucket};
+use crate::archive::Archive;
 use crate::audit::AuditLog;
 use crate::config::reload::{Loader, Reload};
 use crate::config::user_files::UserFiles;
@@ -66,6 +66,8 @@ use crate::status::progress;
 use crate::status::{Observer, Published};
 use crate::{GROUP, VERSION};
 
+use self::check::Checked;
+pub(crate) use self::check::check_first;
 pub use self::check::{check, check_archive, check_certificate_files, is_running};
 use self::recover::{Storage, choose_vfs, open_storage};
 
@@ -208,8 +210,7 @@ impl Server {
         let exit_on_stop = options.has_signals.then(ExitOnStop::install).transpose();
         let exit_on_stop = exit_on_stop.map_err(ServeError::system("handle signals"))?;
         descriptors::raise_limit();
-        let bucket = open_bucket(config)?;
-        let bound = Bound::new(config, &mut options)?;
+        let (bound, bucket) = Checked::run(config, &mut options, true).pass()?;
         // Start the admin port first, so liveness probes succeed while a long log is read.
         let figures = Figures {
             published: Published::new("the log is being read"),
@@ -346,8 +347,7 @@ impl Run {
         let mut data_dir = DataDir::open(Arc::new(vfs.clone()), path, cluster.0, node.0)?;
         let drawn = Drawn::new()?;
         let mut run = Run {
-            spill: SpillDirectory::open(config)
-                .map_err(ServeError::system("use the spill directory"))?,
+            spill: SpillDirectory::open(config)?,
             identity,
             directory_id: data_dir.directory_id(drawn.directory)?,
             known_peers: data_dir.take_known_peers(),
@@ -379,6 +379,10 @@ impl Run {
         }
         if storage.is_new && !identity.is_joined {
             info!("new, empty cluster founded in {}", path.display());
+        } else if config.restore_from.is_some() && identity.former_cluster.is_none() {
+            warn!(
+                "restore-from has no effect, because the data directory holds a cluster that was not restored; to restore, choose a new data-dir"
+            );
         }
         run.listens = !storage.is_new && must_listen(&conf, node, config.serves_peers());
         Ok((run, storage))
@@ -527,11 +531,7 @@ impl Restored {
 }
 
 impl Bound {
-    fn new(config: &Config, options: &mut Options) -> Result<Bound, ServeError> {
-        Bound::with_tls(config, options, NodeTls::load(config)?)
-    }
-
-    fn with_tls(config: &Config, options: &mut Options, tls: NodeTls) -> Result<Bound, ServeError> {
+    fn new(config: &Config, options: &mut Options, tls: NodeTls) -> Result<Bound, ServeError> {
         let clients = match options.client_listeners.take() {
             Some(listeners) => nonblocking(listeners)?,
             None => bind_all("bind", &config.bind)?,
@@ -876,11 +876,6 @@ fn conf_found(identity: &Identity, storage: &Storage) -> ConfState {
         None if identity.is_joined => ConfState::default(),
         None => ConfState::of_voters(identity.members.keys().copied()),
     }
-}
-
-/// Binds and releases the node's ports, to report a conflict before anything is changed.
-pub(crate) fn check_ports(config: &Config) -> Result<(), ServeError> {
-    Bound::new(config, &mut Options::default()).map(drop)
 }
 
 fn output_limits(config: &Config) -> OutputLimits {

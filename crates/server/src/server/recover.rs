@@ -91,7 +91,7 @@ pub(super) fn open_storage(
     if let Some(loss) = &loss {
         let (cluster, node) = (run.identity.cluster, run.identity.node);
         let needed = wal::needed_snapshot(vfs, &dir, wal::Identity { cluster, node }, GROUP.0)?;
-        error!("{loss}; this node asks the others for a snapshot; check the disk");
+        error!("{loss}; this node needs a member's snapshot; check the disk");
         // Two states may not fit into memory.
         snapshots.choice.state = None;
         let (state, found) =

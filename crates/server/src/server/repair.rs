@@ -2,6 +2,8 @@
 //!
 //! Raft does not run meanwhile, so the node neither votes nor acknowledges entries. It changes its
 //! log only after the snapshot is durable. A crash or a stop signal may therefore end it at any time.
+//!
+//! A repair never crosses a failover. The node stops instead, and its log still lists the writes that the failover has lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, channel, sync_channel};
@@ -48,7 +50,8 @@ struct Repair<'a> {
     hello: Hello,
 }
 
-/// Asks the members in turn until one sends a snapshot. Fails if one refuses this node for good.
+/// Asks the members in turn until one sends a snapshot. Fails if one refuses this node for good, or if only those
+/// of a later branch have one.
 pub(super) fn await_snapshot(
     config: &Config,
     run: &Run,
@@ -57,6 +60,9 @@ pub(super) fn await_snapshot(
     needed: NeededSnapshot,
     directory: &Directory,
 ) -> Result<(LoadedSnapshot, Found), ServeError> {
+    if needed.ends_at_fork() {
+        return Err(forked(run, needed));
+    }
     let ours = hello(config, run, &replica_config(config, run, &[]));
     let hints = config
         .cluster
@@ -86,6 +92,20 @@ pub(super) fn await_snapshot(
         spawned.map_err(ServeError::system("start the thread for the repair"))?;
         repair.ask_all(members, &callers)
     })
+}
+
+fn forked(run: &Run, needed: NeededSnapshot) -> ServeError {
+    let dir = run.data_dir.path().display();
+    let list = match needed.ends_at_fork() {
+        true => "--lost`",
+        false => "--since ENTRY` and the entry that `quorate failover` has named",
+    };
+    ServeError::Forked(format!(
+        "{dir} is damaged, and a failover has continued the log on another branch, so no snapshot can repair it; \
+         the log is unchanged: list its lost writes with `quorate wal dump {dir} {list}, run `quorate remove-node {}` \
+         in the new region, and start this node with --join and a new --data-dir",
+        run.identity.node
+    ))
 }
 
 /// Closes new connections, so that clients and peers go elsewhere. Reports the members that dial,
@@ -135,15 +155,22 @@ impl Repair<'_> {
                     .try_iter()
                     .take(CALLERS_MAX.saturating_sub(members.len())),
             );
+            let mut is_forked = false;
             for (node, address) in &members {
                 let answer = match self.ask(*node, address) {
                     Ok(fetched) => return Ok(fetched),
-                    Err(error) => passing_reason(error)?,
+                    Err(error) => {
+                        is_forked |= matches!(error, FetchError::Forked);
+                        passing_reason(error)?
+                    }
                 };
                 answers.insert(format!("node {} at {address}", node.0), answer);
                 let all = Vec::from_iter(answers.iter().map(|(by, it)| format!("{by}: {it}")));
                 line = format!("{waits} ({}); {ADVICE}", all.join("; "));
                 self.published.start_phase().clone_from(&line);
+            }
+            if is_forked {
+                return Err(forked(self.run, self.needed));
             }
             if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 logged = Some(Instant::now());
@@ -192,6 +219,7 @@ impl Repair<'_> {
 fn passing_reason(error: FetchError) -> Result<String, ServeError> {
     match error {
         FetchError::Failed(reason) => Ok(reason),
+        FetchError::Forked => Ok("it has gone on after a failover".to_owned()),
         FetchError::Refused(refused) => match refused.reason {
             reason if reason.rejects_directory() => Err(ServeError::Outdated(refused)),
             RefusalReason::Removed => Err(ServeError::Removed(refused.text)),

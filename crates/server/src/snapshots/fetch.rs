@@ -32,6 +32,8 @@ pub(crate) enum FetchStage {
 pub(crate) enum FetchError {
     /// The member refuses this node.
     Refused(Refused),
+    /// The member's snapshot is from after a failover that this node's log has not followed.
+    Forked,
     Failed(String),
 }
 
@@ -80,6 +82,10 @@ pub(crate) fn fetch(
         checksum: 0,
     })?;
     let id = file_id(scope, &offered(&mut channel)?);
+    if needed.is_across_fork(id.term) {
+        channel.fail("the peer's log is from before a failover".into());
+        return Err(FetchError::Forked);
+    }
     if !needed.is_met_by(id.term, id.index) {
         return Err(TransferError::OutOfTurn("an older snapshot").into());
     }

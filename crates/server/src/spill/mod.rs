@@ -3,7 +3,7 @@
 mod files;
 mod threads;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{env, fmt, fs, io, process, thread};
@@ -15,6 +15,8 @@ use vfs::{Lock, StdVfs, Vfs};
 use self::files::Files;
 use self::threads::{Settings, Threads};
 use crate::config::Config;
+use crate::data_dir::ownership::check_writable;
+use crate::error::ServeError;
 
 /// The folder in the data directory that is the default of `spill-dir`.
 const DEFAULT_NAME: &str = "spill";
@@ -38,23 +40,26 @@ pub struct SpillDirectory {
 }
 
 impl SpillDirectory {
-    /// Empties a node's directory. The caller has locked the data directory.
-    pub(crate) fn open(config: &Config) -> io::Result<SpillDirectory> {
+    /// Checks that a node can use its `spill-dir`, and creates nothing. The default lies in the data directory.
+    pub(crate) fn check(config: &Config, needs_lock: bool) -> Result<(), ServeError> {
+        let Some(path) = &config.spill_dir else {
+            return Ok(());
+        };
+        check_writable(path).map_err(|error| unusable(path, &error))?;
+        match needs_lock && platform::is_locked(&path.join(LOCK_NAME)) {
+            true => Err(unusable(path, &io::ErrorKind::WouldBlock.into())),
+            false => Ok(()),
+        }
+    }
+
+    /// Empties a node's directory. The caller keeps other processes out of the data directory.
+    pub fn open(config: &Config) -> Result<SpillDirectory, ServeError> {
         let files = Files {
             directory: (config.spill_dir.clone())
                 .unwrap_or_else(|| config.data_dir.join(DEFAULT_NAME)),
             kept_bytes: config.spill_dir.as_ref().map_or(LOG_KEPT_BYTES, |_| 0),
         };
-        let explain = |error: io::Error| {
-            let reason = match error.kind() {
-                io::ErrorKind::WouldBlock => "another node uses it".to_owned(),
-                _ => error.to_string(),
-            };
-            io::Error::other(format!(
-                "{}: {reason}; set spill-dir to a directory of this node's own",
-                files.directory.display()
-            ))
-        };
+        let explain = |error| unusable(&files.directory, &error);
         let lock = config.spill_dir.as_ref().map(|path| {
             StdVfs.create_dir_all(path)?;
             StdVfs.lock(&path.join(LOCK_NAME))
@@ -103,11 +108,34 @@ impl SpillDirectory {
         &self.spill
     }
 
+    /// Removes the files now, and the default directory too. Nothing may use the spill any more.
+    pub fn clear(self) {
+        let files = &self.threads.settings.files;
+        if files.clear().is_ok() {
+            // A `spill-dir` keeps its lock file, and so stays.
+            let _ = fs::remove_dir(&files.directory);
+        }
+    }
+
     /// Names this thread as the reactor, which wakes after the reads that it waits for.
     pub(crate) fn serve(&self, waker: Arc<Waker>) {
         self.threads
             .reactor
             .get_or_init(|| (thread::current().id(), waker));
+    }
+}
+
+fn unusable(path: &Path, error: &io::Error) -> ServeError {
+    let reason = match error.kind() {
+        io::ErrorKind::WouldBlock => "another node uses it".to_owned(),
+        _ => error.to_string(),
+    };
+    ServeError::System {
+        what: "use the spill directory",
+        source: io::Error::other(format!(
+            "{}: {reason}; set spill-dir to a directory of this node's own",
+            path.display()
+        )),
     }
 }
 

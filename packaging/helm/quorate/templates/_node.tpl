@@ -1,6 +1,6 @@
 {{/* The parts of a node's pod. */}}
 
-{{/* The fields that the node shares with the container that restores it. */}}
+{{/* The image, variables, resources and mounts of the node's container. */}}
 {{- define "quorate.nodeContainer" -}}
 {{ include "quorate.image" . }}
 {{ include "quorate.confinement" . }}
@@ -87,7 +87,7 @@ volumeMounts:
 - {name: QUORATE_BIND, value: "[::]:6379"}
 - {name: QUORATE_ADMIN_BIND, value: "[::]:8379"}
 {{- end }}
-{{- /* A restore needs an empty directory, and a new volume has lost+found. */}}
+{{- /* Restored volumes of earlier releases have their data in this folder. */}}
 {{- if include "quorate.restoreId" . }}
 - {name: QUORATE_DATA_DIR, value: /data/restored}
 {{- end }}

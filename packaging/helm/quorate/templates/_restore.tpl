@@ -2,10 +2,8 @@
 A restore makes a new cluster, with new StatefulSets and volumes, behind the same Services.
 Old and restored pods refuse each other, so a rolling update could not replace them.
 
-Each pod restores in an init container. That must stop once the cluster runs: the program refuses a used
-volume, and a lost volume would return as a voter that has forgotten its writes. The image has no shell
-for that decision. So each restoring command has the flag $(RESTORE_FLAG), and a hook in restore.yaml
-turns it into --help for good. Kubernetes reads it at each start of a container, so no pod restarts.
+Each node restores itself, by the settings restore-*. It learns from its peers and its archive
+whether that has happened already, so the chart keeps no record of it.
 */}}
 
 {{/* Names the restored cluster, or yields nothing. Never change this formula: another name is another restore. */}}
@@ -20,7 +18,7 @@ turns it into --help for good. Kubernetes reads it at each start of a container,
 {{- end }}
 {{- end }}
 
-{{/* The first StatefulSet of a restored cluster. Its Jobs and ConfigMaps add a suffix. */}}
+{{/* The first StatefulSet of a restored cluster. Its Job adds a suffix. */}}
 {{- define "quorate.restoreName" -}}
 {{ include "quorate.name" . | trunc 39 | trimSuffix "-" }}-{{ include "quorate.restoreId" . }}
 {{- end }}
@@ -38,49 +36,58 @@ turns it into --help for good. Kubernetes reads it at each start of a container,
 {{- end }}
 {{- end }}
 
-{{/* The number that the shard of this StatefulSet has in the archive. A shard from after the restore has none. */}}
+{{/* Yields "true" if the pods of this restore exist. It yields nothing in `helm template`. */}}
+{{- define "quorate.hasRestoreBegun" -}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace (include "quorate.restoreName" .) }}true{{ end }}
+{{- end }}
+
+{{/*
+The number of StatefulSets that restore a shard. A later one begins empty, so the first StatefulSet
+remembers the number. The chart of 0.6.0 had a ConfigMap that ended all restoring instead.
+*/}}
+{{- define "quorate.restoredCount" -}}
+{{- $name := include "quorate.restoreName" . }}
+{{- $count := max 1 (int .Values.shards) }}
+{{- with .Values.restore.shards }}{{ $count = min $count (len .) }}{{ end }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- with dig "metadata" "annotations" "quorate/restored-shards" "" . }}
+    {{- $count = min $count (int .) }}
+  {{- else }}
+    {{- if lookup "v1" "ConfigMap" $.Release.Namespace (print $name "-done") }}{{ $count = 1 }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- $count }}
+{{- end }}
+
+{{/* The number that the shard of this StatefulSet has in the archive. */}}
 {{- define "quorate.restoredShard" -}}
 {{- $numbers := .Values.restore.shards | default list }}
 {{- if le (int .Shard) (len $numbers) }}{{ index $numbers (sub .Shard 1) }}{{ else }}{{ .Shard }}{{ end }}
 {{- end }}
 
-{{- define "quorate.restoreCommand" -}}
-- restore
+{{/* Yields "true" if the image's tag names a release whose nodes cannot restore themselves. */}}
+{{- define "quorate.hasOldImage" -}}
+{{- if regexMatch "^v?0\\.[1-6]\\.[0-9]+" (toString .Values.image.tag) }}true{{ end }}
+{{- end }}
+
+{{/* The source and the point. They are flags, because an older image would ignore variables and start empty. */}}
+{{- define "quorate.restoreFlags" -}}
 {{- with include "quorate.restoreSource" . }}
-- {{ print "--from=" . | quote }}
-{{- end }}
-{{- range $key, $value := pick .Values.restore "time" "before" "timeline" }}
+- {{ print "--restore-from=" . | quote }}
+{{- range $key, $value := pick $.Values.restore "time" "before" "timeline" }}
 {{- if and $value (ne (toString $value) "latest") }}
-- {{ printf "--%s=%s" $key (include "quorate.text" $value) | quote }}
+- {{ printf "--restore-%s=%s" $key (include "quorate.text" $value) | quote }}
 {{- end }}
 {{- end }}
-{{- if or (gt (int .Values.shards) 1) .Values.restore.shards }}
-- --shard={{ include "quorate.restoredShard" . }}
+{{- if or (gt (include "quorate.restoredCount" $ | int) 1) $.Values.restore.shards }}
+- --restore-shard={{ include "quorate.restoredShard" $ }}
 {{- end }}
 {{- end }}
-
-{{/* The items of `envFrom` that define RESTORE_FLAG. The later one wins. */}}
-{{- define "quorate.restoreFlag" -}}
-- configMapRef: {name: {{ include "quorate.restoreName" . }}-begun}
-- configMapRef: {name: {{ include "quorate.restoreName" . }}-done, optional: true}
 {{- end }}
 
-{{- define "quorate.restoreContainer" -}}
-{{- $node := include "quorate.nodeContainer" . | fromYaml -}}
-- name: restore
-  args:
-    {{- include "quorate.restoreCommand" . | nindent 4 }}
-    - $(RESTORE_FLAG)
-    {{- include "quorate.settings" . | indent 4 }}
-  envFrom:
-    {{- include "quorate.items" $node.envFrom | indent 4 }}
-    {{- include "quorate.restoreFlag" . | nindent 4 }}
-  {{- include "quorate.fields" (omit $node "envFrom") | indent 2 }}
-{{- end }}
-
-{{/* The containers that wait for each shard, and put the further ones in their old places. A repetition is harmless. */}}
+{{/* The containers that wait for each restored shard, and put the further ones in their old places. A repetition is harmless. */}}
 {{- define "quorate.restoreSteps" -}}
-{{- range $index := until (max 1 (int .Values.shards) | int) }}
+{{- range $index := until (include "quorate.restoredCount" . | int) }}
 {{- $shard := add1 $index }}
 {{- $context := dict "Shard" $shard "Release" $.Release "Values" $.Values }}
 - name: wait-s{{ $shard }}
@@ -89,7 +96,6 @@ turns it into --help for good. Kubernetes reads it at each start of a container,
     - status
     - --wait=ready
     - --timeout=24h
-    - $(RESTORE_FLAG)
     {{- include "quorate.founderLogin" $context | nindent 4 }}
 {{- if $index }}
 - name: replace-s{{ $shard }}
@@ -99,7 +105,6 @@ turns it into --help for good. Kubernetes reads it at each start of a container,
     - {{ include "quorate.statefulSetName" $context }}-0.{{ include "quorate.peerDomain" $ }}:7379
     - --replace={{ include "quorate.restoredShard" $context }}
     - --no-wait
-    - $(RESTORE_FLAG)
     {{- include "quorate.founderLogin" $ | nindent 4 }}
 {{- end }}
 {{- end }}
@@ -107,8 +112,6 @@ turns it into --help for good. Kubernetes reads it at each start of a container,
 
 {{- define "quorate.restoreTool" -}}
 {{ include "quorate.tool" . }}
-envFrom:
-  {{- include "quorate.restoreFlag" . | nindent 2 }}
 volumeMounts:
   - {name: certs, mountPath: /certs, readOnly: true}
   - {name: auth, mountPath: /auth, readOnly: true}
@@ -125,9 +128,16 @@ volumeMounts:
 {{- include "quorate.tlsFlags" . }}
 {{- end }}
 
-{{/* Yields "true" if the restore has ended. It yields nothing in `helm template`. */}}
-{{- define "quorate.isRestored" -}}
-{{- if lookup "v1" "ConfigMap" .Release.Namespace (print (include "quorate.restoreName" .) "-done") }}true{{ end }}
+{{/* Takes the context and the name of a StatefulSet. Yields the second in which its oldest volume was claimed, if it has any. */}}
+{{- define "quorate.claimedSeconds" -}}
+{{- $seconds := 0 }}
+{{- range $ordinal := until (int (first .).Values.replicas) }}
+  {{- with lookup "v1" "PersistentVolumeClaim" (first $).Release.Namespace (printf "data-%s-%d" (last $) $ordinal) }}
+    {{- $created := include "quorate.seconds" .metadata.creationTimestamp | int64 }}
+    {{- $seconds = min $created ($seconds | default $created) }}
+  {{- end }}
+{{- end }}
+{{- with $seconds }}{{ . }}{{ end }}
 {{- end }}
 
 {{/* Yields the id of the cluster that this upgrade replaces, or "original". Any other upgrade yields nothing. */}}
@@ -141,7 +151,10 @@ volumeMounts:
 {{/* Refuses a restore in which the pods could get different states. */}}
 {{- define "quorate.restoreGuard" -}}
 {{- $restore := .Values.restore }}
-{{- if and (include "quorate.restoreId" .) (not (include "quorate.isRestored" .)) }}
+{{- if and (include "quorate.restoreId" .) (not (include "quorate.hasRestoreBegun" .)) }}
+  {{- if include "quorate.hasOldImage" . }}
+    {{- fail "the pods of this chart restore themselves, which needs an image of 0.7.0 or later: change image.tag" }}
+  {{- end }}
   {{- if not (include "quorate.restoreSource" .) }}
     {{- fail "a restore needs its source: set archive.address or restore.from" }}
   {{- end }}
@@ -154,10 +167,12 @@ volumeMounts:
   {{- if gt (include "quorate.seconds" $restore.time | int64) (now | unixEpoch | int64) }}
     {{- fail "restore.time is in the future: check its time zone" }}
   {{- end }}
-  {{- if and (gt (int .Values.shards) 1) (or $restore.before $restore.timeline) }}
+  {{- if and (gt (include "quorate.restoredCount" . | int) 1) (or $restore.before $restore.timeline) }}
     {{- fail "each shard has its own entries and timelines: use only restore.time" }}
   {{- end }}
-  {{- if and $restore.shards (ne (len $restore.shards) (int .Values.shards)) }}
+  {{- /* Argo CD cannot look up the number of restored shards, so a shorter list tells it there. */}}
+  {{- $count := len ($restore.shards | default list) }}
+  {{- if and $count (or (gt $count (int .Values.shards)) (and (lt $count (int .Values.shards)) (include "quorate.replacedId" .))) }}
     {{- fail "restore.shards needs one number for each shard" }}
   {{- end }}
 {{- end }}
@@ -169,8 +184,8 @@ volumeMounts:
   {{- if not (include "quorate.restoreId" $) }}
     {{- fail "nothing was changed, because the release would return to the data from before its restore. Keep the values under `restore`. To return on purpose, use `helm rollback`" }}
   {{- end }}
-  {{- if include "quorate.isRestored" $ }}
-    {{- fail "nothing was changed, because this point was restored before, and its volumes may have later writes. To return to them, use `helm rollback`. To restore again, write the time differently, such as 12:30:00.0Z" }}
+  {{- if include "quorate.claimedSeconds" (list $ (include "quorate.restoreName" $)) }}
+    {{- fail "nothing was changed, because this point was restored before, and its volumes may have later writes. To return to them, use `helm rollback`. To restore again, give a time that is written differently, such as 12:30:00.0Z" }}
   {{- end }}
   {{- $restore := $.Values.restore }}
   {{- $name := include "quorate.name" $ }}
@@ -188,25 +203,16 @@ volumeMounts:
     {{- end }}
   {{- else if eq (regexReplaceAll "/r[0-9a-f]{6}$" $source "") $base }}
     {{- /* The archive of an earlier cluster answers any later time with its last state. */}}
-    {{- with lookup "v1" "ConfigMap" $.Release.Namespace (print $name "-done") }}
-      {{- if or (not (or $seconds (and $restore.before $restore.from))) (ge $seconds (include "quorate.seconds" .metadata.creationTimestamp | int64)) }}
-        {{- fail (printf "nothing was changed, because %s has no writes from after the last restore. For those, add --set restore.from=%s" $source $archive) }}
+    {{- $began := include "quorate.claimedSeconds" (list $ $name) | int64 }}
+    {{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
+      {{- $created := include "quorate.seconds" .metadata.creationTimestamp | int64 }}
+      {{- $began = min $created ($began | default $created) }}
+    {{- end }}
+    {{- if and (ne $old "original") $began }}
+      {{- if or (not (or $seconds (and $restore.before $restore.from))) (ge $seconds $began) }}
+        {{- fail (printf "nothing was changed, because %s has no writes from after the last restore. For those, add --set restore.from=%s. For the last state before that restore, set restore.time to %s" $source $archive (dateInZone "2006-01-02T15:04:05Z" (sub $began 1) "UTC")) }}
       {{- end }}
     {{- end }}
-  {{- end }}
-{{- end }}
-{{- end }}
-
-{{/* Refuses an installation that would skip its restore and start empty. */}}
-{{- define "quorate.reinstallGuard" -}}
-{{- if and .Release.IsInstall (include "quorate.restoreId" .) (include "quorate.isRestored" .) }}
-  {{- $name := include "quorate.restoreName" . }}
-  {{- $hasVolume := false }}
-  {{- range until (int .Values.replicas) }}
-    {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}{{ $hasVolume = true }}{{ end }}
-  {{- end }}
-  {{- if not $hasVolume }}
-    {{- fail (printf "this point was restored before, and its volumes are gone. To restore it again, run `kubectl -n %s delete configmap %s-done`" .Release.Namespace $name) }}
   {{- end }}
 {{- end }}
 {{- end }}

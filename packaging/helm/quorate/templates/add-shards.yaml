@@ -26,7 +26,6 @@ spec:
       {{- if or (gt (int .Values.shards) 2) (include "quorate.restoreId" .) }}
       initContainers:
       {{- end }}
-      {{- /* The hook has the same steps, but --wait-for-jobs and Argo CD run it only after this Job. */}}
       {{- if include "quorate.restoreId" . }}
         {{- include "quorate.restoreSteps" . | indent 8 }}
       {{- end }}

@@ -1,7 +1,6 @@
 {{- include "quorate.nameGuard" . }}
 {{- include "quorate.restoreGuard" . }}
 {{- include "quorate.replacementGuard" . }}
-{{- include "quorate.reinstallGuard" . }}
 {{- include "quorate.shardGuard" . }}
 {{- include "quorate.regionGuard" . }}
 {{- include "quorate.eachShard" (list . "quorate.statefulSet") }}
@@ -10,11 +9,17 @@
 {{- $name := include "quorate.statefulSetName" . }}
 {{- include "quorate.memberGuard" . }}
 {{- include "quorate.storageGuard" . }}
+{{- $annotations := .Values.workloadAnnotations }}
+{{- $restoredCount := 0 }}
+{{- if include "quorate.restoreId" . }}
+  {{- $restoredCount = include "quorate.restoredCount" . | int }}
+  {{- $annotations = include "quorate.overlay" (list $annotations (dict "quorate/restored-shards" (toString $restoredCount))) | fromJson }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  {{- include "quorate.metadataWith" (list . (dict "annotations" .Values.workloadAnnotations)) | nindent 2 }}
+  {{- include "quorate.metadataWith" (list . (dict "annotations" $annotations)) | nindent 2 }}
 spec:
   serviceName: {{ include "quorate.name" . }}-peers
   replicas: {{ .Values.replicas }}
@@ -51,16 +56,10 @@ spec:
       {{- include "quorate.fields" (pick .Values "priorityClassName" "runtimeClassName" "nodeSelector" "tolerations" "affinity") | indent 6 }}
       topologySpreadConstraints:
         {{- include "quorate.spread" . | indent 8 }}
-      {{- if or .Values.extraInitContainers (include "quorate.restoreId" .) }}
-      initContainers:
-        {{- include "quorate.items" .Values.extraInitContainers | indent 8 }}
-        {{- if include "quorate.restoreId" . }}
-        {{- include "quorate.restoreContainer" . | nindent 8 }}
-        {{- end }}
-      {{- end }}
+      {{- include "quorate.fields" (dict "initContainers" .Values.extraInitContainers) | indent 6 }}
       containers:
         - name: quorate
-          # One command line serves the first start, a restart, a lost volume and a new pod.
+          # One command line serves the first start, a restore, a restart, a lost volume and a new pod.
           args:
             - serve
             - --join={{ include "quorate.joinAddress" . }}
@@ -84,6 +83,9 @@ spec:
             {{- with include "quorate.emptyStart" . }}
             - --archive-empty-start={{ . }}
             {{- end }}
+            {{- if and (le (int .Shard) $restoredCount) (not .Values.join) (not (include "quorate.hasOldImage" .)) }}
+            {{- include "quorate.restoreFlags" . | indent 12 }}
+            {{- end }}
             {{- if (.Values.spill).enabled }}
             - --spill=yes
             {{- end }}
@@ -99,7 +101,7 @@ spec:
             {{- if .Values.shards }}
             - {name: direct, containerPort: 9379}
             {{- end }}
-          # /healthz answers while the log is read and without a quorum: a restart helps with neither.
+          # /healthz answers during a restore, while the log is read and without a quorum: a restart helps with none.
           startupProbe: {{ include "quorate.probe" (list . "/healthz" (dict "periodSeconds" 2 "failureThreshold" 60) .Values.startupProbe) }}
           livenessProbe: {{ include "quorate.probe" (list . "/healthz" (dict "timeoutSeconds" 5 "failureThreshold" 6) .Values.livenessProbe) }}
           # A pod without a leader stays in the Service for 30 s, so clients hear NOQUORUM.

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use raft::{EntryId, LogIndex};
+use raft::{EntryId, LogIndex, Term};
 use replica::SnapshotLoader;
 use snapshot::{Directory, FileId, ReceiveError, Receiver};
 use vfs::{Crash, MemVfs};
@@ -53,13 +53,14 @@ impl World {
             return self.refused(node, text);
         }
         match place.lacking_snapshot() {
-            Ok(Some(needed)) => self.ask_for_snapshot(node, needed),
-            Ok(None) | Err(StartFailure::Refused(_)) => self.refused(node, text),
+            Ok(Some(needed)) if !needed.ends_at_fork() => self.ask_for_snapshot(node, needed, text),
+            Ok(_) | Err(StartFailure::Refused(_)) => self.refused(node, text),
             Err(StartFailure::Disk(text)) => self.start_failed(node, &text),
         }
     }
 
-    fn ask_for_snapshot(&mut self, node: usize, needed: NeededSnapshot) {
+    /// `refusal` describes the damage, for which the node stops if only members of a later branch have a snapshot.
+    fn ask_for_snapshot(&mut self, node: usize, needed: NeededSnapshot, refusal: String) {
         let (id, life, vfs) = (
             self.nodes[node].id,
             self.nodes[node].life,
@@ -70,8 +71,18 @@ impl World {
             node: id,
             text: format!("waits for a snapshot to {}", needed.index),
         });
-        let supplied = (0..self.nodes.len()).find_map(|member| self.supply(member, node, needed));
+        let mut is_forked = false;
+        let supplied = (0..self.nodes.len())
+            .filter_map(|member| self.supply(member, node, needed))
+            .find(|(file, _)| {
+                let is_across_fork = needed.is_across_fork(file.term);
+                is_forked |= is_across_fork;
+                !is_across_fork
+            });
         let Some((file, bytes)) = supplied else {
+            if is_forked {
+                return self.refused(node, refusal);
+            }
             self.queue
                 .push(self.now_us + ASK_INTERVAL_US, Event::Start { node, life });
             return;
@@ -109,6 +120,7 @@ impl World {
             process.replica.raft().applied_index(),
             process.replica.raft().last(),
         );
+        let era = process.replica.raft().committed().term.era();
         let Ok(files) = process.snapshots.directory.list() else {
             self.crashed_in_file(member);
             return None;
@@ -120,7 +132,7 @@ impl World {
             let term = if applied == last.index {
                 last.term.0
             } else {
-                0
+                Term::first_of(era).0
             };
             if needed.is_met_by(term, applied.0) {
                 self.input(member, |replica, now| replica.request_snapshot(now));
