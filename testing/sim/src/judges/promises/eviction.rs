@@ -2,6 +2,8 @@
 //!
 //! The judge sizes a node as the manual does. It reads none of the product's decisions about memory.
 
+use std::collections::VecDeque;
+
 use super::broken;
 use crate::judges::Violation;
 
@@ -10,6 +12,10 @@ const REPORT_US: u64 = 10_000_000;
 
 /// The manual sizes a node for this many reserves beside the data that stays in memory.
 const FREE_RESERVES: u64 = 3;
+
+/// A node counts new bytes twice until it has measured them. Real links and disks bring far less than a reserve in this
+/// time. Here a queue can arrive within it, because only the machines are scaled down.
+const UNMEASURED_US: u64 = 50_000;
 
 /// One shard at one moment.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +38,7 @@ pub struct Capacity {
 }
 
 impl Holdings {
-    fn fits(&self) -> bool {
+    fn fits(&self, unmeasured_bytes: u64) -> bool {
         let healthy = self
             .members
             .iter()
@@ -41,7 +47,8 @@ impl Holdings {
         let fits = |it: &Capacity| {
             let spills = has_healthy_majority || !it.is_spill_disk_bad;
             let resident_bytes = self.data_bytes - self.spillable_bytes * u64::from(spills);
-            resident_bytes + FREE_RESERVES * self.reserve_bytes <= it.memory_bytes
+            resident_bytes + unmeasured_bytes + FREE_RESERVES * self.reserve_bytes
+                <= it.memory_bytes
         };
         // A cache evicts a little ahead of its limit.
         let is_at_limit =
@@ -56,6 +63,8 @@ pub struct Evictions {
     /// The time until which a shortage explains an eviction.
     explained_us: u64,
     last_us: u64,
+    /// The recent times and sizes of the data.
+    sizes: VecDeque<(u64, u64)>,
 }
 
 impl Evictions {
@@ -73,7 +82,12 @@ impl Evictions {
         let was_interrupted =
             self.last_us < self.explained_us && now_us > self.last_us + REPORT_US / 10;
         self.last_us = now_us;
-        if was_interrupted || !holdings.fits() {
+        self.sizes.retain(|it| now_us < it.0 + UNMEASURED_US);
+        self.sizes.push_back((now_us, holdings.data_bytes));
+        let sizes = self.sizes.iter().map(|it| it.1);
+        let growth_bytes = holdings.data_bytes - sizes.fold(u64::MAX, u64::min);
+        let unmeasured_bytes = growth_bytes * u64::from(growth_bytes > holdings.reserve_bytes);
+        if was_interrupted || !holdings.fits(unmeasured_bytes) {
             self.explained_us = now_us + REPORT_US;
         }
         match evicted_count > 0 && now_us > self.explained_us {
@@ -121,6 +135,19 @@ mod tests {
                 is_reason,
                 "{holdings:?}"
             );
+        }
+    }
+
+    #[test]
+    fn only_a_sudden_growth_by_over_a_reserve_counts_twice() {
+        for (growth_bytes, took_us, is_reason) in
+            [(25, 1, true), (25, UNMEASURED_US, false), (10, 1, false)]
+        {
+            let (mut judge, mut holdings) = (Evictions::default(), holdings(135, 0, 0));
+            holdings.data_bytes -= growth_bytes;
+            assert_eq!(judge.see(&holdings, 0, 1), Ok(()));
+            holdings.data_bytes += growth_bytes;
+            assert_eq!(judge.see(&holdings, 1, 1 + took_us).is_ok(), is_reason);
         }
     }
 
