@@ -156,6 +156,14 @@ fn each_fault_of_a_shard_is_one_problem() {
             "add-shard p:1 --cluster",
         ),
         (
+            of(&format!(
+                "{closed}shard_number:2\nregion:name=west,kept=9@0"
+            )),
+            false,
+            "the failover of the shards is unfinished",
+            "failover west --yes --accept-loss",
+        ),
+        (
             of(&format!("{closed}shard_number:2")),
             false,
             "shard 2 was recovered",
