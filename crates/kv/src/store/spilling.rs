@@ -40,6 +40,7 @@ pub(super) struct Sweeper {
     held_bytes: u64,
     /// The loose bytes that the current sweep has not met yet.
     unmet_bytes: u64,
+    /// True if a view existed at the last sample, or at a step since.
     had_views: bool,
     /// Cold keys that return to memory once their bales are read.
     warming: VecDeque<(u8, Key, Fetch)>,
@@ -110,7 +111,9 @@ impl Store {
 
     /// Returns true if waiting for the disk or for a sweep will free memory.
     pub fn can_spill_more(&self) -> bool {
-        self.spill.has_excess() || (self.spills() && self.is_worth_sweep(self.sweeper.held_bytes))
+        let has_view_ended = self.sweeper.had_views && !self.has_views();
+        let held_bytes = self.sweeper.held_bytes * u64::from(!has_view_ended);
+        self.spill.has_excess() || (self.spills() && self.is_worth_sweep(held_bytes))
     }
 
     /// Returns true between two commands, also those of a script or a transaction. One entry can warm any number of
@@ -235,6 +238,7 @@ impl Store {
         let Some(mut gate) = self.state.bale_gate.take() else {
             return;
         };
+        self.sweeper.had_views |= self.state.has_views();
         if self.sweeper.cursor.is_none() {
             self.sweeper.unmet_bytes = self.loose_bytes();
             self.sweeper.cursor = Some((0, Position::FIRST));

@@ -142,6 +142,23 @@ fn random_overwrites_keep_the_files_small() {
 }
 
 #[test]
+fn values_can_spill_as_soon_as_their_view_has_ended() {
+    for is_sampled_in_view in [true, false] {
+        let mut node = Node::new(0);
+        node.fill("SET k# @", 100, 1_000);
+        node.replica.store.set_spare_memory(SHORT);
+        let frozen = node.store().freeze();
+        if is_sampled_in_view {
+            node.replica.store.set_spare_memory(SHORT);
+        }
+        (0..4).for_each(|_| node.replica.store.step_spilling(false));
+        assert!(!node.store().can_spill_more());
+        drop(frozen);
+        assert!(node.store().can_spill_more());
+    }
+}
+
+#[test]
 fn a_frozen_view_delays_repacking_until_its_end() {
     let mut sessions = Sessions::cold(1_000, |_| 1_000);
     sessions.expire(|it| !it.is_multiple_of(10));
