@@ -119,7 +119,7 @@ pub(crate) const LOAN_LIVES: Table<Slot, [u8], [u8]> = Table::new("loan:lives:")
 pub(crate) const LOAN_CREDITS: Table<Slot, [u8], [u8]> = Table::new("loan:credit:");
 /// The number up to which the pieces for each shard are set aside.
 pub(crate) const LOAN_ASIDE: Table<Slot, [u8], [u8]> = Table::new("loan:aside:");
-/// For each doubted borrower, the last piece that the restored state had made for it.
+/// The last piece that a closed shard had made for each peer, until it stops doubting that peer.
 pub(crate) const LOAN_REMEMBERED: Table<Slot, [u8], [u8]> = Table::new("loan:remembered:");
 /// The log time at which a borrower was closed, until it has returned its keys.
 pub(crate) const LOANS_CLOSED: Table<Slot, (), [u8]> = Table::new("loan:closed");

@@ -11,17 +11,7 @@ use crate::system::tables;
 
 /// Makes a home that has reopened doubt a borrower.
 pub(crate) fn begin_doubt(state: &mut State, borrower: ShardId) {
-    let (was_in_doubt, made) = change_pair(state, borrower, |pair, _| {
-        (
-            std::mem::replace(&mut pair.is_in_doubt, true),
-            pair.last_number,
-        )
-    });
-    // The pieces since an earlier reopening follow a gap, in which there may be loans.
-    if !was_in_doubt && state.feature_level() >= levels::LASTING_LOANS {
-        let (name, made) = (encode(&borrower), encode(&made));
-        state.set_record(&tables::LOAN_REMEMBERED, &name, Some(&made));
-    }
+    change_pair(state, borrower, |pair, _| pair.is_in_doubt = true);
 }
 
 pub(crate) fn end_doubt(state: &mut State, borrower: ShardId) {
@@ -41,10 +31,21 @@ fn remembered(state: &State, borrower: ShardId) -> Option<u64> {
     borsh::from_slice(&record).ok()
 }
 
-/// Records the time of the borrowed keys in a shard that is being closed. Another borrower may have later values.
+/// Records the last piece for each peer in a shard that is being closed, and the time of its borrowed keys.
+///
+/// Later pieces follow a gap, in which there may be loans. Its own returns are among them, and precede its reopening.
 pub(crate) fn note_closing(state: &mut State) {
-    if state.feature_level() >= levels::LASTING_LOANS
-        && state.loans.borrowed.all().next().is_some()
+    if state.feature_level() < levels::LASTING_LOANS {
+        return;
+    }
+    let trusted = state.loans.pairs.iter().filter(|(_, it)| !it.is_in_doubt);
+    for (peer, made) in Vec::from_iter(trusted.map(|(peer, it)| (*peer, it.last_number))) {
+        if remembered(state, peer).is_none() {
+            let (name, made) = (encode(&peer), encode(&made));
+            state.set_record(&tables::LOAN_REMEMBERED, &name, Some(&made));
+        }
+    }
+    if state.loans.borrowed.all().next().is_some()
         && tables::LOANS_CLOSED.entry(state.system(), &()).is_none()
     {
         let time_ms = encode(&state.time_ms());
@@ -52,12 +53,11 @@ pub(crate) fn note_closing(state: &mut State) {
     }
 }
 
-/// Returns that time, and forgets it, once all those keys are on their way home.
+/// Returns that time. Forgets it once all those keys are on their way home.
 pub(crate) fn take_closing_time(state: &mut State) -> Option<u64> {
     let record = tables::LOANS_CLOSED.get(state.system(), &())?;
-    if state.loans.borrowed.all().next().is_some() {
-        return None;
+    if state.loans.borrowed.all().next().is_none() {
+        state.set_record(&tables::LOANS_CLOSED, &(), None);
     }
-    state.set_record(&tables::LOANS_CLOSED, &(), None);
     borsh::from_slice(&record).ok()
 }
