@@ -400,6 +400,6 @@ pub(crate) enum Note {
     Recovered(Option<Reach>),
     /// Asks for the reach that a failover of the receiver would keep. Releases before 0.7.0 drop it.
     AskLasting,
-    /// That reach, and the last made piece that has settled.
+    /// Answers with that reach, and with the last made piece that has settled.
     Lasting(Reach, u64),
 }

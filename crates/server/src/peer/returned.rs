@@ -1,7 +1,7 @@
 //! Admits a node that a failover has left behind, and that was removed before it returned.
 //!
 //! Only a connection can tell it which of its writes were lost. So it counts as a member while it dials this node.
-//! That gives it no say, because Raft takes no message of an earlier era.
+//! The node gets no say, because Raft takes no message of an earlier era.
 
 use replica::internal::Fork;
 
