@@ -1,8 +1,9 @@
 //! Decides when the node compacts its memory, and how fast.
 //!
 //! A *pass* walks all data once. Some waste cannot be moved, so a pass begins only when the waste
-//! has grown since the last one, or when that one has left work. Each turn earns work in proportion
-//! to its duration. So all requests slow down a little, and none waits for a long step.
+//! has grown since the last one, or when that one has left work. Freed bytes count as growth too, because the
+//! return of other memory can hide them. Each turn earns work in proportion to its duration. So all requests
+//! slow down a little, and none waits for a long step.
 
 use kv::{Allocator, DefragPass};
 
@@ -20,6 +21,9 @@ const HURRY_US: u64 = 1_500_000;
 
 /// A pass that moves less than this, or a thousandth of the live bytes, has gained nothing.
 const GAIN_BYTES_MIN: u64 = 1 << 20;
+
+/// The allocator collects after frees of [`GAIN_BYTES_MIN`], and of this part of the live bytes.
+const COLLECT_PARTS: u64 = 256;
 
 /// Each pass without a gain doubles the rest, up to this many times.
 const DOUBLINGS_MAX: u32 = 4;
@@ -63,6 +67,12 @@ pub(crate) struct Defragmenter {
     is_forced: bool,
     /// The least waste since the last pass began.
     waste_bytes_min: i64,
+    /// The last measurement of the waste, and the live bytes at that time.
+    waste_bytes: i64,
+    live_bytes: u64,
+    /// The most live bytes since the last pass began, and since the allocator last collected.
+    live_bytes_max: u64,
+    uncollected_bytes_max: u64,
     /// True if the last pass may have left blocks that can move.
     has_leftovers: bool,
     /// The number of passes since the last gain.
@@ -94,10 +104,14 @@ impl Defragmenter {
             self.has_leftovers |= self.pass.take().is_some();
         }
         let (pace, waste_bytes) = (self.pace(now_us), allocator.waste_bytes());
-        self.waste_bytes_min = self.waste_bytes_min.min(waste_bytes);
-        let growth_bytes = waste_bytes.abs_diff(self.waste_bytes_min);
-        let has_grown = growth_bytes >= pace.growth_bytes_min
-            && growth_bytes >= allocator.live_bytes() / pace.growth_divisor;
+        if waste_bytes != self.waste_bytes {
+            self.measure(allocator, waste_bytes);
+        }
+        let freed_bytes = self.live_bytes_max - self.live_bytes;
+        let growth_bytes = (waste_bytes.abs_diff(self.waste_bytes_min))
+            .max(freed_bytes.min(waste_bytes.try_into().unwrap_or(0)));
+        let has_grown =
+            growth_bytes >= (pace.growth_bytes_min).max(self.live_bytes / pace.growth_divisor);
         let has_rested = now_us >= self.stepped_us + (pace.rest_us << self.futile_count);
         let is_due = is_enabled && has_rested && (has_grown || self.has_leftovers);
         if self.pass.is_none() && (is_due || self.is_requested) {
@@ -105,6 +119,23 @@ impl Defragmenter {
             self.pass = Some(DefragPass::default());
             self.is_forced = std::mem::take(&mut self.is_requested);
             (self.stepped_us, self.waste_bytes_min) = (now_us, waste_bytes);
+            self.live_bytes = allocator.live_bytes();
+            (self.live_bytes_max, self.uncollected_bytes_max) = (self.live_bytes, self.live_bytes);
+        }
+    }
+
+    /// Notes a new measurement. An index frees its old documents on another thread, maybe long after a pass.
+    /// Their pages stay in use until this thread collects.
+    fn measure(&mut self, allocator: &dyn Allocator, waste_bytes: i64) {
+        let live_bytes = allocator.live_bytes();
+        (self.waste_bytes, self.live_bytes) = (waste_bytes, live_bytes);
+        self.waste_bytes_min = self.waste_bytes_min.min(waste_bytes);
+        self.live_bytes_max = self.live_bytes_max.max(live_bytes);
+        self.uncollected_bytes_max = self.uncollected_bytes_max.max(live_bytes);
+        if self.uncollected_bytes_max - live_bytes >= GAIN_BYTES_MIN.max(live_bytes / COLLECT_PARTS)
+        {
+            allocator.collect();
+            self.uncollected_bytes_max = live_bytes;
         }
     }
 
@@ -168,15 +199,22 @@ impl Defragmenter {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
 
-    /// An allocator with 100 MiB of live blocks, and this many MiB of waste.
+    thread_local! {
+        static LIVE_MIB: Cell<u64> = const { Cell::new(100) };
+        static COLLECT_COUNT: Cell<usize> = const { Cell::new(0) };
+    }
+
+    /// An allocator with this many MiB of waste.
     #[derive(Debug)]
     struct Wasting(i64);
 
     impl Allocator for Wasting {
         fn live_bytes(&self) -> u64 {
-            100 << 20
+            LIVE_MIB.get() << 20
         }
 
         fn waste_bytes(&self) -> i64 {
@@ -187,7 +225,9 @@ mod tests {
             false
         }
 
-        fn collect(&self) {}
+        fn collect(&self) {
+            COLLECT_COUNT.set(COLLECT_COUNT.get() + 1);
+        }
 
         fn purge(&self) {}
     }
@@ -236,6 +276,25 @@ mod tests {
         assert_eq!(run.passes(&Wasting(-30)), 0);
         run.movable_bytes = 10 << 20;
         assert_eq!(run.passes(&Wasting(-10)), 2);
+    }
+
+    #[test]
+    fn frees_count_although_returned_memory_hides_their_waste() {
+        let mut run = Run::default();
+        assert_eq!(run.passes(&Wasting(50)), 1);
+        LIVE_MIB.set(80);
+        assert_eq!(run.passes(&Wasting(40)), 1);
+        LIVE_MIB.set(20);
+        assert_eq!(run.passes(&Wasting(2)), 0);
+    }
+
+    #[test]
+    fn late_frees_are_collected_without_a_pass() {
+        let mut run = Run::default();
+        assert_eq!((run.passes(&Wasting(50)), COLLECT_COUNT.take()), (1, 1));
+        LIVE_MIB.set(97);
+        assert_eq!((run.passes(&Wasting(53)), COLLECT_COUNT.take()), (0, 1));
+        assert_eq!((run.passes(&Wasting(9)), COLLECT_COUNT.take()), (0, 0));
     }
 
     #[test]
