@@ -163,12 +163,16 @@ impl Work {
     }
 
     /// Keeps the bales of the current command. Returns false if it must pause for them.
+    ///
+    /// Bales that need no disk end a turn too. Otherwise one script could open any number of them before the node
+    /// samples its memory.
     pub(crate) fn hold(&self, fetch: Fetch, is_applied: bool) -> bool {
         self.spend(spill::take_uncharged_steps());
-        let is_at_gate = !fetch.is_ready();
-        if is_at_gate && fetch.count_wait() && is_applied {
+        let awaits_disk = !fetch.is_ready();
+        if awaits_disk && fetch.count_wait() && is_applied {
             self.waited_steps.update(|sum| sum + spill::READ_STEPS);
         }
+        let is_at_gate = awaits_disk || (is_applied && fetch.bytes() > 0 && self.is_overdrawn());
         self.put_held(Held { fetch, is_at_gate });
         !is_at_gate
     }

@@ -1,7 +1,7 @@
 //! Work on all data needs only a small part of it in memory.
 
 use kv::export::KeyReader;
-use kv_testing::execution::Mode;
+use kv_testing::execution::{Mode, execute_with};
 
 use super::node::{Node, export, numbered, request};
 use crate::allocations::Meter;
@@ -131,4 +131,27 @@ fn the_changes_of_a_claim_leave_no_bale_open() {
     node.run("XAUTOCLAIM k g d 0 0 JUSTID");
     node.cool();
     assert_eq!(node.spill.figures().memory_bytes, 0);
+}
+
+#[test]
+fn a_script_opens_few_bales_in_a_turn_although_none_needs_the_disk() {
+    let mut node = Node::new(4 << 10);
+    node.run("EVAL for^i=1,100^do^redis.call('set',i,('x'):rep(200000))end 0");
+    node.run("DBSIZE");
+    // Nothing writes the bales, so all stay in memory.
+    for _ in 0..500 {
+        node.replica.store.set_spare_memory(i64::MIN / 2);
+        node.replica.store.step_spilling(false);
+    }
+    assert_eq!((node.store().loose_bytes(), node.disk_bytes()), (0, 0));
+    node.replica.steps_per_turn = 10_000;
+    let script = request("EVAL for^i=1,100^do^redis.call('setrange',i,0,'y')end 0");
+    let mut peak_bytes = 0;
+    execute_with(&mut node.replica, &script, Mode::Alone, true, &mut |turn| {
+        let meter = Meter::start();
+        turn();
+        peak_bytes = peak_bytes.max(meter.peak_bytes());
+    });
+    assert_eq!(node.store().baled_bytes(), 0);
+    assert!(peak_bytes < 4_000_000, "{peak_bytes} bytes");
 }
