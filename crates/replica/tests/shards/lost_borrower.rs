@@ -144,6 +144,30 @@ fn a_restored_home_keeps_the_later_of_two_returns() {
 }
 
 #[test]
+fn the_returns_of_a_restored_home_do_not_hide_a_loan_that_it_has_forgotten() {
+    let mut shards = three_shards();
+    let (lists, counters) = (keys::<3>(&mut shards, "k"), keys::<3>(&mut shards, "n"));
+    let plain = Plain::new(&mut shards, 1);
+    for list in &lists[1..] {
+        fill(&mut shards, plain, list, 100);
+    }
+    let borrow = |by: usize, from: usize| {
+        let (list, counter) = (&lists[by - 1], &counters[from - 1]);
+        format!("MULTI;RPUSH {list} x;INCR {counter};EXEC")
+    };
+    plain.ask(&mut shards, &borrow(2, 3));
+    assert!((store(&mut shards, 2).loaned_keys()).eq([counters[2].as_bytes()]));
+    let backup = back_up(&mut shards, 2);
+    assert!(plain.ask(&mut shards, &borrow(3, 2)).ends_with(" 1]"));
+    shards.group(2).crash(1);
+    let new = restore(&mut shards, &backup, true);
+    replace(&mut shards, 2, " ACCEPT-LOSS");
+    await_open(&mut shards, new);
+    await_returns(&mut shards, &[1, 3, new]);
+    assert_eq!(plain.ask(&mut shards, &format!("GET {}", counters[1])), "1");
+}
+
+#[test]
 fn a_restored_shard_does_not_wait_for_one_that_is_too_old_to_borrow() {
     for lost in [1, 2] {
         let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
