@@ -77,6 +77,12 @@ impl Store {
             || self.state.measured_room_bytes() == Some(0)
     }
 
+    /// Returns the part of the data that `maxmemory` does not limit, because it belongs to loans.
+    #[doc(hidden)]
+    pub fn exempt_bytes(&self) -> u64 {
+        self.data_bytes() - self.state.limited_bytes()
+    }
+
     /// Returns the reply to a write that a full store refuses.
     pub fn memory_error(&self) -> &'static str {
         self.state.memory_error()

@@ -537,7 +537,8 @@ fn failed_source(node: &NodeInfo) -> Option<Problem> {
 
 fn memory(node: &NodeInfo) -> Option<Problem> {
     let (data, limit) = (node.shell.data_bytes?, node.shell.memory_limit()?);
-    // Loans do not count towards the limit, so they can take the data beyond it.
+    // Loans do not count towards the limit. Older releases do not report their size.
+    let data = data.saturating_sub(node.status.exempt_bytes.unwrap_or(0));
     let is_full = data > limit && node.status.refuses_data;
     // A cache that evicts stays near its limit by design.
     if node.shell.is_evicting() && !is_full {

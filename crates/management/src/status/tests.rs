@@ -173,6 +173,10 @@ fn each_fault_is_one_problem() {
             "WARNING: the data takes 110B",
         ),
         (
+            "node_data_bytes:190\nexempt_bytes:95\nnode_max_memory_bytes:100",
+            "WARNING: the data takes 95B",
+        ),
+        (
             "node_program_replaced:1",
             "WARNING: 1 of 3 nodes still run the old program",
         ),
