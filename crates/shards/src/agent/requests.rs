@@ -388,6 +388,9 @@ fn ask_first(state: &State) -> String {
                 node.client_address
             )
         }
+        _ if state.is_first() => {
+            "the first shard is closed; \"quorate status\" says how to open it".to_owned()
+        }
         _ => "this shard is closed; enrol it with \"quorate add-shard\" at the first shard"
             .to_owned(),
     }
