@@ -274,8 +274,9 @@ impl Group {
 
     /// Advances the timers of Raft and the log's time.
     pub fn tick(&mut self) {
-        if !self.holds_elections() {
-            self.raft.tick();
+        match self.holds_elections() {
+            true => self.raft.tick_storage(),
+            false => self.raft.tick(),
         }
         self.tick_clocks();
         self.tick_producers();

@@ -206,11 +206,17 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Advances time by one tick.
-    pub fn tick(&mut self) {
+    /// Like [`Raft::tick`], for a node that must start no election. It only retries and frees the work of its disk.
+    #[doc(hidden)]
+    pub fn tick_storage(&mut self) {
         self.writes.tick(self.is_overtaken());
         self.read_back.tick();
         self.shrink_cache();
+    }
+
+    /// Advances time by one tick.
+    pub fn tick(&mut self) {
+        self.tick_storage();
         match &mut self.state {
             State::Leader(_) => self.tick_leader(),
             State::Follower(follower) => {

@@ -172,7 +172,13 @@ fn a_fork_supersedes_the_old_region_which_then_rejoins() {
     world.heal();
     await_role(world, 1, RegionRole::Superseded);
     world.isolate(1);
+    // It takes no step before it has replayed its log, so it must retry a read although it holds no election.
+    world.node(1).failing_read_count = 1;
     restart(world, &[1]);
+    world.run_until("the replay", |it| {
+        it.replica(1).group().consensus().applied >= kept
+    });
+    assert_eq!(world.node(1).failing_read_count, 0);
     assert_eq!(world.replica(1).group().last_kept(), Some(kept));
     assert!(ask(world, 1, "GET kept").contains("superseded"));
 

@@ -168,6 +168,8 @@ pub struct Node {
     pub pending: VecDeque<Write>,
     /// Nothing becomes durable while set.
     pub disk_stalled: bool,
+    /// This many of the next reads of the log fail.
+    pub failing_read_count: u32,
     pub syncs: Syncs,
     /// Its newest snapshot, which outlives the process.
     pub stored: Option<Stored>,
@@ -680,8 +682,10 @@ impl World {
                 .expect("intact");
             let entries = records
                 .into_iter()
+                .filter(|_| node.failing_read_count == 0)
                 .map(|record| storage::entry(record).expect("one"));
             replica.entries_read(now, request.request, entries.collect());
+            node.failing_read_count = node.failing_read_count.saturating_sub(1);
             busy = true;
         }
         node.archive.append(&mut output.archive);
@@ -881,6 +885,7 @@ impl Node {
             log: None,
             pending: VecDeque::new(),
             disk_stalled: false,
+            failing_read_count: 0,
             syncs: Syncs::default(),
             stored: None,
             receipt: None,
