@@ -390,6 +390,7 @@ impl Group {
         self.changes.note_connected();
         self.renew_placements(peer);
         self.announce_lineage_soon();
+        self.announce_capacity_soon();
         self.raft.peer_connected(peer);
     }
 

@@ -417,6 +417,18 @@ fn a_new_leader_keeps_the_room_of_a_full_member() {
 }
 
 #[test]
+fn a_new_leader_enlarges_the_room_without_waiting_for_the_dead_one() {
+    let (mut machines, _) = full_cache();
+    let old = machines.world.leader();
+    machines.world.kill(old);
+    machines.total_bytes = vec![100 * MIB; 3];
+    let leader = machines.world.leader();
+    machines.run_ms(1_100);
+    let room = machines.world.replica(leader).metrics().memory_room_bytes;
+    assert!(room > Some(40 * MIB), "{room:?}");
+}
+
+#[test]
 fn a_restart_with_more_memory_or_without_the_check_ends_the_refusals() {
     for (total_bytes, reserve_bytes, room) in [(9 * MIB, MIB, Some(4 * MIB)), (MIB, 0, None)] {
         let mut machines = Machines::new(World::ready(3));

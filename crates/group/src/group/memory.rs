@@ -28,7 +28,7 @@ use self::ladder::{Holdings, Ladder};
 use self::peers::Peers;
 use self::relief::Demands;
 use self::standby::Standbys;
-use super::Group;
+use super::{Group, Member};
 
 pub use self::data_disk::DiskSample;
 pub use self::gauge::MemorySample;
@@ -69,6 +69,7 @@ const FULL_HOLD_US_MAX: u64 = 2_500_000;
 pub(crate) struct Memories {
     ladder: Ladder,
     last: Option<LastSample>,
+    is_sample_due: bool,
     /// On the leader, each member's room, with the time of its report.
     reports: BTreeMap<NodeId, (MemoryRoom, u64)>,
     demands: Demands,
@@ -194,6 +195,7 @@ impl Group {
         let has_worked =
             || last.applied != self.consensus.applied || self.machine.store.have_indexes_worked();
         elapsed_us >= SAMPLE_INTERVAL_US
+            || self.memories.is_sample_due
             || (elapsed_us >= HOLD_US && self.machine.store.relief().holds_producers)
             || last.leader != (self.consensus.term, self.consensus.leader)
             || self.pauses_apply()
@@ -217,6 +219,7 @@ impl Group {
         held_bytes: Option<u64>,
         is_compacting: bool,
     ) {
+        self.memories.is_sample_due = false;
         self.judge_data_disk();
         let (holdings, is_disk_bad) = self.holdings(sample, held_bytes, is_compacting);
         let rung = (self.memories.ladder).climb(sample, holdings, self.now.mono_us);
@@ -267,7 +270,8 @@ impl Group {
             self.report_room(bytes);
             if self.machine.feature_level() >= levels::RELIEF {
                 // A node that replays its log holds the data of the past, which says nothing of a lasting shortage.
-                self.report_demand(match self.store().is_catching_up() {
+                let is_unsure = self.store().is_catching_up() || self.awaits_capacities();
+                self.report_demand(match is_unsure {
                     true => Demand::new(i128::MAX, demand.holds_producers),
                     false => demand.unless_lagging(is_current),
                 });
@@ -396,7 +400,7 @@ impl Group {
         relief::replaces(new, store.relief(), sizes, self.has_all_reports()).then_some(new)
     }
 
-    /// Returns true if this leader has each member's report, or has waited long enough.
+    /// Returns true if this leader has the report of each member that is there, or has waited long enough.
     fn has_all_reports(&self) -> bool {
         let Memories {
             leading, reports, ..
@@ -405,17 +409,23 @@ impl Group {
             || self
                 .members
                 .keys()
-                .all(|id| reports.contains_key(id) || self.is_standby(*id))
+                .all(|id| reports.contains_key(id) || !self.may_report(*id))
+    }
+
+    /// A member that is dead, removed or a standby must not keep the others from growing.
+    fn may_report(&self, id: NodeId) -> bool {
+        let is_there = |it: &Member| it.connected && it.is_alive;
+        self.is_limiting(id)
+            && (id == self.config.node || self.members.get(&id).is_some_and(is_there))
     }
 
     /// As the leader, returns a room that must replace the one in the log.
     pub fn changed_room(&mut self) -> Option<MemoryRoom> {
         let (now_us, term) = (self.now.mono_us, self.raft.term());
-        // A member may have become a standby since its last report, and none will replace that.
         let mut reports = std::mem::take(&mut self.memories.reports);
-        reports.retain(|id, _| self.is_limiting(*id));
+        reports.retain(|id, (_, at_us)| self.may_report(*id) && now_us < *at_us + REPORT_KEPT_US);
         self.memories.reports = reports;
-        let (memories, members) = (&mut self.memories, &self.members);
+        let memories = &mut self.memories;
         if !self.raft.is_leader() {
             memories.reports.clear();
             memories.demands = Demands::default();
@@ -423,13 +433,7 @@ impl Group {
         }
         let leading = memories.leading.filter(|(led, _)| *led == term);
         memories.leading = leading.or(Some((term, now_us)));
-        // A member that is dead or removed must not keep the others from growing.
-        let is_there = |id: &NodeId| {
-            let member = members.get(id);
-            *id == self.config.node || member.is_some_and(|it| it.connected && it.is_alive)
-        };
-        let reports = &mut memories.reports;
-        reports.retain(|id, (_, at_us)| is_there(id) && now_us < *at_us + REPORT_KEPT_US);
+        let reports = &memories.reports;
         memories.demands.retain(|id| reports.contains_key(id));
         if self.machine.feature_level() < MEMORY_ROOM_LEVEL || !self.raft.has_applied_current_term()
         {

@@ -131,6 +131,18 @@ fn the_restart_of_a_healthy_node_does_not_let_a_bad_disk_evict() {
 }
 
 #[test]
+fn a_node_that_restarts_with_a_bad_disk_evicts_nothing_before_it_knows_the_other_disks() {
+    let (mut machines, disks) = spilling();
+    let (leader, bad) = (machines.world.leader(), machines.world.follower());
+    disks[bad as usize - 1].set(SpillState::Failing, 0);
+    machines.world.kill(bad);
+    machines.world.start(bad);
+    machines.other_bytes[bad as usize - 1] = 4 * MIB + MIB / 2;
+    assert_eq!(fill(&mut machines, leader), 0);
+    assert_eq!(aside(&mut machines), [bad]);
+}
+
+#[test]
 fn disks_that_fill_together_limit_the_data_and_leave_no_node_behind() {
     for (second_state, free_bytes) in [(SpillState::Full, 1_000 * MIB), (SpillState::Ok, MIB / 2)] {
         let (mut machines, disks) = spilling();

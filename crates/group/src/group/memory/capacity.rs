@@ -9,7 +9,7 @@ use raft::NodeId;
 
 use super::MemorySample;
 use super::data_disk::{Contents, DiskSample, Outlook};
-use crate::group::Group;
+use crate::group::{Group, Member};
 use crate::notice::{Capacity, Demand, Notice};
 
 /// Another member's disk is much better if it can take this part of the data more. Spill files of equal disks differ less.
@@ -181,6 +181,23 @@ impl Group {
                 self.messages.push((id, Notice::Capacity(own).into()));
             }
         }
+    }
+
+    /// Returns true if this node cannot tell yet whether its disks are worse than the others'.
+    pub(super) fn awaits_capacities(&self) -> bool {
+        let is_awaited = |id: &NodeId| {
+            let announces = |it: &Member| it.connected && it.feature_level >= levels::CAPACITY;
+            *id != self.config.node
+                && self.members.get(id).is_some_and(announces)
+                && self.memories.peers.capacity(*id).is_none()
+        };
+        self.spills() && self.raft.conf().voters.iter().any(is_awaited)
+    }
+
+    /// Lets a peer that has connected hear of this node's capacity with the next tick.
+    pub(in crate::group) fn announce_capacity_soon(&mut self) {
+        self.memories.peers.repeat_announcement();
+        self.memories.is_sample_due = self.spills();
     }
 
     /// Returns true if the voters that are short, as this node is, are a minority. One that is down counts as it last

@@ -37,6 +37,10 @@ impl Peers {
         is_due
     }
 
+    pub(super) fn repeat_announcement(&mut self) {
+        self.next_announcement_us = 0;
+    }
+
     pub(super) fn note_size(&mut self, from: NodeId, bytes: u64) {
         self.sizes.insert(from, bytes);
     }
