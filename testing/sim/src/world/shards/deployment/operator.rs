@@ -3,7 +3,7 @@
 //! A procedure is a list of steps. The mistakes know nothing of its meaning: they interrupt a step, repeat it later,
 //! take it at another time, or abandon the rest.
 
-use shards::ShardId;
+use shards::{ShardId, Standing};
 use vfs::Crash;
 
 use super::outages::Outage;
@@ -333,6 +333,9 @@ impl Deployment<'_> {
     }
 
     /// Copies the volumes of a group's first members, and later runs them at other addresses for a while.
+    ///
+    /// A recent copy whose original is down cannot be told from a shard that has moved. As the manual demands, the
+    /// operator runs none then, unless it has closed itself.
     fn try_copy(&mut self, group: usize, dice: &mut Dice) {
         let world = self.world(group);
         let founders = &world.nodes[..world.swarm.nodes];
@@ -361,7 +364,10 @@ impl Deployment<'_> {
             node.vfs.clear_faults();
             node.crash_disk(Crash::LoseUnsynced);
         }
-        self.pass(dice.between(2_000_000, 8_000_000));
+        self.wait_for(dice.between(2_000_000, 8_000_000), |it| {
+            let standing = it.leader(copy).map(|it| it.1.shards().standing());
+            it.leader(group).is_none() && standing != Some(Standing::Closed)
+        });
         self.cluster.stop_group(copy, "the rehearsal is over");
     }
 
