@@ -295,8 +295,10 @@ impl Observer {
 
     fn shard_table(&mut self, now: Now, replica: &mut Replica) -> Option<ShardTable> {
         let bulletins = replica.take_bulletins();
-        let (state, overview) = (replica.shards(), replica.shards_overview());
-        let mut table = self.shards.table(state, overview, now.mono_us)?;
+        // A standby gets no reports of other shards. Those from its time as a voter would look like silence.
+        let is_standby = replica.group().is_standby(replica.config().node);
+        let overview = replica.shards_overview().filter(|_| !is_standby);
+        let mut table = self.shards.table(replica.shards(), overview, now.mono_us)?;
         self.shard_changes.observe(now.wall_ms, &mut table);
         self.bulletins.complete(&mut table, bulletins, now.mono_us);
         Some(table)
