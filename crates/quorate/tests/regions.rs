@@ -382,6 +382,27 @@ fn shards_fail_over_one_by_one() {
 }
 
 #[test]
+fn a_drill_names_the_shards_that_an_unfinished_failover_has_closed() {
+    let mut shards = shards_with_standbys();
+    let count = fill(&shards);
+    (1..=2).for_each(|group| shards.node_mut((group, 1)).kill());
+    let first = shards.node((1, 2));
+    wait_until("the first fork", || {
+        let outcome = tool(first, "failover west --yes --accept-loss");
+        outcome.stderr.contains("are still closed")
+    });
+    let other = address(shards.node((2, 2)));
+    let drill = || tool(first, &format!("failover west --dry-run --cluster {other}")).stdout;
+    wait_until("the advice", || {
+        drill().matches("It is still closed").count() == 1
+    });
+    assert!(ask(first, &count).contains("quorate status"));
+    fail_over(&shards);
+    assert_eq!(ask(first, &count), "40");
+    assert!(!drill().contains("closed"));
+}
+
+#[test]
 fn a_failover_keeps_the_slots_that_moved_while_the_standby_of_their_target_was_down() {
     let mut shards = shards_with_standbys();
     let count = fill(&shards);
@@ -413,11 +434,16 @@ fn shards_switch_over_and_go_on_without_the_old_region() {
         }
     };
     count_up(shards.node((2, 2)), "1");
+    let measures_silence = |node: &Node| ask(node, "INFO status").contains("silent_ms");
+    wait_until("reports", || measures_silence(shards.node((1, 1))));
     assert_eq!(
         json(shards.node((1, 1)), "switchover west")["changed"],
         true
     );
     count_up(shards.node((1, 1)), "2");
+    wait_until("the end of old reports", || {
+        !measures_silence(shards.node((1, 1)))
+    });
     (1..=2).for_each(|group| shards.node_mut((group, 1)).kill());
     count_up(shards.node((1, 2)), "3");
     count_up(shards.node((2, 2)), "4");

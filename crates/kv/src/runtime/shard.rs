@@ -38,9 +38,9 @@ impl State {
     /// Returns the reply of a shard that serves no keys, or knows no owner of a slot.
     pub(crate) fn down_error(&self) -> String {
         let (reason, advice) = match (self.shards().standing(), self.shards().number()) {
-            (Standing::Closed, Some(number)) => (
+            (Standing::Closed, Some(_)) => (
                 "this shard was recovered or restored, and is still closed",
-                format!("run \"quorate add-shard --replace {number}\""),
+                "\"quorate status\" names the command that opens it".to_owned(),
             ),
             (Standing::Closed | Standing::Unsharded, _) => (
                 "this node is not part of a sharded cluster yet",

@@ -84,7 +84,9 @@ fn must_rejoin(node: &NodeInfo, leader: &NodeInfo) -> Result<bool, &'static str>
         return Err("or the cluster has no region");
     };
     match own.role {
-        _ if !node.shares_history(leader) => Err("belongs to another cluster"),
+        _ if !node.shares_history(leader) => {
+            Err("belongs to another cluster or shard: give --cluster a node of its own")
+        }
         RegionRole::Superseded if leading.era < own.era => Err(KNOWS_LATER),
         _ if leading.era < own.committed_era() => Err(KNOWS_LATER),
         RegionRole::Superseded | RegionRole::Sealed => Ok(true),

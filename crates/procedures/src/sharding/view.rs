@@ -93,7 +93,7 @@ impl View {
         self.standing == "open"
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.standing == "closed"
     }
 

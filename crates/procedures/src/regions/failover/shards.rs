@@ -18,6 +18,8 @@ use crate::survey;
 
 const WARNING: &str = "each shard keeps another moment, so a write across shards can be torn, unless WAIT has confirmed it";
 
+const STILL_CLOSED: &str = "It is still closed. To finish the failover, run this command with --yes --accept-loss instead of --dry-run.";
+
 /// The time within which the others stop hearing a shard that has died.
 const SILENCE_TIME: Duration = Duration::from_millis(2 * ShardView::SILENT_MS_MAX);
 
@@ -28,6 +30,8 @@ pub(super) struct Shards {
     /// The shards that any seed lists, and those among them that any knows to be removed.
     listed: BTreeSet<u32>,
     removed: BTreeSet<u32>,
+    /// The shards that a seed calls closed.
+    closed: BTreeSet<u32>,
 }
 
 /// Returns `None` unless a seed belongs to a shard.
@@ -44,6 +48,7 @@ pub(super) fn find(seeds: &[Address], console: &dyn Console) -> Option<Shards> {
     for view in &numbered {
         shards.listed.extend(view.numbers());
         shards.removed.extend(view.removed_numbers());
+        shards.closed.extend(view.is_closed().then_some(view.own));
     }
     for (seed, view) in &views {
         let number = Some(view.own).filter(|it| *it != 0);
@@ -106,6 +111,10 @@ impl Shards {
         for (number, failover) in outcomes {
             let text = text_of(arguments, failover, is_partial);
             lines.push(format!("Shard {number}: {text}"));
+            let has_failed_over = failover.was_active && failover.kept.is_some();
+            if arguments.dry_run && has_failed_over && self.closed.contains(&number) {
+                lines.push(STILL_CLOSED.to_owned());
+            }
             let mut json = json_of(arguments, failover);
             json["shard"] = number.into();
             list.push(json);
