@@ -65,6 +65,12 @@ impl Drop for Flip {
 }
 
 impl World {
+    /// Returns true if a running process has had bits flipped. They end with it, but would stay in a copy of its disk.
+    pub(super) fn has_passing_flips(&self) -> bool {
+        let mut processes = self.nodes.iter().filter_map(|it| it.process.as_ref());
+        processes.any(|it| !it.repairs.flips.is_empty())
+    }
+
     /// Flips a synced bit in the log of each running node that counts as intact.
     pub(super) fn flip_bits_everywhere(&mut self) {
         for node in 0..self.nodes.len() {

@@ -340,6 +340,7 @@ impl Deployment<'_> {
         let world = self.world(group);
         let founders = &world.nodes[..world.swarm.nodes];
         let is_changed = world.branches.is_some()
+            || world.has_passing_flips()
             || founders
                 .iter()
                 .any(|it| it.is_damaged || it.join_members.is_some());

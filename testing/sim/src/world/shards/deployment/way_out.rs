@@ -100,9 +100,12 @@ impl Deployment<'_> {
                 errors.extend(self.follow(tool, self.cluster.first));
             }
             for group in self.cluster.listed() {
-                // The machine of a removed node joins as any new one.
+                // The machine of a removed node joins as any new one. So does a superseded one whose disk is damaged.
                 for place in self.machines(group) {
-                    if self.node(place).down == Down::Removed {
+                    let node = self.node(place);
+                    let is_stranger = (self.leader(group))
+                        .is_some_and(|(_, it)| !it.raft().conf().contains(node.id));
+                    if node.down == Down::Removed || (node.down == Down::Refused && is_stranger) {
                         errors.extend(self.follow(Tool::Join(place), group));
                     }
                 }
