@@ -10,6 +10,9 @@ use resp::{Encoder, Protocol, ReplyParser, Value};
 use crate::judges::shards::feed;
 use crate::judges::shards::queues::is_queue;
 
+/// The feed of a deployment. The entry that opens its slot may also append the changes that have waited for that.
+const CHANGES: &[u8] = b"feed:changes";
+
 /// Some keys. A hash has one item for each field, because fields expire by themselves.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
@@ -94,11 +97,32 @@ impl Contents {
         };
         let kept = self.items.keys().filter(|it| !is_evicted(it));
         let mut names = kept.chain(later.items.keys());
-        let name = names.find(|name| self.items.get(name) != later.items.get(name))?;
+        let name = names.find(|name| {
+            let [was, is] = [self, later].map(|it| it.items.get(name));
+            was != is && !(name.0 == CHANGES && has_only_grown(entries(was), entries(is)))
+        })?;
         let [was, is] = [self, later].map(|it| it.items.get(name).map_or("absent".into(), text));
         let (key, field) = (name.0.escape_ascii(), name.1.escape_ascii());
         Some(format!("{key} {field} was {was}, and is {is}"))
     }
+}
+
+/// Returns the entries of a stream.
+fn entries(item: Option<&Item>) -> &[Value] {
+    let Some(Value::Array(fields)) = item.map(|it| &it.value) else {
+        return &[];
+    };
+    let mut pairs = fields.chunks(2);
+    match pairs.find(|it| it[0].as_bytes() == Some(b"entries")) {
+        Some([_, Value::Array(entries)]) => entries,
+        _ => &[],
+    }
+}
+
+/// Returns true if a stream has new entries, and has dropped at most as many of its oldest.
+fn has_only_grown(was: &[Value], is: &[Value]) -> bool {
+    let continues = |dropped| is.starts_with(&was[dropped..]);
+    was != is && is.len() >= was.len() && (0..was.len().max(1)).any(continues)
 }
 
 fn text(item: &Item) -> String {
@@ -214,4 +238,24 @@ pub(super) fn texts(value: &Value) -> Vec<Vec<u8>> {
 /// Returns the log time at which a time to live ends. Wall times can differ between shards.
 fn expiry_ms(store: &Store, left_ms: &Value) -> Option<u64> {
     Some(store.time_ms() + u64::try_from(left_ms.as_integer()?).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_feed_may_only_grow() {
+        let stream = |ids: &[i64]| Vec::from_iter(ids.iter().copied().map(Value::Integer));
+        for (is, expected) in [
+            (&[1, 2, 3][..], true),
+            (&[2, 3], true),
+            (&[1, 2], false),
+            (&[2], false),
+            (&[1, 3, 4], false),
+            (&[3, 4], false),
+        ] {
+            assert_eq!(has_only_grown(&stream(&[1, 2]), &stream(is)), expected);
+        }
+    }
 }
