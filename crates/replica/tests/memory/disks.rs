@@ -15,7 +15,10 @@ const SESSION_BYTES: usize = 30_000;
 
 /// Returns three nodes of 6 MiB that spill and may evict, and their spill disks.
 fn spilling() -> (Machines, [Arc<Disk>; 3]) {
-    let mut world = World::new(3);
+    spilling_in(World::new(3))
+}
+
+fn spilling_in(mut world: World) -> (Machines, [Arc<Disk>; 3]) {
     let disks = [1, 2, 3].map(|id| {
         let disk = Arc::<Disk>::default();
         disk.set(SpillState::Ok, 1_000 * MIB);
@@ -140,6 +143,16 @@ fn a_node_that_restarts_with_a_bad_disk_evicts_nothing_before_it_knows_the_other
     machines.other_bytes[bad as usize - 1] = 4 * MIB + MIB / 2;
     assert_eq!(fill(&mut machines, leader), 0);
     assert_eq!(aside(&mut machines), [bad]);
+}
+
+#[test]
+fn a_standby_that_has_stepped_aside_tells_the_check_of_a_failover() {
+    let (mut machines, disks) = spilling_in(super::standbys::two_regions());
+    disks[1].set(SpillState::Failing, 0);
+    assert_eq!(fill(&mut machines, 1), 0);
+    assert_eq!(aside(&mut machines), [2]);
+    let reports = [2, 3].map(|id| machines.ask(id, &["QUORATE", "REGION", "STATE"]));
+    assert_eq!(reports.map(|it| it.contains("overfull:1")), [true, false]);
 }
 
 #[test]

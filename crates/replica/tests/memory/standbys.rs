@@ -8,8 +8,8 @@ const STANDBYS: [u64; 2] = [2, 3];
 /// Keys of this number take 5 MiB, and a standby has room for 3.5 MiB.
 const KEY_COUNT: usize = 50;
 
-/// Returns a voter, and two standbys that its data has filled.
-fn overfull() -> Machines {
+/// Returns a voter and two standbys.
+pub(super) fn two_regions() -> World {
     let mut world = World::ready(1);
     world.region = |id| if id == 1 { "east" } else { "west" };
     world.kill(1);
@@ -25,7 +25,12 @@ fn overfull() -> Machines {
             world.replica(id).group().is_standby(raft::NodeId(id))
         });
     }
-    let mut machines = Machines::new(world);
+    world
+}
+
+/// Returns a voter, and two standbys that its data has filled.
+fn overfull() -> Machines {
+    let mut machines = Machines::new(two_regions());
     for id in STANDBYS {
         machines.resize(id, 4 * MIB);
     }

@@ -54,8 +54,8 @@ record! {
     "committed" pub committed: EntryId = group.raft().committed();
     "applied" pub applied: u64 = group.consensus().applied.0;
     "synced" pub is_synced: bool = group.raft().is_synced();
-    /// True if it takes no entries for lack of memory.
-    "overfull" pub is_overfull: bool = group.is_overfull_standby();
+    /// True if it takes or applies no entries for lack of memory, also because its spill disk takes no writes.
+    "overfull" pub is_overfull: bool = group.is_overfull_standby() || (group.is_aside() && group.is_standby(own));
     /// The index and the time of the last entry before the latest failover.
     "kept" pub kept: Option<(u64, u64)> = group.last_fork().map(|it| (it.index, it.time_ms));
     /// The reason why it can take no part in a failover.
