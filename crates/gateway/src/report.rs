@@ -14,11 +14,17 @@
 //! its default, and no released field changes its name or its form.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::UnwindSafe;
+use std::sync::LazyLock;
 
 use shards::{Move, SLOT_COUNT, ShardId, SlotRange, SlotSet, Standing, Status};
 
 /// Names and values that are being read. The last of two equal names counts.
 pub type Pairs<'a> = [(&'a str, &'a str)];
+
+/// A report that is written or parsed at its first use. Most reports are replaced before that.
+#[doc(hidden)]
+pub type Deferred<T> = LazyLock<T, Box<dyn FnOnce() -> T + Send + UnwindSafe>>;
 
 /// A type with a text of one line.
 pub trait Value: Sized {

@@ -20,6 +20,7 @@ use kv::{CommandFlags, CommandId, CommandSpec, CommandTable};
 
 use crate::client::HostStats;
 use crate::errors::Failure;
+use crate::report::Deferred;
 use crate::settings::Settings;
 
 /// The most different error codes that are counted apart. A client can make up codes (by DEBUG
@@ -75,7 +76,7 @@ pub(crate) struct Stats {
     /// External counters as of the last CONFIG RESETSTAT.
     pub(crate) base: Base,
     /// The fields of `INFO status` that the shell provides.
-    pub(crate) status_fields: Vec<(String, String)>,
+    pub(crate) status_fields: Option<Deferred<Vec<(String, String)>>>,
     /// Error replies by code. At most [`ERROR_CODES_MAX`].
     errors: BTreeMap<String, u64>,
     /// Per command, by id.

@@ -22,7 +22,9 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 use gateway::internal::{AllMetrics, Rejoin};
+use gateway::report::Deferred;
 use gateway::{ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
+use gateway::{RaftReport, ServerReport, StatusReport};
 use group::internal::Received;
 use group::{Config, Disconnect, Group, Now, PeerInfo, PeerMessage, Placement};
 use raft::{Entry, NodeId, Raft, ReadRequestId, WriteId};
@@ -284,6 +286,18 @@ impl Replica {
     /// Sets the fields of `INFO status` that only the shell knows, such as the free disk space.
     pub fn set_status_fields(&mut self, fields: Vec<(String, String)>) {
         self.gateway.set_status_fields(fields);
+    }
+
+    /// See [`Gateway::defer_status_fields`].
+    #[doc(hidden)]
+    pub fn defer_status_fields(&mut self, fields: Deferred<Vec<(String, String)>>) {
+        self.gateway.defer_status_fields(fields);
+    }
+
+    /// See [`Node::status_records`].
+    #[doc(hidden)]
+    pub fn status_records(&mut self) -> (ServerReport, RaftReport, StatusReport) {
+        self.node().status_records()
     }
 
     /// Returns the fields of `INFO server raft status`.

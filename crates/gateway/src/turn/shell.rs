@@ -2,6 +2,7 @@
 
 use crate::client::{ClientId, ClientInfo, ClientState};
 use crate::node::{Gateway, Node};
+use crate::report::Deferred;
 use crate::session::Session;
 use crate::session::account::FREE_BYTES;
 use crate::session::output_limits::OutputLimits;
@@ -186,7 +187,13 @@ impl Gateway {
 
     /// Sets the fields of `INFO status` that only the shell knows.
     pub fn set_status_fields(&mut self, fields: Vec<(String, String)>) {
-        self.stats.status_fields = fields;
+        self.defer_status_fields(Deferred::new(Box::new(|| fields)));
+    }
+
+    /// Sets those fields without writing them. The first INFO that shows them does that.
+    #[doc(hidden)]
+    pub fn defer_status_fields(&mut self, fields: Deferred<Vec<(String, String)>>) {
+        self.stats.status_fields = Some(fields);
     }
 
     /// Returns the counts and latencies of this node's commands.

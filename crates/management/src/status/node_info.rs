@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use replica::report::{Field, lines};
+use replica::report::{Field, lines, written};
 use replica::{RaftReport, ServerReport, StatusReport};
 
 use super::observer::ShellReport;
@@ -77,6 +77,13 @@ impl NodeInfo {
         let server = ServerReport::read("", &pairs).unwrap_or_default();
         let status = StatusReport::read("", &pairs).unwrap_or_default();
         let shell = ShellReport::read("", &pairs).unwrap_or_default();
+        Some(NodeInfo::of((server, raft, status), shell))
+    }
+
+    pub(super) fn of(
+        (server, raft, status): (ServerReport, RaftReport, StatusReport),
+        shell: ShellReport,
+    ) -> NodeInfo {
         let members = status.members.iter().map(|(id, it)| {
             let member = MemberInfo {
                 peer_addr: it.peer_addr.clone(),
@@ -88,7 +95,7 @@ impl NodeInfo {
         });
         // A script of less than a second is ordinary.
         let script = status.script.as_ref().filter(|it| it.duration_ms >= 1_000);
-        Some(NodeInfo {
+        NodeInfo {
             id: raft.id,
             role: raft.role.clone(),
             leader: Some(raft.leader).filter(|id| *id != 0),
@@ -108,7 +115,21 @@ impl NodeInfo {
             raft,
             status,
             shell,
-        })
+        }
+    }
+
+    /// Returns the text that the node's pings carry.
+    pub(super) fn ping_text(&self) -> String {
+        let mut shell = self.shell.clone();
+        (shell.shard_table, shell.history) = (None, BTreeMap::new());
+        let records = [
+            written(&self.server),
+            written(&self.raft),
+            written(&self.status),
+            written(&shell),
+        ];
+        let pairs = records.iter().flatten();
+        String::from_iter(pairs.flat_map(|(name, value)| [name.as_str(), ":", value, "\r\n"]))
     }
 
     /// Returns true if the node claims to lead.

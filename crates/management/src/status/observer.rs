@@ -1,11 +1,14 @@
 //! The reactor's part of the status: it completes this node's report and reads those of the peers.
+//!
+//! It handles records only. A text costs more than all other work here, so one is written only for a ping or an INFO.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use replica::report::{numbered, written};
+use replica::report::{Deferred, numbered, written};
 use replica::{BackupAnswer, ClientId, ClientsReport, Now, Replica, record, values};
 use tracing::warn;
 
@@ -133,7 +136,7 @@ record! {
     /// The node's view of all shards. Pings lack it, because it can be long and peers have their own.
     "" pub shard_table: Option<ShardTable> = None;
     /// The ranges of the history, by the seconds of a sample. Pings lack them too.
-    "history_" pub(super) history: BTreeMap<u64, Range> = BTreeMap::new();
+    "history_" pub(super) history: BTreeMap<u64, Range> = observer.history.ranges();
 }
 
 values!(Address);
@@ -203,7 +206,7 @@ impl Observer {
         replica: &mut Replica,
         peers: &mut dyn Network,
         readings: &Readings<'_>,
-    ) -> Option<(NodeInfo, Vec<Row>)> {
+    ) -> (Arc<NodeInfo>, Vec<Row>) {
         let sample_count = self.sampler.observe(now.mono_us, readings.traffic);
         (self.loans).observe(now.mono_us, readings.replica, sample_count > 0);
         if sample_count > 0 {
@@ -218,8 +221,8 @@ impl Observer {
         self.health
             .observe_shards(now.mono_us, replica.shards(), peers);
         self.health.observe_links(now.mono_us, &readings.peers);
-        let report = self.report(now, readings, replica, peers)?;
-        let own = &report;
+        let report = self.report(now, readings, replica, peers);
+        let own: &NodeInfo = &report;
         self.health.log(now.mono_us, own);
         if let Some(line) = self.archive_reminder.due(now.mono_us, own) {
             warn!("{line}");
@@ -247,7 +250,7 @@ impl Observer {
             let sample = status().totals().sample(self.history.newest());
             (0..sample_count).for_each(|_| self.history.add(sample));
         }
-        Some((report, rows))
+        (report, rows)
     }
 
     /// Takes the times of requests, and the counters of the waits for the disk.
@@ -274,23 +277,21 @@ impl Observer {
         }
     }
 
-    /// Gives this node's report to INFO and to the peers, and returns it as they read it.
+    /// Gives this node's report to INFO and to the peers, and returns it.
     fn report(
         &mut self,
         now: Now,
         readings: &Readings<'_>,
         replica: &mut Replica,
         peers: &mut dyn Network,
-    ) -> Option<NodeInfo> {
+    ) -> Arc<NodeInfo> {
         let mut shell = ShellReport::of(self, readings, replica);
-        replica.set_status_fields(written(&shell));
-        let report = replica.status_report();
-        let own = NodeInfo::parse(&report);
-        peers.set_report(report);
         shell.shard_table = self.shard_table(now, replica);
-        shell.history = self.history.ranges();
-        replica.set_status_fields(written(&shell));
-        own.map(|own| NodeInfo { shell, ..own })
+        let own = Arc::new(NodeInfo::of(replica.status_records(), shell));
+        let (for_info, for_pings) = (Arc::clone(&own), Arc::clone(&own));
+        replica.defer_status_fields(Deferred::new(Box::new(move || written(&for_info.shell))));
+        peers.set_report(Deferred::new(Box::new(move || for_pings.ping_text())));
+        own
     }
 
     fn shard_table(&mut self, now: Now, replica: &mut Replica) -> Option<ShardTable> {
@@ -331,9 +332,8 @@ impl Observer {
         // A report from before the last election would show two leaders, or none.
         let is_current =
             |node: &NodeInfo| node.term > own.term || node.is_leader() == (own.leader == Some(id));
-        let node = NodeInfo::parse(&String::from_utf8_lossy(report));
-        node.filter(|node| node.id == id && is_current(node))
-            .ok_or(Absence::Unreported)
+        let node = report.filter(|node| node.id == id && is_current(node));
+        node.cloned().ok_or(Absence::Unreported)
     }
 }
 

@@ -2,6 +2,9 @@
 
 use replica::Traffic;
 use replica::internal::AllMetrics;
+use replica::report::Deferred;
+
+use super::NodeInfo;
 
 /// The node's figures at one moment. `ShellReport` describes those that it repeats.
 #[derive(Debug)]
@@ -31,10 +34,10 @@ pub struct PeerLink {
 /// The node's connections to its peers and to other shards.
 pub trait Network {
     /// Sets the report that this node's next pings carry.
-    fn set_report(&mut self, report: String);
+    fn set_report(&mut self, report: Deferred<String>);
 
-    /// Returns a connected peer's latest report, and the time of its last frame.
-    fn report_of(&self, id: u64) -> Option<(&[u8], u64)>;
+    /// Returns a connected peer's latest report if it has sent one, and the time of its last frame.
+    fn report_of(&self, id: u64) -> Option<(Option<&NodeInfo>, u64)>;
 
     /// Returns true if this node fails to reach that peer address of another shard.
     fn is_link_down(&self, address: &str, now_us: u64) -> bool;

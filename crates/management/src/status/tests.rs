@@ -43,6 +43,19 @@ pub(super) fn three(first: &str, second: &str) -> Status {
 }
 
 #[test]
+fn a_ping_carries_all_but_the_shards_and_the_history() {
+    let fields = "member_1:peer=a:1,client=a:2\nnode_state:ready\nnode_keys:7\n";
+    let whole = format!("{fields}shard_1:status=active,slots=0-16383\nhistory_5:keys=7 6\n");
+    let [short, whole] = [fields, &whole].map(|it| node(1, it).node.unwrap());
+    assert!(whole.shell.shard_table.is_some() && !whole.shell.history.is_empty());
+    let sent = NodeInfo::parse(&whole.ping_text()).unwrap();
+    assert_eq!(sent.ping_text(), short.ping_text());
+    assert!(sent.shell.shard_table.is_none() && sent.shell.history.is_empty());
+    assert_eq!((sent.shell.key_count, &sent.raft), (Some(7), &whole.raft));
+    assert_eq!((sent.server, sent.members), (whole.server, whole.members));
+}
+
+#[test]
 fn the_sentence_says_if_the_cluster_serves_and_why() {
     let full = "node_disk_full:1";
     let unreported = Row {

@@ -33,7 +33,7 @@ pub(super) struct Inbound {
     /// The number in the last pong, and its time.
     pong: (u64, u64),
     /// The status report that came with the last ping.
-    pub(super) report: Vec<u8>,
+    pub(super) report: super::reports::PeerReport,
     /// The last entry on the dialler's disk, by its greeting.
     pub(super) last_index: Option<LogIndex>,
     /// The last committed entry on that disk, by its last ping.
@@ -81,7 +81,7 @@ impl Inbound {
             waiting: None,
             last_heard_us: now_us,
             pong: (0, now_us),
-            report: Vec::new(),
+            report: super::reports::parsed(Vec::new()),
             last_index: None,
             kept_index: LogIndex(0),
             messages_received: 0,

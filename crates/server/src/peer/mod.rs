@@ -51,6 +51,7 @@ use mio::net::TcpStream;
 use mio::{Registry, Waker};
 use raft::{LogIndex, NodeId};
 use replica::internal::Fork;
+use replica::report::Deferred;
 use replica::{Disconnect, Membership, PeerInfo, PeerMessage};
 use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
@@ -118,7 +119,7 @@ struct PeerContext {
     idle_timeout_us: u64,
     ping_interval_us: u64,
     /// This node's status report, which its pings carry.
-    report: bytes::Bytes,
+    report: Deferred<String>,
     /// The last entry on this node's disk, and the last committed one.
     last_index: Option<LogIndex>,
     kept_index: LogIndex,
@@ -303,7 +304,7 @@ impl Peers {
                 compression: settings.compression,
                 idle_timeout_us: settings.idle_timeout_us,
                 ping_interval_us: settings.idle_timeout_us / 4,
-                report: bytes::Bytes::new(),
+                report: Deferred::new(Box::new(String::new)),
                 last_index: None,
                 kept_index: LogIndex(0),
                 seed: settings.seed,

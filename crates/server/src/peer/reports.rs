@@ -3,17 +3,22 @@
 use bytes::Bytes;
 use prost::Message as _;
 use raft::{LogIndex, NodeId, Raft};
+use replica::report::Deferred;
 
 use super::codec::encode_frame;
 use super::wire::ReportingPing;
 use super::{PeerContext, Peers, Reported};
+use crate::status::NodeInfo;
 
-/// Longer reports are ignored, because the reactor parses each one several times a second.
+/// Longer reports are ignored, because the reactor parses each one.
 const REPORT_BYTES_MAX: usize = 64 * 1024;
+
+/// The report of a peer's ping. `None` if the ping had no valid one.
+pub(super) type PeerReport = Deferred<Option<NodeInfo>>;
 
 impl Peers {
     /// Sets the report that this node's next pings carry.
-    pub(crate) fn set_report(&mut self, report: Bytes) {
+    pub(crate) fn set_report(&mut self, report: Deferred<String>) {
         self.context.report = report;
     }
 
@@ -24,8 +29,8 @@ impl Peers {
     }
 
     /// Returns a peer's latest report and the time of its last frame, if it is connected both ways.
-    /// The report is empty if the peer has sent none.
-    pub(crate) fn report_of(&self, id: u64) -> Option<(&[u8], u64)> {
+    /// The report is `None` if the peer has sent none.
+    pub(crate) fn report_of(&self, id: u64) -> Option<(Option<&NodeInfo>, u64)> {
         let node = NodeId(id);
         if self.peers[self.place(node)?].reported != Reported::Connected {
             return None;
@@ -35,7 +40,7 @@ impl Peers {
             .iter()
             .flatten()
             .find(|it| it.node() == Some(node))?;
-        Some((&inbound.report, inbound.last_heard_us))
+        Some((Option::as_ref(&inbound.report), inbound.last_heard_us))
     }
 }
 
@@ -44,7 +49,7 @@ pub(super) fn encode_ping(context: &PeerContext, ping: u64, out: &mut Vec<u8>) {
     let frame = ReportingPing {
         cluster: context.scope.cluster.0,
         group: context.scope.group.0,
-        report: context.report.clone(),
+        report: Bytes::copy_from_slice(context.report.as_bytes()),
         kept_index: context.kept_index.0,
         ping,
     };
@@ -52,11 +57,17 @@ pub(super) fn encode_ping(context: &PeerContext, ping: u64, out: &mut Vec<u8>) {
 }
 
 /// Returns a ping's report and kept index. The report is a copy, so that it does not pin the connection's buffer.
-pub(super) fn of_ping(body: Bytes) -> (Vec<u8>, LogIndex) {
+pub(super) fn of_ping(body: Bytes) -> (PeerReport, LogIndex) {
     match ReportingPing::decode(body) {
         Ok(ping) if ping.report.len() <= REPORT_BYTES_MAX => {
-            (ping.report.to_vec(), LogIndex(ping.kept_index))
+            (parsed(ping.report.to_vec()), LogIndex(ping.kept_index))
         }
-        _ => (Vec::new(), LogIndex(0)),
+        _ => (parsed(Vec::new()), LogIndex(0)),
     }
+}
+
+/// Returns a report that is parsed when the status first needs it.
+pub(super) fn parsed(text: Vec<u8>) -> PeerReport {
+    let parse = move || NodeInfo::parse(&String::from_utf8_lossy(&text));
+    Deferred::new(Box::new(parse))
 }

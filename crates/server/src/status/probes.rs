@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 
 use management::status::{self as model, Network, PeerLink, Readings};
+use replica::report::Deferred;
 use replica::{BackupAnswer, ClientId, Now, Replica};
 
-use super::Snapshot;
+use super::{NodeInfo, Snapshot};
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
 use crate::disk::DiskMetrics;
@@ -64,9 +65,8 @@ impl Observer {
             has_bad_settings: snapshot.has_bad_settings,
             has_audit_failed: snapshot.has_audit_failed,
         };
-        if let Some((own, rows)) = self.model.observe(now, replica, peers, &readings) {
-            (snapshot.own, snapshot.rows) = (Some(own), rows);
-        }
+        let (own, rows) = self.model.observe(now, replica, peers, &readings);
+        (snapshot.own, snapshot.rows) = (Some(own), rows);
     }
 
     pub(crate) fn disk_free_bytes(&self) -> Option<u64> {
@@ -88,11 +88,11 @@ impl Observer {
 }
 
 impl Network for Peers {
-    fn set_report(&mut self, report: String) {
-        Peers::set_report(self, report.into());
+    fn set_report(&mut self, report: Deferred<String>) {
+        Peers::set_report(self, report);
     }
 
-    fn report_of(&self, id: u64) -> Option<(&[u8], u64)> {
+    fn report_of(&self, id: u64) -> Option<(Option<&NodeInfo>, u64)> {
         Peers::report_of(self, id)
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct Snapshot {
     pub(crate) has_audit_failed: bool,
     pub(crate) traffic: Traffic,
     /// This node's description of itself.
-    pub(crate) own: Option<NodeInfo>,
+    pub(crate) own: Option<Arc<NodeInfo>>,
     /// All members as this node sees them.
     pub(crate) rows: Vec<Row>,
 }
@@ -92,9 +92,9 @@ impl Published {
             Some("a failover has sealed or superseded this node: see `quorate status`".into())
         } else if metrics.disk_full {
             Some("the disk is full".into())
-        } else if snapshot.own.as_ref().is_some_and(NodeInfo::is_aside) {
+        } else if snapshot.own.as_deref().is_some_and(NodeInfo::is_aside) {
             Some("the spill disk takes no writes, and the memory is full".into())
-        } else if snapshot.own.as_ref().is_some_and(NodeInfo::has_hung_disk) {
+        } else if snapshot.own.as_deref().is_some_and(NodeInfo::has_hung_disk) {
             Some("the disk hangs".into())
         } else if metrics.leader == 0 {
             Some(format!(

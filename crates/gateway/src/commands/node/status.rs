@@ -245,11 +245,21 @@ record! {
 impl Node<'_> {
     /// Returns the fields of `INFO server raft status`.
     pub fn status_report(&self) -> String {
+        let (server, raft, status) = self.status_records();
         let mut fields = Fields::default();
-        for write in [server, raft, section] {
-            write(self, &mut fields);
-        }
+        fields.extend(&[written(&server), written(&raft), written(&status)].concat());
+        add_shell_fields(self, &mut fields);
         fields.lines
+    }
+
+    /// Returns the records of [`Node::status_report`], without the shell's fields.
+    #[doc(hidden)]
+    pub fn status_records(&self) -> (ServerReport, RaftReport, StatusReport) {
+        (
+            ServerReport::of(self, &self.gateway.config.info, false),
+            RaftReport::of(self.gateway, self.group),
+            StatusReport::of(self, false),
+        )
     }
 }
 
@@ -264,7 +274,13 @@ pub(super) fn raft(node: &Node, fields: &mut Fields) {
 
 pub(super) fn section(node: &Node, fields: &mut Fields) {
     fields.extend(&written(&StatusReport::of(node, fields.shows_keys)));
-    fields.extend(&node.gateway.stats.status_fields);
+    add_shell_fields(node, fields);
+}
+
+fn add_shell_fields(node: &Node, fields: &mut Fields) {
+    if let Some(pairs) = &node.gateway.stats.status_fields {
+        fields.extend(pairs);
+    }
 }
 
 fn role(group: &Group) -> &'static str {

@@ -11,7 +11,7 @@ fn scrape() -> String {
                 shard_standing:open\nshard_number:1\nshard_1:nodes=1,keys=1\nshards_resting:1\n\
                 archive_address:a\narchive_state:running\narchive_restorable_ms:";
     let mut snapshot = Snapshot {
-        own: NodeInfo::parse(info),
+        own: NodeInfo::parse(info).map(Into::into),
         peers: vec![PeerStatistics::default()],
         ..Snapshot::default()
     };

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use management::config::Config;
-use management::status::{Network, Observer, PeerLink, Readings};
+use management::status::{Network, NodeInfo, Observer, PeerLink, Readings};
 use replica::Replica;
+use replica::report::Deferred;
 use shards::Standing;
 
 use super::drills::SETTLE_US;
@@ -333,9 +334,9 @@ impl Deployment<'_> {
 }
 
 impl Network for WithoutPings {
-    fn set_report(&mut self, _: String) {}
+    fn set_report(&mut self, _: Deferred<String>) {}
 
-    fn report_of(&self, _: u64) -> Option<(&[u8], u64)> {
+    fn report_of(&self, _: u64) -> Option<(Option<&NodeInfo>, u64)> {
         None
     }
 
