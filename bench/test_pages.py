@@ -158,8 +158,8 @@ class Pages(unittest.TestCase):
 
     def test_the_stored_gains_of_shards_are_those_of_the_page(self):
         part = (ROOT / pages.PAGE).read_text().partition("part: capacity")[2].partition("<!--")[0]
-        tables = stored()["capacity"]["figures"].values()
-        self.assertEqual([gain for rows in tables for row in rows.values() for gain in row], [text for text, _ in reader.claims(part)])
+        rows = stored().get("capacity", {}).get("figures", {}).values()
+        self.assertEqual([gain for row in rows for gain in row if gain], [text for text, _ in reader.claims(part)])
 
     def test_the_reader_finds_a_wrong_ratio_in_each_kind_of_table(self):
         tables = {

@@ -1,6 +1,6 @@
 """Measures every figure of docs/reference/benchmarks.md and the README with one build, and rewrites both.
 
-  bench/run all    about two hours once all is built; needs 12 GiB of memory, 20 GiB of disk, nutcracker and ruby-sidekiq
+  bench/run all    about two hours once all is built; needs root, 12 GiB of memory, 20 GiB of disk and ruby-sidekiq
 
 It runs these subcommands. Each also runs alone, and then replaces only its own figures:
 

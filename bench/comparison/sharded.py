@@ -33,24 +33,31 @@ class Shard(Quorate):
         return int(address.rpartition(":")[2]) in self.ports + self.direct_ports
 
 
+def enrol(shards: list[Shard]) -> None:
+    """Adds the further shards to the first, and waits until no slot has to move."""
+    for shard in shards[1:]:
+        reply = request(shards[0].ports[0], "QUORATE", "SHARD", "ADD", f"127.0.0.1:{shard.peer_ports[0]}", seconds=60)
+        if not reply.startswith(":"):
+            raise Failure(f"a shard was not added: {reply}")
+    wait_until_resting(shards)
+
+
+def wait_until_resting(shards: list[Shard]) -> None:
+    def is_resting() -> bool:
+        status = info(shards[0].ports[0], "status")
+        has_slots = all("slots=," not in status.get(f"shard_{number}", "slots=,") for number in range(1, len(shards) + 1))
+        return len(shards) == 1 or (has_slots and status.get("shards_resting") == "1")
+
+    wait_until("the moves to end", is_resting, seconds=300)
+
+
 class Cluster:
     def __init__(self, shards: list[Shard], generator: Path) -> None:
         self.shards, self.generator = shards, generator
 
     def add(self, count: int) -> None:
         """Enrols the shards up to number `count`, and waits until no slot has to move."""
-        port = self.shards[0].ports[0]
-        for shard in self.shards[1:count]:
-            reply = request(port, "QUORATE", "SHARD", "ADD", f"127.0.0.1:{shard.peer_ports[0]}", seconds=60)
-            if not reply.startswith(":"):
-                raise Failure(f"a shard was not added: {reply}")
-
-        def is_resting() -> bool:
-            status = info(port, "status")
-            has_slots = all("slots=," not in status.get(f"shard_{number}", "slots=,") for number in range(1, count + 1))
-            return count == 1 or (has_slots and status.get("shards_resting") == "1")
-
-        wait_until("the moves to end", is_resting, seconds=300)
+        enrol(self.shards[:count])
 
     def load(self, keys: int, *flags: object) -> dict[str, Any]:
         outcome = works.generate(

@@ -113,14 +113,14 @@ def failover(trials: Mapping[str, Any]) -> str:
 
 
 def shards(others: Mapping[str, Any]) -> str:
-    if not {"capacity", "across"} <= others.keys():
-        return ""
-    capacity, costs = others["capacity"], sorted(others["across"], key=printed)
-    # Each row has the gains of two shards and of eight.
-    pace, gains = ("At full load", capacity["full"]) if "full" in capacity else ("At a fixed rate", capacity["paced"])
-    return (
-        f"**Shards.** {pace}, eight take {gains['direct'][1]} times one node's load from cluster clients, {gains['ordinary'][1]} times "
-        f"from plain clients, and {gains['web'][1]} times with multi-key commands, as [estimated]({PAGE}#capacity) from CPU time. Two take "
-        f"{gains['ordinary'][0]} times from plain clients, and {gains['web'][0]} times with multi-key commands. Cross-shard "
-        f"workloads run at {costs[0]} to {costs[-1]} times their unsharded rate."
-    )
+    sentences = []
+    # Each row has the gains of two shards and of eight. A gain is empty if its nodes were not saturated.
+    direct, plain, web = (others.get("capacity", {}).get(row, [""]) for row in ("direct", "plain", "web"))
+    if all([*direct, *plain, *web]):
+        sentences.append(
+            f"With [saturated nodes]({PAGE}#capacity), eight reach {direct[1]} times one node's rate for cluster clients, {plain[1]} "
+            f"times for plain clients, and {web[1]} times with multi-key commands. Two reach {direct[0]}, {plain[0]} and {web[0]} times."
+        )
+    if costs := sorted(others.get("across", []), key=printed):
+        sentences.append(f"Cross-shard workloads run at {costs[0]} to {costs[-1]} times their unsharded rate.")
+    return " ".join(["**Shards.**", *sentences]) if sentences else ""
