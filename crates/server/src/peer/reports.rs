@@ -1,6 +1,7 @@
 //! The contents of pings: a status report, which serves monitoring only, and the extent of the sender's log.
 
 use bytes::Bytes;
+use management::status::NodeInfo;
 use prost::Message as _;
 use raft::{LogIndex, NodeId, Raft};
 use replica::report::Deferred;
@@ -8,7 +9,6 @@ use replica::report::Deferred;
 use super::codec::encode_frame;
 use super::wire::ReportingPing;
 use super::{PeerContext, Peers, Reported};
-use crate::status::NodeInfo;
 
 /// Longer reports are ignored, because the reactor parses each one.
 const REPORT_BYTES_MAX: usize = 64 * 1024;
