@@ -79,13 +79,13 @@ class Clients(unittest.TestCase):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
         received = self.enterContext(connection.makefile("rb"))
         for split in range(len(replies)):
-            self.assertEqual((received.read(len(requests)), client.count()), (requests, 2 * split))
+            self.assertEqual((received.read(len(requests)), client.answered()), (requests, 2 * split))
             connection.sendall(replies[:split])
             connection.sendall(replies[split:])
         connection.sendall(b"-MOVED 1 elsewhere\r\n")
         wait_until("the client to end", client.process.poll)
         with self.assertRaisesRegex(Failure, "got the error MOVED 1 elsewhere$"):
-            client.count()
+            client.answered()
 
 
 class Table(unittest.TestCase):

@@ -198,7 +198,7 @@ def main() -> None:
         pass
     programs = [machine.build_quorate(), *([options.against.resolve()] if options.against else [])]
     sizes = (2_000, 2_000, 0.3) if options.smoke else (KEYS, OPERATIONS, WARM_UP_SECONDS)
-    # Containers forbid programs in the folder in memory.
+    # A container may mount the folder in memory with `noexec`, so the clients lie elsewhere.
     with tempfile.TemporaryDirectory(prefix="quorate-bench-", dir=MEMORY_FOLDER) as folder, tempfile.TemporaryDirectory() as tools:
         rig = Rig(Path(folder), cgroup, Path(tools) / "replay", cores[0], cores[-1], options.share, *sizes, options.seconds)
         replay.build(rig.client)

@@ -34,7 +34,7 @@ class Client(NamedTuple):
     file: Path
     depth: int
 
-    def count(self) -> int:
+    def answered(self) -> int:
         """Returns the number of answered operations."""
         self.process.check("a client")
         with self.file.open("rb", buffering=0) as file:

@@ -125,7 +125,7 @@ class Nodes:
             marks: list[list[float]] = []
             for seconds in [rig.warm_up_seconds, *[rig.seconds / INTERVALS] * INTERVALS]:
                 time.sleep(seconds)
-                marks.append([time.monotonic(), *(it.count() for it in clients), *map(machine.cpu_seconds, self.pids)])
+                marks.append([time.monotonic(), *(it.answered() for it in clients), *map(machine.cpu_seconds, self.pids)])
         largest_part = max(map(len, shares.values())) / len(operations)
         intervals = []
         for before, after in itertools.pairwise(marks):
