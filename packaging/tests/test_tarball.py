@@ -44,11 +44,11 @@ class Release(Case):
             (tools / name).write_text('#!/bin/sh\necho "$@"\ncat >/dev/null\n')
             (tools / name).chmod(0o755)
         for target, flag in {f"{machine}-unknown-linux-musl": "-static", "old-glibc": "-pie"}.items():
-            (self.directory / target / "dist").mkdir(parents=True)
-            run("cc", flag, "-xc", "-", "-o", self.directory / target / "dist/quorate",
+            (self.directory / target / "pgo").mkdir(parents=True)
+            run("cc", flag, "-xc", "-", "-o", self.directory / target / "pgo/quorate",
                 input=f'#include <unistd.h>\nint main(int count, char **words) {{ return execv("{QUORATE}", words); }}')
-        environment = os.environ | {"PATH": f"{tools}:{os.environ['PATH']}", "CARGO": "true", "CARGO_TARGET_DIR": str(self.directory),
-                                    "IMAGE": "", "ENGINE": "docker"}
+        environment = os.environ | {"PATH": f"{tools}:{os.environ['PATH']}", "BUILD_PROGRAM": "true",
+                                    "CARGO_TARGET_DIR": str(self.directory), "IMAGE": "", "ENGINE": "docker"}
         self.assertIn("nothing was built", run(PACKAGING / "release/build", "v0.0.0", files, env=environment, input="", code=2))
         run(PACKAGING / "release/build", f"v{version}", files, env=environment, input="")
         request = run(PACKAGING / "release/publish", f"v{version}", files, env=environment, input="")
@@ -56,6 +56,9 @@ class Release(Case):
         checked = run("sha256sum", "--check", "SHA256SUMS", cwd=files).replace(": OK", "").split()
         self.assertEqual(sorted(name.rpartition(".")[2] for name in checked), ["deb", "gz", "gz", "json", "json"])
         self.assertEqual({it for it in request.split() if it.startswith("/")}, {str(files / it) for it in [*checked, "SHA256SUMS"]})
+        for package in [*files.glob("*.deb"), *files.glob("*-musl.tar.gz")]:
+            unpacked = self.directory / package.suffix
+            self.assertEqual(run(run(PACKAGING / "release/unpack", package, unpacked).strip(), "--version"), run(QUORATE, "--version"))
         for library in ("musl", "gnu"):
             sbom = json.loads((files / f"quorate-{version}-{machine}-unknown-linux-{library}.cdx.json").read_text())
             self.assertIn("rustls", [it["name"] for it in sbom["components"]])
