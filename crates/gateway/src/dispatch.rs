@@ -72,6 +72,8 @@ struct Run {
     caught_up: Option<CatchUp>,
     /// The bytes of input from the current request on.
     input_bytes: usize,
+    /// True if no input follows the current request.
+    is_last: bool,
 }
 
 /// The destination of a run.
@@ -225,7 +227,7 @@ impl Node<'_> {
                 }
             };
             run.caught_up.take_if(|it| at + length > it.input_bytes);
-            run.input_bytes = input.len() - at;
+            (run.input_bytes, run.is_last) = (input.len() - at, at + length == input.len());
             if self.start_parsed(client, &mut run, parser, &input[at..]) == Taken::No {
                 parser.rewind();
                 break true;

@@ -304,3 +304,11 @@ pub const LASTING_LOANS: u32 = 9;
 /// A standby without memory tells the leader how much data it could hold, and gets a snapshot once that suffices.
 #[doc(hidden)]
 pub const OVERFULL: u32 = 9;
+
+/// A relay ends the loans of a pipeline before its replies, and one rule limits their growth at the borrower.
+#[doc(hidden)]
+pub const PIPELINE_RETURNS: u32 = 9;
+
+/// Shards take turns with a key for which their operations compete.
+#[doc(hidden)]
+pub const KEY_TURNS: u32 = 9;

@@ -18,6 +18,11 @@ impl HeardShards {
         !self.0.is_empty() && !self.0.contains_key(&shard)
     }
 
+    /// Returns true if a shard is known to be below a level.
+    pub(crate) fn lacks_level(&self, shard: ShardId, level: u32) -> bool {
+        self.0.get(&shard).is_some_and(|it| *it < level)
+    }
+
     pub(crate) fn has_level(&self, shard: ShardId, level: u32) -> bool {
         self.0.get(&shard).is_some_and(|it| *it >= level)
     }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use group::entry::relayed::RELAY_BIT;
-use kv::{WaitId, WaitNote};
+use group::entry::command::push_command;
+use group::entry::relayed::{RELAY_BIT, Style};
+use kv::{SHARD_LOAN, WaitId, WaitNote};
 use shards::{ShardId, Status};
 
 use crate::channel::Place;
 use crate::gateways::Gateways;
-use crate::lane::{Lane, Outcomes};
+use crate::lane::{Lane, Outcomes, Ticket};
 use crate::wire::Offer;
 
 /// The way in which a shard takes writes.
@@ -64,6 +65,19 @@ impl<K: Copy + Ord> Lanes<K> {
             Some((Some(Offer::Sessions), _) | (None, true)) => Way::Sessions,
             _ => Way::Unknown,
         }
+    }
+
+    /// Adds an encoded entry of [loans](shards::loans) to the lane of a shard, which must be open.
+    pub(crate) fn push_loan_entry(
+        &mut self,
+        shard: ShardId,
+        ticket: Ticket<K>,
+        entry: &[u8],
+        now_us: u64,
+    ) {
+        let lane = self.open.get_mut(&shard).expect("the lane is open");
+        let records = lane.add(ticket, (Style::default(), false), entry.len() + 32, now_us);
+        push_command(records, SHARD_LOAN.id, 0, [&[][..], entry].into_iter());
     }
 
     /// Returns the shard and the wait of a blocked client.

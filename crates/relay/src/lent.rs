@@ -17,18 +17,37 @@ const PLACE_COUNT: usize = 1 << 16;
 /// Both tables stay empty until the first operation on several slots.
 #[derive(Debug, Default)]
 pub(crate) struct LentKeys {
-    /// The hash of a key, the time until which it counts, and its borrower if it has one.
-    places: Vec<(u64, u64, Option<ShardId>)>,
-    /// The latest such time of a lent key in each slot.
+    places: Vec<Guess>,
+    /// The latest [`Guess::until_us`] of a lent key in each slot.
     slots: Vec<u64>,
     /// The time that the last write with lent keys has taken in its shard.
     pub(crate) delay_us: u64,
 }
 
+#[derive(Clone, Copy, Debug, Default)]
+struct Guess {
+    hash: u64,
+    /// The time until which it counts.
+    until_us: u64,
+    borrower: Option<ShardId>,
+    is_of_pipeline: bool,
+}
+
 impl LentKeys {
-    pub(crate) fn insert(&mut self, key: &[u8], borrower: ShardId, now_us: u64) {
+    /// Notes a loan. It `is_of_pipeline` if it only saves rounds.
+    pub(crate) fn insert(
+        &mut self,
+        key: &[u8],
+        (borrower, is_of_pipeline): (ShardId, bool),
+        now_us: u64,
+    ) {
         let (hash, until_us) = (xxh3_64(key), self.until_us(now_us));
-        *self.place_mut(hash) = (hash, until_us, Some(borrower));
+        *self.place_mut(hash) = Guess {
+            hash,
+            until_us,
+            borrower: Some(borrower),
+            is_of_pipeline,
+        };
         self.slots[usize::from(key_slot(key))] = until_us;
     }
 
@@ -36,17 +55,26 @@ impl LentKeys {
     pub(crate) fn insert_at_home(&mut self, key: &[u8], now_us: u64) {
         let (hash, until_us) = (xxh3_64(key), self.until_us(now_us));
         let place = self.place_mut(hash);
-        if place.2.is_none() || place.1 <= now_us {
-            *place = (hash, until_us, None);
+        if place.borrower.is_none() || place.until_us <= now_us {
+            *place = Guess {
+                hash,
+                until_us,
+                ..Guess::default()
+            };
         }
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) {
         let hash = xxh3_64(key);
         let place = self.places.get_mut(hash as usize % PLACE_COUNT);
-        if let Some(place) = place.filter(|it| it.0 == hash && it.2.is_some()) {
-            place.1 = 0;
+        if let Some(place) = place.filter(|it| it.hash == hash && it.borrower.is_some()) {
+            place.until_us = 0;
         }
+    }
+
+    /// Returns true if the last known loan of a key was that of a pipeline.
+    pub(crate) fn is_of_pipeline(&self, key: &[u8]) -> bool {
+        self.place(key).is_some_and(|it| it.is_of_pipeline)
     }
 
     pub(crate) fn borrower(&self, key: &[u8], now_us: u64) -> Option<ShardId> {
@@ -64,14 +92,18 @@ impl LentKeys {
     }
 
     fn find(&self, key: &[u8], now_us: u64) -> Option<Option<ShardId>> {
-        let hash = xxh3_64(key);
-        let place = self.places.get(hash as usize % PLACE_COUNT)?;
-        (place.0 == hash && now_us < place.1).then_some(place.2)
+        let place = self.place(key)?;
+        (now_us < place.until_us).then_some(place.borrower)
     }
 
-    fn place_mut(&mut self, hash: u64) -> &mut (u64, u64, Option<ShardId>) {
+    fn place(&self, key: &[u8]) -> Option<&Guess> {
+        let hash = xxh3_64(key);
+        (self.places.get(hash as usize % PLACE_COUNT)).filter(|it| it.hash == hash)
+    }
+
+    fn place_mut(&mut self, hash: u64) -> &mut Guess {
         if self.places.is_empty() {
-            self.places = vec![(0, 0, None); PLACE_COUNT];
+            self.places = vec![Guess::default(); PLACE_COUNT];
             self.slots = vec![0; SLOT_COUNT.into()];
         }
         &mut self.places[hash as usize % PLACE_COUNT]

@@ -17,7 +17,8 @@ pub enum Directive {
     Begin,
     /// Ends a restored home's wait for a shard that is too old to have borrowed anything.
     Trust(ShardId),
-    /// A [`Directive::Gather`] for an operation that keeps losing its keys. They gain the anchor's whole weight.
+    /// A [`Directive::Gather`] for a wait that keeps losing its keys. They gain the anchor's whole weight. Below
+    /// [`levels::KEY_TURNS`], any such operation sends it.
     #[doc(hidden)]
     Insist(Request),
     /// Returns all keys of a shard, and keeps the present pieces for it until [`Directive::DropAside`]. They count
@@ -27,6 +28,15 @@ pub enum Directive {
     /// Drops the pieces that were set aside up to this number.
     #[doc(hidden)]
     DropAside(ShardId, u64),
+    /// A relay asks a borrower to return those of these keys that only a pipeline has borrowed.
+    #[doc(hidden)]
+    Release(Vec<Vec<u8>>),
+    /// Changes nothing. The reply has the numbers of the last pieces that were made for a shard, and taken from it.
+    #[doc(hidden)]
+    Reach(ShardId),
+    /// A relay claims a turn with some keys for an anchor. It tells the anchor and their homes.
+    #[doc(hidden)]
+    Claim(Turn, Vec<Vec<u8>>),
 }
 
 impl Directive {
@@ -38,6 +48,14 @@ impl Directive {
     pub fn encode(&self) -> Vec<u8> {
         crate::encode(&(TAG, self))
     }
+}
+
+/// A time for which a key goes to no other anchor. It begins when another one first asks for the key.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Turn {
+    pub shard: ShardId,
+    pub length_ms: u32,
 }
 
 /// Some keys that an operation needs in one shard.
@@ -64,7 +82,7 @@ pub struct Request {
 /// a steady workload, the moves therefore end. Names decide only among keys without any weight.
 ///
 /// A small key that is used with several large ones travels between them. It draws one only when its journeys have cost
-/// as many bytes as that one has.
+/// as many bytes as that one has. If their operations compete for it, the shards take turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Anchor {
     pub shard: ShardId,

@@ -44,6 +44,8 @@ use crate::slots::SlotSet;
 use crate::state::{Standing, State};
 
 pub use crate::credit::Credit;
+#[doc(hidden)]
+pub use crate::directive::Turn;
 pub use crate::directive::{Access, Anchor, Directive, Request};
 
 /// The feature level that loans need.
@@ -194,6 +196,10 @@ impl AnyEntry {
             AnyEntry::Directive(Directive::SetAside(_) | Directive::DropAside(..)) => {
                 levels::LASTING_LOANS
             }
+            AnyEntry::Directive(Directive::Release(_) | Directive::Reach(_)) => {
+                levels::PIPELINE_RETURNS
+            }
+            AnyEntry::Directive(Directive::Claim(..)) => levels::KEY_TURNS,
             AnyEntry::Directive(_) => levels::DIRECTIVES,
             AnyEntry::Credit(_) => levels::CREDITS,
         }

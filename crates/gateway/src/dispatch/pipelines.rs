@@ -112,6 +112,9 @@ pub(super) fn pipelining(
     let is_plain = is_plain(session);
     // No loan covers a channel, or the keys that the patterns of SORT name.
     let is_bound = |it: &CommandSpec| it.shard_rule() == ShardRule::Sort || names_channels(it);
+    // From this level, the borrower undoes a write that adds too much.
+    let lacks_ceiling = store.feature_level() < levels::PIPELINE_RETURNS;
+    let pads_much = |spec: &CommandSpec, args: &[&[u8]]| lacks_ceiling && pads_much(spec, args);
     let (has_company, may_move) = match request.operation {
         Operation::Command(spec, args) => (
             request.is_joint_read,
@@ -162,7 +165,7 @@ fn is_tagged_script(spec: &CommandSpec, args: &[&[u8]]) -> bool {
 
 /// Returns true if a session uses database 0 on the ordinary port, and gets exactly its replies.
 #[inline]
-fn is_plain(session: &Session) -> bool {
+pub(super) fn is_plain(session: &Session) -> bool {
     session.info.port == ClientPort::Data
         && session.db() == 0
         && session.tracker.is_none()

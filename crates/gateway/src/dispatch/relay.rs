@@ -20,12 +20,12 @@ use crate::commands::COMMANDS;
 use crate::commands::kinds::{Kind, kind};
 use crate::node::Node;
 use crate::relaying::Relaying;
-use crate::session::Multi;
+use crate::session::{Multi, Session};
 use crate::sharding::place;
 
 use super::feeds::lists_feeds;
 use super::multi::leaves_queue;
-use super::pipelines::pipelining;
+use super::pipelines::{is_plain, pipelining};
 use super::search::{UNRELAYABLE, is_unrelayable};
 use super::{Run, Taken, Target};
 
@@ -104,6 +104,9 @@ impl Node<'_> {
             self.start_listening(client, run, spec, args)?;
         }
         let form = match self.need(client, spec, args) {
+            Ok(Need::Slot(slot)) if self.reads_here(client, run, spec, slot) => {
+                return Continue(None);
+            }
             need if self.crosses(client, (spec, args), need) => Form::Crossing,
             Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => {
                 Form::Split
@@ -147,6 +150,27 @@ impl Node<'_> {
             }
             _ => Break(self.start_relayed(client, spec, args, form)),
         }
+    }
+
+    /// Returns true if a request is a lone read of this shard, which needs no relay. If its key leaves before it runs,
+    /// it is [repeated](crate::reply) at the relay.
+    ///
+    /// Writes always take the lane, which keeps them behind an earlier one that has got `UNCERTAIN`.
+    #[inline]
+    fn reads_here(&self, client: ClientId, run: &Run, spec: &CommandSpec, slot: u16) -> bool {
+        let store = self.group.store();
+        let is_free =
+            |it: &Session| !it.has_run_in_flight() && it.multi().is_none() && is_plain(it);
+        run.is_last
+            && run.target == Target::Undecided
+            && matches!(kind(spec.id), Kind::Read)
+            && store.shards().route(slot) == Route::Here
+            && !store.has_loans_in(slot)
+            && !spec.flags.contains(CommandFlags::BLOCKING)
+            && !matches!(spec.bound, Bound::Script)
+            && self.gateway.sessions.find(client).is_some_and(is_free)
+            && self.gateway.busy_script().is_none()
+            && relay::Sessions::is_fit(self)
     }
 
     /// Starts a flush, or an FT.DROPINDEX with DD. Returns its refusal, if it has one.

@@ -1,6 +1,6 @@
-//! Handles the requests that the first `add-shard` has overtaken.
+//! Handles the requests that a move or a loan has overtaken.
 //!
-//! A node that knows of no shards runs the requests of its ordinary port without the relay. If it lags, their slots
+//! A node runs a lone read of its own shard without the relay, and all requests while it knows of no shards. Their keys
 //! may have left when they run, and the store refuses them as it does on the direct port. Such a request has had no
 //! effect, so it goes back into the input, and the relay takes it.
 //!

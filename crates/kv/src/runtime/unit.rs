@@ -5,6 +5,7 @@ use super::command::CommandSpec;
 use super::context::Effects;
 use super::feeds;
 use super::journal::Journal;
+use super::loans;
 use super::state::State;
 use crate::work::steps;
 
@@ -38,7 +39,7 @@ impl Unit {
 }
 
 impl State {
-    /// Gives a write its budget and its journal, unless it cannot reach any limit.
+    /// Gives a write its budget and its journal, unless it can reach neither a limit nor a ceiling.
     #[inline(always)]
     pub(crate) fn begin_unit(&mut self, estimate: &Estimate, first_version: u64) {
         let estimate = match self.feeds.is_empty() {
@@ -47,6 +48,9 @@ impl State {
         };
         if let Some(budget) = Budget::of_write(self, &estimate, first_version) {
             self.unit.budget = Some(budget);
+            self.begin_journal();
+        } else if loans::has_ceiling(self) {
+            self.unit.budget = Some(Budget::of_small_write(self));
             self.begin_journal();
         }
     }

@@ -120,6 +120,13 @@ impl Store {
             self.state.count_operations(-operations);
             return WriteOutcome::Paused;
         }
+        if loans::has_ceiling(&self.state)
+            && let Some(error) = loans::ceiling_error(&self.state, (spec, database, args))
+        {
+            loans::fence(&mut self.state);
+            self.state.loans.has_script_missed.set(true);
+            return self.stop_with(error);
+        }
         self.end_write(spec, database, args, effects)
     }
 
@@ -142,12 +149,18 @@ impl Store {
         // A transaction is checked before it begins, except for the keys that the patterns of SORT name.
         if self.state.is_in_transaction() && self.state.budget().is_some() && self.allows_crossing()
         {
-            self.state.work().stop(error);
-            self.state.work().take_stop();
-            return self.end_stopped();
+            return self.stop_with(error);
         }
         out.error(error);
         WriteOutcome::Done
+    }
+
+    /// Undoes the current unit, which must have a journal.
+    #[cold]
+    fn stop_with(&mut self, error: String) -> WriteOutcome {
+        self.state.work().stop(error);
+        self.state.work().take_stop();
+        self.end_stopped()
     }
 
     /// Ends a write whose handler has finished.

@@ -113,6 +113,8 @@ pub(crate) const LOAN_ARRIVING: Table<Slot, [u8], [u8]> = Table::new("loan:arriv
 pub(crate) const LOAN_COPIES: Table<Slot, [u8], [u8]> = Table::new("loan:copy:");
 /// The weight of each contested own key, by the key's hash.
 pub(crate) const LOAN_HOLDS: Table<Slot, [u8], [u8]> = Table::new("loan:hold:");
+/// The turns that anchors have claimed with a key, by the key's hash.
+pub(crate) const LOAN_TURNS: Table<Slot, [u8], [u8]> = Table::new("loan:turns:");
 /// The agreed [`Lives`](shards::loans::Lives) of the direction that a pair's record lacks.
 pub(crate) const LOAN_LIVES: Table<Slot, [u8], [u8]> = Table::new("loan:lives:");
 /// The [`Credit`](shards::loans::Credit) of each borrower.
@@ -172,6 +174,7 @@ pub(crate) fn is_of_loans(name: &[u8]) -> bool {
         LOAN_CREDITS,
         LOAN_LIVES,
         LOAN_HOLDS,
+        LOAN_TURNS,
         LOAN_ASIDE,
         LOAN_REMEMBERED,
     ];

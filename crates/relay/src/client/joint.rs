@@ -126,6 +126,10 @@ fn take_misses<K>(
         read.forget(shard, |it| moved.contains(&it), &mut shared.lent);
         follow_owners(shared, shard, &all);
         read.learn(&all, &mut shared.lent);
+        for (key, _) in all.keys.iter().filter(|(_, owner)| owner.is_none()) {
+            let loan = (all.loan(key).0, all.is_of_pipeline(key));
+            shared.lent.insert(key, loan, place.now_us);
+        }
         shared.miss_count += 1;
     }
     has_missed

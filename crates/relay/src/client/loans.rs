@@ -5,12 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use group::entry::command::push_command;
-use group::entry::relayed::Style;
+use kv::key_slot;
 use kv::routing::{Misses, Refusal};
-use kv::{SHARD_LOAN, key_slot};
 use shards::ShardId;
-use shards::loans::{Access, Anchor, Directive, Entry, Request};
+use shards::loans::{Anchor, Directive, Entry, Request};
 
 use crate::channel::Place;
 use crate::job::{FIRST_ANCHOR, Kind, Rank, Span, Target};
@@ -41,10 +39,10 @@ pub(super) const HURRIED_MISSES_MAX: u32 = 8;
 /// The same for a part that follows a contested key. Newer operations would otherwise always reach it first.
 const CONTESTED_MISSES_MAX: u32 = 64;
 
-/// A part [insists](Directive::Insist) once it has asked for keys for this share of its timeout.
+/// A wait [insists](Directive::Insist) once it has asked for keys for this share of its timeout.
 const PATIENCE_PERCENT: u64 = 35;
 
-/// The pause between the attempts of a script that adds too much for its borrower, until its key has gone home.
+/// At level 8, the pause between the attempts of a script that adds too much for its borrower, until its key has gone home.
 const OUTGROWN_PAUSE_US: u64 = 200_000;
 
 /// A blocking command that misses after this time has waited, and its keys have left since.
@@ -132,7 +130,8 @@ impl<K: Copy + Ord> Client<K> {
         at: At,
         anchor: Anchor,
     ) -> Option<Vec<u8>> {
-        let insists = self.insists(place, at);
+        let insists = self.insists(shared, place, (at, anchor.shard));
+        self.claim_turn((shared, place), at, anchor.shard);
         let (span, borrower) = (self.jobs.span_mut(at)?, anchor.shard);
         if span.key_count() > KEYS_MAX && !shared.may_any_borrow {
             return Some(too_many_keys_error());
@@ -159,8 +158,7 @@ impl<K: Copy + Ord> Client<K> {
             keys,
             needed_count,
         };
-        let is_needed = !(span.is_loan_optional && span.stretch_count > 0);
-        let needed_count = span.key_count() as u64 * u64::from(is_needed);
+        let needed_count = span.key_count() as u64 * u64::from(!span.is_of_stretch());
         let needed = (sources.into_iter()).map(|it| (it, span.ask(&shared.routes, it, borrower)));
         let (needed, successors) = (Vec::from_iter(needed), std::mem::take(&mut span.successors));
         let access = span.found_access;
@@ -194,13 +192,15 @@ impl<K: Copy + Ord> Client<K> {
         None
     }
 
-    /// Returns true if a part has lost its keys for so long that heavier ones must follow them. Two waits would
-    /// otherwise take a key from each other until its journeys outweigh their streams.
-    fn insists(&self, place: &Place<'_>, at: At) -> bool {
+    /// Returns true if a wait has lost its keys for so long that heavier ones must follow them. Two waits would
+    /// otherwise take a key from each other until its journeys outweigh their streams. Other parts claim a turn, if
+    /// their anchor has the level for that.
+    fn insists(&self, shared: &Shared<K>, place: &Place<'_>, (at, anchor): (At, ShardId)) -> bool {
         let is_blocking = matches!(self.jobs[at.0].kind, Kind::Blocking(..));
+        let lacks_turns = shared.heard.lacks_level(anchor, levels::KEY_TURNS);
         self.jobs.part(at).span.as_deref().is_some_and(|span| {
             (span.asking_since_us).is_some_and(|it| place.now_us >= it + patience_us(place))
-                && (is_blocking || span.miss_count > CONTESTED_MISSES_MAX / 2)
+                && (is_blocking || (lacks_turns && span.miss_count > CONTESTED_MISSES_MAX / 2))
                 && !span.is_large()
         })
     }
@@ -213,17 +213,12 @@ impl<K: Copy + Ord> Client<K> {
         (request, insists): (Request, bool),
         now_us: u64,
     ) {
-        let lane = shared
-            .lanes
-            .open
-            .get_mut(&source)
-            .expect("the lane is open");
         let ticket = match at {
             Some(at) => Ticket::Loan(self.key, self.jobs.id(at)),
-            None => Ticket::Guess(self.key),
+            None => Ticket::Note(self.key),
         };
         let needed_count = request.needed_count;
-        for keys in in_requests(request.keys) {
+        for keys in in_requests(request.keys, |(key, _)| key.len()) {
             let entry = match shared.may_any_borrow {
                 true if insists && shared.heard.has_level(source, levels::SETTLING) => {
                     Directive::Insist(Request { keys, ..request }).encode()
@@ -234,8 +229,7 @@ impl<K: Copy + Ord> Client<K> {
                     Entry::Lend { keys, needed_count }.encode()
                 }
             };
-            let records = lane.add(ticket, (Style::default(), false), entry.len() + 32, now_us);
-            push_command(records, SHARD_LOAN.id, 0, [&[][..], &entry].into_iter());
+            shared.lanes.push_loan_entry(source, ticket, &entry, now_us);
             at.into_iter().for_each(|at| self.jobs.ask(at));
         }
     }
@@ -265,7 +259,7 @@ impl<K: Copy + Ord> Client<K> {
         };
         self.stretch.note_change();
         let span = self.span_of(source, at);
-        let is_of_stretch = span.is_loan_optional && span.stretch_count > 0;
+        let is_of_stretch = span.is_of_stretch();
         let asked = span.shard;
         match misses {
             Ok(misses) => {
@@ -319,14 +313,16 @@ impl<K: Copy + Ord> Client<K> {
                 }
             }
             let (has_crossed, has_outgrown) = (span.crosses, misses.weight > 0);
+            let may_release = misses.keys.keys().any(|key| misses.is_of_pipeline(key));
             span.learn(shard, misses, &mut shared.lent, place.now_us);
-            if has_outgrown {
+            if has_outgrown && !may_release {
                 span.paused_until_us = place.now_us + OUTGROWN_PAUSE_US;
             }
             if has_outgrown || (span.crosses && !has_crossed) {
                 // Each such script would stop a stretch, and leave its declared keys where it cannot use them.
                 self.stretch.rest(place.now_us);
             }
+            self.stretch.must_end |= has_outgrown && may_release;
             self.count_miss((shared, place), at, waited_us);
         }
         self.bounce(at, waited_us);
@@ -448,10 +444,10 @@ pub(super) fn follow_owners<K>(shared: &mut Shared<K>, shard: ShardId, misses: &
 }
 
 /// Divides keys among requests that fit into any entry.
-fn in_requests(keys: Vec<(Vec<u8>, Access)>) -> Vec<Vec<(Vec<u8>, Access)>> {
+pub(super) fn in_requests<T>(keys: Vec<T>, name_bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let (mut requests, mut bytes) = (Vec::<Vec<_>>::new(), 0);
     for key in keys {
-        let key_bytes = key.0.len() + 6;
+        let key_bytes = name_bytes(&key) + 6;
         bytes += key_bytes;
         match requests.last_mut().filter(|_| bytes <= REQUEST_BYTES_MAX) {
             Some(request) => request.push(key),

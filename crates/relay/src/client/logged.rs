@@ -100,7 +100,8 @@ impl<K: Copy + Ord> Client<K> {
             Ticket::Part(_, id) => Some(self.jobs.at(id)),
             // CLIENT UNBLOCK may have ended the job.
             Ticket::Loan(_, id) | Ticket::Listing(_, id) => self.jobs.answer(id),
-            Ticket::Guess(_) => None,
+            Ticket::Return(_, pair) => return self.take_return_answer(place, pair, answer),
+            Ticket::Note(_) => None,
         };
         let Some(at) = at else { return };
         if matches!(answer, Answer::Reply(..)) {
@@ -191,7 +192,7 @@ impl<K: Copy + Ord> Client<K> {
         self.chain
     }
 
-    fn note_written(&mut self, shard: ShardId, index: u64) {
+    pub(super) fn note_written(&mut self, shard: ShardId, index: u64) {
         match self.written.iter_mut().find(|it| it.0 == shard) {
             Some((_, last)) => *last = index,
             None => self.written.push((shard, index)),

@@ -10,6 +10,8 @@
 //! | `outcomes`, `detour` | take replies and failures; decode "moved" and "key missing" |
 //! | `loans`, `listing` | gather the keys of a [span](crate::job::Span); find those that match a pattern |
 //! | `stretch` | borrows the keys of a long pipeline, so that its jobs share a path |
+//! | `returns` | holds replies back until those keys are at home |
+//! | `turns` | claims a turn with a key that other shards keep taking |
 //! | `joint`, `caching` | the steps of a joint read; invalidations |
 
 mod caching;
@@ -22,9 +24,11 @@ mod logged;
 mod order;
 mod outcomes;
 mod pipeline;
+mod returns;
 mod rounds;
 mod route;
 mod stretch;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +57,7 @@ use crate::tracking::{Changes, Tracking};
 use self::connections::Connection;
 use self::order::Order;
 use self::pipeline::Pipeline;
+use self::returns::Returns;
 use self::rounds::Pace;
 use self::stretch::Stretch;
 
@@ -110,6 +115,7 @@ pub(crate) struct Client<K> {
     order: Order,
     pace: Pace,
     stretch: Stretch,
+    returns: Option<Box<Returns>>,
     /// The place of its last pipeline among those of all clients.
     pub(crate) turn: u64,
     connections: Vec<Connection>,
@@ -149,6 +155,7 @@ impl<K: Copy + Ord> Client<K> {
             order: Order::default(),
             pace: Pace::new(),
             stretch: Stretch::default(),
+            returns: None,
             turn: 0,
             connections: Vec::new(),
             recent_bytes: 0,
@@ -169,7 +176,7 @@ impl<K: Copy + Ord> Client<K> {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.jobs.front().is_none()
+        self.jobs.front().is_none() && self.returns.is_none()
     }
 
     pub(crate) fn is_doomed(&self) -> bool {
@@ -185,7 +192,8 @@ impl<K: Copy + Ord> Client<K> {
             Some(Join::Joint(read)) => read.held_bytes(),
             _ => 0,
         };
-        self.jobs.counts().reply_bytes + partial.sum::<usize>() + listed
+        let held = self.returns.as_ref().map_or(0, |it| it.held_bytes());
+        self.jobs.counts().reply_bytes + partial.sum::<usize>() + listed + held
     }
 
     /// Returns the bytes of those replies, and of the requests that may be sent again.
@@ -208,7 +216,9 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Returns true if time, or room in the client's output, lets it go on.
     pub(crate) fn needs_tick(&self) -> bool {
-        self.jobs.has_unsent() || self.connections.iter().any(Connection::needs_credit)
+        self.jobs.has_unsent()
+            || self.returns.is_some()
+            || self.connections.iter().any(Connection::needs_credit)
     }
 
     /// Returns the shards in which the client may have written.
@@ -239,7 +249,8 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Appends a reply to that of the last job, if there is room.
     pub(crate) fn append_reply(&mut self, reply: &[u8]) -> bool {
-        let may_append = !self.is_idle() && self.has_room() && self.jobs.joint_read().is_none();
+        let may_append =
+            self.jobs.front().is_some() && self.has_room() && self.jobs.joint_read().is_none();
         if may_append {
             self.jobs.append_reply(reply);
         }
@@ -351,55 +362,69 @@ impl<K: Copy + Ord> Client<K> {
     }
 
     /// Passes the finished replies to `deliver`.
+    #[inline]
     pub(crate) fn deliver_finished(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         deliver: &mut impl FnMut(&[u8]),
     ) {
-        let protocol = self.protocol();
         self.limit_joint_read(shared);
         while let Some(mut job) = self.jobs.pop_finished() {
             self.count_recent(&job);
-            let later_replies = std::mem::take(&mut job.later_replies);
-            let deliver = &mut |reply: &[u8]| match later_replies.is_empty() {
-                true => deliver(reply),
-                false => deliver(&[reply, &later_replies].concat()),
-            };
-            match (&mut job.join, job.parts.first().map(|part| &part.stage)) {
-                (Join::Only, Some(Stage::Done(reply))) => deliver(reply),
-                (Join::Cover(cover), _) => match cover.end_round(&job.parts, protocol) {
-                    Some(reply) => deliver(&reply),
-                    None => {
-                        if !job.is_write {
-                            self.pace.hurry_read(place.now_us);
-                        }
-                        job.parts = cover.next_round((&shared.routes, place.state));
-                        return self.jobs.put_back(job);
-                    }
-                },
-                (Join::Gather(gather), _) => match gather.end_round(&job.parts) {
-                    Some(reply) => deliver(&reply),
-                    None => {
-                        self.pace.hurry_read(place.now_us);
-                        job.parts = gather.next_round((&shared.routes, place.state));
-                        return self.jobs.put_back(job);
-                    }
-                },
-                (Join::Exists(exists), _) => {
-                    match exists.end_round(&job.parts, &mut shared.scripts) {
-                        Some(reply) => deliver(&reply),
-                        None => {
-                            job.parts = exists.next_round();
-                            return self.jobs.put_back(job);
-                        }
-                    }
-                }
+            let reply = match (&job.join, job.parts.first_mut().map(|it| &mut it.stage)) {
+                (Join::Only, Some(Stage::Done(reply))) => std::mem::take(reply),
                 (Join::Joint(_), _) => return self.end_joint_round((shared, place), job, deliver),
-                (join, _) => deliver(&join.reply(&job.parts, job.is_write, protocol)),
+                _ => match self.join((shared, place), &mut job) {
+                    Some(reply) => reply.into(),
+                    None => return self.jobs.put_back(job),
+                },
+            };
+            let may_wait = self.returns.is_some() || job.parts.iter().any(|it| it.span.is_some());
+            match job.later_replies.is_empty() {
+                _ if may_wait && self.hold_reply((shared, place), &mut job, &reply) => {}
+                true => deliver(&reply),
+                false => deliver(&[&reply[..], &job.later_replies].concat()),
             }
             self.is_listening = true;
             self.pace.note_progress();
         }
+        if self.returns.is_some() {
+            self.run_returns((shared, place), deliver);
+        }
+    }
+
+    /// Joins the replies of a job's parts. Returns `None` if the job has got the parts of another round instead.
+    #[inline(never)]
+    fn join(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        job: &mut Job,
+    ) -> Option<Vec<u8>> {
+        let (protocol, map) = (self.protocol(), (&shared.routes, place.state));
+        job.parts = match &mut job.join {
+            Join::Cover(cover) => match cover.end_round(&job.parts, protocol) {
+                Some(reply) => return Some(reply),
+                None => {
+                    if !job.is_write {
+                        self.pace.hurry_read(place.now_us);
+                    }
+                    cover.next_round(map)
+                }
+            },
+            Join::Gather(gather) => match gather.end_round(&job.parts) {
+                Some(reply) => return Some(reply),
+                None => {
+                    self.pace.hurry_read(place.now_us);
+                    gather.next_round(map)
+                }
+            },
+            Join::Exists(exists) => match exists.end_round(&job.parts, &mut shared.scripts) {
+                Some(reply) => return Some(reply),
+                None => exists.next_round(),
+            },
+            join => return Some(join.reply(&job.parts, job.is_write, protocol)),
+        };
+        None
     }
 
     /// Panics unless the jobs are consistent, and each connection has exactly the parts in flight on its path.
@@ -442,7 +467,8 @@ impl<K: Copy + Ord> Client<K> {
     #[inline]
     fn has_room(&self) -> bool {
         let counts = self.jobs.counts();
-        counts.parts < PARTS_MAX && counts.request_bytes < REQUEST_BYTES_MAX
+        let held_count = self.returns.as_ref().map_or(0, |it| it.held_count());
+        counts.parts + held_count < PARTS_MAX && counts.request_bytes < REQUEST_BYTES_MAX
     }
 
     fn protocol(&self) -> Protocol {

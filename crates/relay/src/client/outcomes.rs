@@ -135,7 +135,7 @@ impl<K: Copy + Ord> Client<K> {
     ) {
         let (whole, sent) = (&self.jobs[at.0], self.jobs.part(at));
         let (kind, is_write) = (whole.kind, whole.is_write);
-        let (target, has_span) = (sent.target, sent.span.is_some());
+        let target = sent.target;
         if !is_of_script
             && let Some(detour) = Detour::of_part(whole, &reply)
             && self.take_detour((shared, place), (shard, place.now_us - sent_us), at, detour)
@@ -165,7 +165,10 @@ impl<K: Copy + Ord> Client<K> {
         }
         // Such a refusal has no effect, so it overtakes nothing. A script may have made it up after a write.
         let lacks_memory = !is_of_script && replies::lacks_memory(&reply);
-        if lacks_memory && self.retry_at_home(place, at, &reply) {
+        if lacks_memory
+            && shared.heard.lacks_level(shard, levels::PIPELINE_RETURNS)
+            && self.retry_at_home(place, at, &reply)
+        {
             return;
         }
         if self.jobs.counts().bounced > 0 && !lacks_memory && !self.settle_overtaken(at) {
@@ -175,7 +178,8 @@ impl<K: Copy + Ord> Client<K> {
             // A split job may need many rounds, and each part is progress.
             self.pace.note_progress();
         }
-        if has_span {
+        if let Some(span) = self.jobs.span_mut(at) {
+            span.has_run = true;
             self.count_crossing(shared, at);
             self.renew_guesses(shared, at, place.now_us - sent_us, place.now_us);
         }

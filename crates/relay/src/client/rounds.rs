@@ -18,7 +18,7 @@ use super::pipeline::At;
 use super::{Client, Shared};
 
 /// The pause before each further round that follows one without progress.
-const RETRY_US: u64 = 20_000;
+pub(super) const RETRY_US: u64 = 20_000;
 
 /// The shortest pause of a read. The node's own shard can answer within a turn, so no time may have passed.
 const READ_RETRY_US_MIN: u64 = 100;
@@ -169,6 +169,9 @@ impl<K: Copy + Ord> Client<K> {
         (self.order, self.routes_version) = (Order::with_slots(), shared.routes.version());
         self.restart_chain();
         self.jobs.release_bounced();
+        if std::mem::take(&mut self.stretch.must_end) {
+            self.end_stretch((shared, place));
+        }
         // The parts in flight have an earlier chain, and perhaps earlier routes.
         let busy = Vec::from_iter(self.jobs.in_flight().iter().map(|it| it.0.shard()));
         let (mut held_count, mut sent_count, mut key_count) = (0, 0, 0);

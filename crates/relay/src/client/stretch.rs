@@ -3,7 +3,7 @@
 //! A *stretch* is the first unanswered jobs of a client. Its held jobs ask for optional loans to one borrower, and then
 //! share its lane. Each stays a record of its own, and the [order](super::order) alone decides when it leaves. So a
 //! job whose loan is refused runs where its keys are, and only costs further rounds. The oldest job asks for nothing,
-//! so the pipeline advances meanwhile.
+//! so the pipeline advances meanwhile. The loans [end](super::returns) before the replies leave.
 
 use std::collections::BTreeMap;
 
@@ -56,6 +56,8 @@ pub(super) struct Stretch {
     contested_count: usize,
     /// True if this pipeline has brought a PUBLISH to the relay.
     pub(super) has_message: bool,
+    /// True if a borrower has refused a write for its growth, so that the next round must send all keys home.
+    pub(super) must_end: bool,
 }
 
 impl Stretch {
@@ -144,7 +146,8 @@ impl<K: Copy + Ord> Client<K> {
         (is_long || self.stretch.has_message) && self.may_stretch(shared, now_us)
     }
 
-    /// Bounces a part that has lacked memory at its borrower, once. It runs again when its keys are back.
+    /// Bounces a part that has lacked memory at its borrower, once. It runs again when its keys are back. From
+    /// [`levels::PIPELINE_RETURNS`], a full borrower answers with a miss instead.
     #[cold]
     pub(super) fn retry_at_home(&mut self, place: &Place<'_>, at: At, reply: &Bytes) -> bool {
         let span = self.jobs.span_mut(at);

@@ -326,7 +326,8 @@ impl Read {
         }
         let keys = self.items.keys().zip(&self.borrowers);
         let shards = keys.map(|((key, slot), borrower)| {
-            let borrower = borrower.inspect(|it| lent.insert(key, *it, now_us));
+            let borrower =
+                borrower.inspect(|it| lent.insert(key, (*it, lent.is_of_pipeline(key)), now_us));
             borrower.unwrap_or_else(|| routes.owner(slot))
         });
         let requests;

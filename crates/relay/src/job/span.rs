@@ -27,6 +27,8 @@ struct Use {
     access: Access,
     /// `None` if it is at home.
     borrower: Option<ShardId>,
+    /// True if that loan only saves the rounds of a pipeline.
+    is_of_pipeline: bool,
     /// True if this relay has just used it with other slots at its home.
     is_used_at_home: bool,
     /// True if its loan does not allow the access.
@@ -51,6 +53,10 @@ pub(crate) struct Span {
     met: Option<ShardId>,
     /// The time at which it has first asked for keys as the oldest job.
     pub(crate) asking_since_us: Option<u64>,
+    /// The time before which it claims no further turn.
+    pub(crate) claimed_until_us: u64,
+    /// True once a shard has answered the part.
+    pub(crate) has_run: bool,
     /// True once it has turned from a silent borrower to the homes.
     has_tried_homes: bool,
     needs_first: bool,
@@ -112,6 +118,8 @@ impl Span {
             unweighed: None,
             met: None,
             asking_since_us: None,
+            claimed_until_us: 0,
+            has_run: false,
             has_tried_homes: false,
             needs_first: reach.needs_first(),
             patterns: (reach.patterns().iter())
@@ -135,7 +143,7 @@ impl Span {
     /// Takes the relay's guesses, unless the span knows better.
     pub(crate) fn guess(&mut self, lent: &LentKeys, now_us: u64) {
         for (key, it) in self.keys.iter_mut().take_while(|_| !self.is_informed) {
-            it.borrower = lent.borrower(key, now_us);
+            it.guess_loan(key, lent, now_us);
             it.is_used_at_home = lent.is_used_at_home(key, now_us);
         }
     }
@@ -143,12 +151,28 @@ impl Span {
     /// Takes the loans that the relay has learned of since the span was told otherwise.
     pub(crate) fn add_guesses(&mut self, lent: &LentKeys, now_us: u64) {
         for (key, it) in self.keys.iter_mut().take_while(|_| self.is_informed) {
-            it.borrower = it.borrower.or_else(|| lent.borrower(key, now_us));
+            if it.borrower.is_none() {
+                it.guess_loan(key, lent, now_us);
+            }
         }
     }
 
     pub(crate) fn has_loans(&self) -> bool {
         self.keys.values().any(|it| it.borrower.is_some())
+    }
+
+    /// Returns the keys that are lent for a pipeline, each with its borrower. They count as being at home from now on.
+    pub(crate) fn take_pipeline_loans(&mut self, lent: &mut LentKeys) -> Vec<(Vec<u8>, ShardId)> {
+        let loans = self.keys.iter().filter(|(_, it)| it.has_pipeline_loan());
+        let loans = Vec::from_iter(loans.filter_map(|(key, it)| Some((key.clone(), it.borrower?))));
+        if !loans.is_empty() {
+            self.forget(lent, |_, it| it.has_pipeline_loan());
+        }
+        loans
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.keys.keys()
     }
 
     /// Returns true if it has keys, and nothing is known to hold them in their shard.
@@ -247,6 +271,8 @@ impl Span {
         }
         let stays = |shard: &ShardId| state.roster().status(*shard) == Some(Status::Active);
         let home = |key: &[u8]| routes.owner(key_slot(key));
+        // The keys of one slot stay with a pipeline only if its loans suffice.
+        let is_alone = !self.crosses && self.keys.values().any(Use::has_pipeline_loan);
         let used = || {
             let keys = self.keys.iter();
             let used = keys.filter(|(_, it)| it.borrower.is_some() || it.is_used_at_home);
@@ -259,7 +285,8 @@ impl Span {
             let weight = Anchor::IN_USE;
             Some(Anchor { shard, weight })
         };
-        self.heaviest.or_else(used).unwrap_or_else(|| {
+        let known = self.heaviest.or_else(|| used().filter(|_| !is_alone));
+        known.unwrap_or_else(|| {
             let key = (self.keys.keys()).min_by_key(|key| (!stays(&home(key)), key_hash(key)));
             let shard = key.map_or(self.shard, |key| home(key));
             Anchor { shard, weight: 0 }
@@ -277,6 +304,17 @@ impl Span {
     /// Returns true if a shard has refused keys for their weight.
     pub(crate) fn is_contested(&self) -> bool {
         self.heaviest.is_some()
+    }
+
+    /// Returns true if all its shards have been weighed, and a large key holds it in one of them.
+    pub(crate) fn has_heavy_anchor(&self) -> bool {
+        let is_heavy = |it: Anchor| it.weight > Anchor::LIGHT_BYTES_MAX;
+        self.unweighed.is_none() && self.heaviest.is_some_and(is_heavy)
+    }
+
+    /// Returns true if it has last asked for the loans of a stretch.
+    pub(crate) fn is_of_stretch(&self) -> bool {
+        self.is_loan_optional && self.stretch_count > 0
     }
 
     /// Returns the shards that must pass keys on to an anchor.
@@ -299,10 +337,12 @@ impl Span {
         self.is_informed = true;
         self.asked.insert(source);
         self.unweighed.take_if(|it| *it == source);
+        let is_of_stretch = self.is_of_stretch();
         let keys = self.keys.iter_mut();
         let asked = keys.filter(|(key, it)| it.source(key, routes, anchor) == Some(source));
         let asked = asked.map(|(key, it)| {
             let borrower = (routes.owner(key_slot(key)) != anchor).then_some(anchor);
+            it.is_of_pipeline = is_of_stretch || (it.is_of_pipeline && it.borrower == borrower);
             (it.borrower, it.is_narrow, it.asked) = (borrower, false, Some(source));
             (key.clone(), it.access)
         });
@@ -313,7 +353,7 @@ impl Span {
     pub(crate) fn remember(&self, lent: &mut LentKeys, now_us: u64) {
         for (key, it) in &self.keys {
             it.borrower
-                .inspect(|borrower| lent.insert(key, *borrower, now_us));
+                .inspect(|borrower| lent.insert(key, (*borrower, it.is_of_pipeline), now_us));
         }
     }
 
@@ -442,6 +482,7 @@ impl Span {
         for (key, owner) in &misses.keys {
             let it = self.keys.entry(key.clone()).or_insert_with(|| Use {
                 borrower: lent.borrower(key, now_us),
+                is_of_pipeline: lent.is_of_pipeline(key),
                 is_used_at_home: lent.is_used_at_home(key, now_us),
                 ..Use::of(self.found_access)
             });
@@ -454,8 +495,11 @@ impl Span {
             };
             (it.is_narrow, it.access) = (lacking != Access::default(), it.access.with(lacking));
             it.asked = None;
+            if owner.is_none() {
+                it.is_of_pipeline = misses.is_of_pipeline(key);
+            }
             match it.borrower {
-                Some(borrower) => lent.insert(key, borrower, now_us),
+                Some(borrower) => lent.insert(key, (borrower, it.is_of_pipeline), now_us),
                 None => lent.remove(key),
             }
         }
@@ -476,6 +520,15 @@ impl Use {
             access,
             ..Use::default()
         }
+    }
+
+    fn guess_loan(&mut self, key: &[u8], lent: &LentKeys, now_us: u64) {
+        self.borrower = lent.borrower(key, now_us);
+        self.is_of_pipeline = self.borrower.is_some() && lent.is_of_pipeline(key);
+    }
+
+    fn has_pipeline_loan(&self) -> bool {
+        self.is_of_pipeline && self.borrower.is_some()
     }
 
     fn shard(&self, key: &[u8], routes: &Routes) -> ShardId {

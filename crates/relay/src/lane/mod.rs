@@ -57,8 +57,10 @@ pub(crate) enum Ticket<K> {
     Loan(K, PartId),
     /// It lists the keys that match a pattern of a part.
     Listing(K, PartId),
-    /// It asks for keys that later scripts will probably need. Nothing waits for the answer.
-    Guess(K),
+    /// It is a step in the return of a pipeline's keys, from the first of these shards to the second.
+    Return(K, (ShardId, ShardId)),
+    /// Nothing waits for its answer. It may ask for keys that later scripts will probably need.
+    Note(K),
 }
 
 impl<K> Ticket<K> {
@@ -67,7 +69,8 @@ impl<K> Ticket<K> {
             Ticket::Part(client, _)
             | Ticket::Loan(client, _)
             | Ticket::Listing(client, _)
-            | Ticket::Guess(client) => client,
+            | Ticket::Return(client, _)
+            | Ticket::Note(client) => client,
         }
     }
 }

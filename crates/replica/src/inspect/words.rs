@@ -126,8 +126,12 @@ fn loan_words(entry: LoanEntry) -> Vec<Vec<u8>> {
 fn directive_words(directive: Directive) -> Vec<Vec<u8>> {
     let (text, keys) = match directive {
         Directive::Gather(it) | Directive::Insist(it) => {
-            (format!("lend to shard {}", it.anchor.shard), it.keys)
+            let keys = it.keys.into_iter().map(|(key, _)| key);
+            (format!("lend to shard {}", it.anchor.shard), keys.collect())
         }
+        Directive::Release(keys) => ("return after a pipeline".to_owned(), keys),
+        Directive::Reach(shard) => (format!("count the pieces of shard {shard}"), Vec::new()),
+        Directive::Claim(turn, keys) => (format!("claim a turn for shard {}", turn.shard), keys),
         Directive::Trust(shard) => (format!("trust that shard {shard} has no keys"), Vec::new()),
         Directive::SetAside(shard) => (
             format!("set the pieces for shard {shard} aside"),
@@ -139,7 +143,6 @@ fn directive_words(directive: Directive) -> Vec<Vec<u8>> {
         ),
         _ => ("let any shard borrow".to_owned(), Vec::new()),
     };
-    let keys = keys.into_iter().map(|(key, _)| key);
     text.split(' ').map(Vec::from).chain(keys).collect()
 }
 

@@ -39,6 +39,7 @@ mod receivers;
 mod relay;
 mod relocation;
 mod removal;
+mod returns;
 mod routing;
 mod script_flushes;
 mod scripts;

@@ -3,6 +3,7 @@
 use super::Shards;
 use super::anchors::{ALL, fill, three_shards};
 use super::loans::{await_returns, keys, store};
+use super::pipelines::below;
 use super::plain::Plain;
 
 fn loan_count(shards: &mut Shards) -> u64 {
@@ -194,6 +195,41 @@ fn producers_of_three_backlogs_all_get_their_common_key() {
         }
         counts.iter().all(|it| *it >= 20)
     });
+}
+
+#[test]
+fn many_producers_take_turns_with_their_common_key_and_move_no_backlog() {
+    for home in 0..3 {
+        let mut shards = three_shards();
+        let (queues, names) = (keys::<3>(&mut shards, "k"), keys::<3>(&mut shards, "names"));
+        let clients = Vec::from_iter((0..24).map(|at| Plain::new(&mut shards, at % 3 + 1)));
+        for (at, queue) in queues.iter().enumerate() {
+            fill(&mut shards, clients[at], queue, 1_000 + 50 * at);
+        }
+        let (random, mut counts) = (&mut raft::Random::new(home as u64), [0; 24]);
+        let mut enqueue = |shards: &mut Shards, client: Plain| {
+            let queue = &queues[below(random, 3)];
+            let text = format!("MULTI;SADD {} {queue};LPUSH {queue} job;EXEC", names[home]);
+            client.send(shards, &text);
+        };
+        clients.iter().for_each(|it| enqueue(&mut shards, *it));
+        shards.run_until("each has enqueued", |shards| {
+            for (client, count) in clients.iter().zip(&mut counts) {
+                for reply in shards.group(client.0).replies(client.1) {
+                    assert!(!reply.starts_with('-'), "{reply}");
+                    if reply.starts_with('[') {
+                        *count += 1;
+                        enqueue(shards, *client);
+                    }
+                }
+            }
+            assert!(
+                !queues.iter().any(|it| is_lent(shards, it)),
+                "{home}: {counts:?}"
+            );
+            counts.iter().all(|it| *it >= 10)
+        });
+    }
 }
 
 #[test]

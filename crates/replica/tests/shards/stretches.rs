@@ -3,16 +3,17 @@
 use raft::Random;
 
 use super::Shards;
+use super::anchors::three_shards;
 use super::loans::{RECALL, await_returns, keys, store};
 use super::pipelines::{below, disturb, entry_count, fill};
 use super::plain::{Plain, lines};
 use crate::common::{TICK_MS, show};
 
-fn numbered(count: usize, template: &str) -> String {
+pub(super) fn numbered(count: usize, template: &str) -> String {
     lines(count, |at| template.replace('#', &at.to_string()))
 }
 
-fn loan_count(shards: &mut Shards) -> u64 {
+pub(super) fn loan_count(shards: &mut Shards) -> u64 {
     let groups = 1..=shards.groups.len();
     groups
         .map(|it| store(shards, it).loan_figures().begun_count)
@@ -311,9 +312,17 @@ fn transactions_run_alone_in_shards_of_an_older_level() {
     assert!(entry_count(&mut shards, plain, &numbered(200, "ZADD z# 1 a")) < 30);
 }
 
+fn three_shards_at_level_8() -> Shards {
+    let mut shards = Shards::new(1, |config| config.feature_level_max = 8);
+    shards.add();
+    shards.add();
+    shards.rest();
+    shards
+}
+
 #[test]
-fn a_key_that_a_short_request_makes_large_grows_at_its_home() {
-    let mut shards = Shards::resting(3, 1);
+fn at_level_8_a_key_that_a_short_request_makes_large_grows_at_its_home() {
+    let mut shards = three_shards_at_level_8();
     let plain = Plain::new(&mut shards, 3);
     for template in [
         "SETBIT a# 80000 1;PUBLISH done #",
@@ -330,20 +339,45 @@ fn a_key_that_a_short_request_makes_large_grows_at_its_home() {
 }
 
 #[test]
-fn scripts_that_would_fill_their_borrower_run_once_at_home() {
-    for policy in ["noeviction", "allkeys-lru"] {
-        let mut shards = Shards::resting(3, 1);
-        let plain = Plain::new(&mut shards, 3);
-        let line = format!("CONFIG SET maxmemory 12mb maxmemory-policy {policy}");
-        assert_eq!(plain.ask(&mut shards, &line), "OK");
-        let text = numbered(
-            45,
-            "EVAL return(redis.call('setbit',KEYS[1],3200000,1)) 1 k#",
-        );
-        assert_eq!(plain.ask(&mut shards, &text), numbered(45, "0"));
-        assert!(loan_count(&mut shards) > 0);
-        assert_eq!(plain.ask(&mut shards, "DBSIZE"), "45");
+fn writes_that_would_fill_their_borrower_run_once_at_home() {
+    let script = "EVAL return(redis.call('setbit',KEYS[1],3200000,1)) 1 k#";
+    for (level, template, replies) in [
+        (8, script, "0"),
+        (9, script, "0"),
+        (9, "SETBIT k# 3200000 1;PUBLISH done #", "0;0"),
+        (9, "MULTI;SETBIT k# 3200000 1;EXEC", "OK;QUEUED;[0]"),
+        (9, "BF.RESERVE k# 0.01 300000;PUBLISH done #", "OK;0"),
+    ] {
+        for policy in ["noeviction", "allkeys-lru"] {
+            let mut shards = match level {
+                8 => three_shards_at_level_8(),
+                _ => three_shards(),
+            };
+            let plain = Plain::new(&mut shards, 3);
+            let line = format!("CONFIG SET maxmemory 12mb maxmemory-policy {policy}");
+            assert_eq!(plain.ask(&mut shards, &line), "OK");
+            let got = plain.ask(&mut shards, &numbered(45, template));
+            assert_eq!(got, numbered(45, replies), "{template}, {policy}");
+            assert!(loan_count(&mut shards) > 0);
+            assert_eq!(
+                plain.ask(&mut shards, "DBSIZE"),
+                "45",
+                "{template}, {policy}"
+            );
+        }
     }
+}
+
+#[test]
+fn one_huge_write_in_a_stretch_travels_nowhere() {
+    let mut shards = Shards::resting(3, 1);
+    let ([key, ..], plain) = (keys::<3>(&mut shards, "k"), Plain::new(&mut shards, 3));
+    let pushes = numbered(60, "RPUSH l# a");
+    let text = format!("{pushes};SETRANGE {key} 6000000 x;{pushes}");
+    let expected = format!("{};6000001;{}", numbered(60, "1"), numbered(60, "2"));
+    assert_eq!(plain.ask(&mut shards, &text), expected);
+    let pair = shards::loans::Stored::pair(store(&mut shards, 3), shards::ShardId::FIRST);
+    assert!(pair.is_some_and(|it| (1..50).contains(&it.last_number)));
 }
 
 #[test]

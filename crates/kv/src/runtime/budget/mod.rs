@@ -145,9 +145,14 @@ impl Budget {
         }
     }
 
+    /// Returns the size of the data before the unit.
+    pub(super) fn start_bytes(&self) -> u64 {
+        self.start_bytes
+    }
+
     /// Returns the budget of a write that can reach no limit but [`Limit::Unspillable`] and [`Limit::SpillRoom`].
     #[cold]
-    fn of_small_write(state: &State) -> Budget {
+    pub(super) fn of_small_write(state: &State) -> Budget {
         Budget {
             steps: Limit::CommandSteps(u64::MAX),
             bytes: Limit::CommandBytes(u64::MAX),

@@ -8,6 +8,8 @@
 //! Two forms appear only once any shard may borrow. `>3vc` in place of the shard stands for a loan to shard 3. Its
 //! letters name the [`Access`] that the loan lacks: `v` for the value, and `c` for changes. The word `=9` gives a weight.
 //! In `=3 =9`, that weight is at shard 3. Release 0.5.0 reads only the last such word.
+//!
+//! From level 9, `>+3` stands for a loan that only a pipeline has asked for. Earlier releases read the same number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -16,9 +18,10 @@ use shards::loans::Access;
 use shards::{Route, SLOT_COUNT, ShardId, Standing};
 
 use super::copies::{has_stub, is_copy_readable};
+use super::growth::check_fullness;
 use super::listed::{check_counts, find_pattern_miss, find_sort_listing_misses};
-use super::sizes::{full_home, growth_bytes, outgrows_borrower};
-use super::{Draws, Loans};
+use super::sizes::full_home;
+use super::{Draws, Loan, Loans};
 use crate::data::{Value, key_slot};
 use crate::runtime::routing::{Need, Reach, Refusal, sort_options};
 use crate::runtime::{CommandSpec, ShardRule, State};
@@ -42,7 +45,9 @@ pub struct Misses {
     pub keys: BTreeMap<Vec<u8>, Option<ShardId>>,
     /// The borrower of each lent key, and the access that its loan lacks. See [`Misses::loan`].
     loans: BTreeMap<Vec<u8>, (ShardId, Access)>,
-    /// The weight with which the shard has refused to pass the keys on, or by which a script may not enlarge them. Otherwise 0.
+    /// The lent keys that only a pipeline has asked for.
+    of_pipelines: BTreeSet<Vec<u8>>,
+    /// The weight with which the shard has refused to pass the keys on. Otherwise 0, unless a write may not enlarge them here.
     pub weight: u64,
     /// The shard that has this weight, if the key only passes its home on the way there.
     #[doc(hidden)]
@@ -95,6 +100,9 @@ impl Misses {
                     needs_value,
                     changes,
                 };
+                if loan.starts_with('+') {
+                    misses.of_pipelines.insert(key.clone());
+                }
                 misses.loans.insert(key.clone(), (borrower, lacking));
                 misses.keys.insert(key, None);
                 continue;
@@ -122,7 +130,8 @@ impl Misses {
                 Some((borrower, lacking)) => {
                     let value = if lacking.needs_value { "v" } else { "" };
                     let changes = if lacking.changes { "c" } else { "" };
-                    write!(error, " >{borrower}{value}{changes}:")
+                    let sign = if self.is_of_pipeline(key) { "+" } else { "" };
+                    write!(error, " >{sign}{borrower}{value}{changes}:")
                 }
                 None => write!(error, " {}:", shard.map_or(0, |it| it.0)),
             };
@@ -154,13 +163,32 @@ impl Misses {
         self.loans.get(key).copied().unwrap_or(first)
     }
 
+    /// Returns true if a key is named as lent only for a pipeline.
+    #[doc(hidden)]
+    pub fn is_of_pipeline(&self, key: &[u8]) -> bool {
+        self.of_pipelines.contains(key)
+    }
+
     /// Adds the keys of another miss.
     pub fn append(&mut self, other: Misses) {
         self.keys.extend(other.keys);
         self.loans.extend(other.loans);
+        self.of_pipelines.extend(other.of_pipelines);
     }
 
-    pub(crate) fn add_loan(&mut self, key: &[u8], borrower: ShardId, lacking: Access) {
+    /// Names a lent key, and the access that its loan lacks.
+    pub(crate) fn add_lent(&mut self, state: &State, key: &[u8], loan: &Loan, lacking: Access) {
+        self.add_loan(key, loan.borrower(), lacking);
+        if loan.is_of_pipeline()
+            && state.feature_level() >= levels::PIPELINE_RETURNS
+            && self.keys.contains_key(key)
+        {
+            self.loans.insert(key.to_vec(), self.loan(key));
+            self.of_pipelines.insert(key.to_vec());
+        }
+    }
+
+    fn add_loan(&mut self, key: &[u8], borrower: ShardId, lacking: Access) {
         self.add(key, None);
         let known = self.loan(key);
         let loan = (borrower, lacking.with(known.1));
@@ -220,6 +248,7 @@ pub(crate) fn find_misses(state: &State, reach: &Reach<'_>, renews: bool, misses
             misses
                 .full_home
                 .or(full_home(state, changed.map(|it| it.0), !reach.adds_data));
+        check_fullness(state, reach, misses);
     }
     (reach.patterns().iter()).for_each(|pattern| find_pattern_miss(state, pattern, misses));
 }
@@ -277,32 +306,6 @@ pub(in crate::runtime) fn check_call(
     Ok(())
 }
 
-/// Checks a script's write after it has run. No request shows how much a script adds, so one that
-/// [outgrows this borrower](outgrows_borrower) misses the key, and runs again at its home.
-#[inline]
-pub(in crate::runtime) fn check_growth(
-    state: &State,
-    need: (Need, bool),
-    (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
-    misses: &mut Misses,
-) {
-    let may_have_loan = matches!(need, (Need::Slot(slot), true) if state.loans.touches(slot));
-    if !may_have_loan || state.is_in_transaction() {
-        return;
-    }
-    let mut reach = Reach::default();
-    // The write has passed this before it ran.
-    _ = reach.add(spec, database, args);
-    for key in reach.keys() {
-        if let Some(loan) = state.loans.borrowed.get(key)
-            && outgrows_borrower(state, key, loan)
-        {
-            misses.add_loan(key, loan.borrower(), Access::default());
-            misses.weight = growth_bytes(state, key, loan);
-        }
-    }
-}
-
 /// Returns the reply to an operation with these misses. Only a relay understands a miss.
 pub(crate) fn miss_error(state: &State, misses: &Misses, is_relayed: bool) -> Option<String> {
     if let Some(home) = misses.full_home {
@@ -343,14 +346,14 @@ pub(super) fn find_miss(
         let mut allowed = loan.access();
         allowed.needs_value = allowed.needs_value || !has_stub(state, key);
         if !allowed.covers(access) {
-            misses.add_loan(key, loan.borrower(), access);
+            misses.add_lent(state, key, loan, access);
         }
         return;
     }
     match (state.shards.route(slot), state.loans.lent.find(slot, key)) {
         (Route::Here, None) if !state.loans.is_in_doubt => {}
         (Route::Here, Some((loan, _))) => {
-            misses.add_loan(key, loan.borrower(), Access::default());
+            misses.add_lent(state, key, loan, Access::default());
         }
         (Route::Here, None) => misses.add(key, None),
         (Route::Arriving(owner) | Route::Elsewhere(owner), _) => misses.add(key, Some(owner)),
@@ -409,7 +412,16 @@ mod tests {
             (decoded.loan(b"c"), decoded.weight),
             ((ShardId::FIRST, Access::WRITE), 9)
         );
-        assert_eq!((decoded.keys, decoded.loans), (misses.keys, misses.loans));
+        assert_eq!(
+            (&decoded.keys, &decoded.loans),
+            (&misses.keys, &misses.loans)
+        );
+        misses.of_pipelines.insert(b"b".to_vec());
+        let error = misses.encode();
+        assert!(error.contains(" >+3:62 "), "{error}");
+        let decoded = Misses::decode(error.as_bytes()).expect("a miss");
+        assert_eq!(decoded.loan(b"b").0, ShardId(3));
+        assert_eq!(decoded.of_pipelines, misses.of_pipelines);
         misses = Misses::default();
         (misses.promised_to, misses.weight) = (Some(ShardId(3)), 9);
         assert!(misses.encode().ends_with("| =3 =9"));

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `record` | one loan, and the index of loans |
 //! | `copies` | a home's copy of a lent key, and the stub of a value that stays there |
-//! | `holds` | the weight that a home keeps for a contested key |
+//! | `contests` | the weight and the turns of a key for which operations compete |
 //! | `agreement` | the lives for which two shards agree on their loans |
 //! | `reopening` | the records by which a restored home finds the newest value of a key |
 //! | `returned` | reads the returns in a log, for tools |
@@ -18,14 +18,16 @@
 //! | `draws` | repeats a script's random choices after a miss |
 //! | `fences` | keeps a pipeline in order after a miss |
 //! | `sizes` | the borrower's credit, and the bytes that `maxmemory` omits |
+//! | `growth` | limits what the writes of pipelines add to a borrower |
 //! | `prefixes` | counts the uses of borrowed keys, for monitoring |
 
 mod agreement;
 mod bundle;
+mod contests;
 mod copies;
 mod draws;
 mod fences;
-mod holds;
+mod growth;
 mod listed;
 mod misses;
 mod outbox;
@@ -46,9 +48,9 @@ use super::state::{State, VERSION_OPERATION_BITS};
 use crate::data::{Entry, EntryRef, key_slot};
 use crate::system::{System, tables};
 
+use self::contests::Contests;
 use self::draws::Attempts;
 use self::fences::Fences;
-use self::holds::Holds;
 use self::listed::Listed;
 use self::outbox::Outbox;
 use self::prefixes::Prefixes;
@@ -57,17 +59,19 @@ use self::sizes::Sizes;
 
 pub(crate) use self::agreement::{Role, agree, is_agreed, seek_agreement};
 pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Passage, Unpacker};
+pub(crate) use self::contests::{claim_turn, drop_hold, hold, passes_turns, set_hold};
 pub(super) use self::copies::readable_copy;
 pub(crate) use self::copies::{STUB_VERSION, drop_copy, has_stub, keep_copy};
 pub(crate) use self::draws::Attempt;
 pub use self::draws::Draws;
 pub(crate) use self::fences::{begin_chain, fence};
-pub(crate) use self::holds::{drop_hold, hold, set_hold};
+pub(super) use self::growth::check_growth;
+pub(crate) use self::growth::{ceiling_error, has_ceiling, outgrows_borrower, set_ceiling};
 pub use self::listed::Listing;
 pub(crate) use self::listed::check_counts;
 pub(super) use self::listed::is_listing;
 pub use self::misses::Misses;
-pub(super) use self::misses::{check_call, check_growth};
+pub(super) use self::misses::check_call;
 pub(crate) use self::misses::{find_misses, find_misses_of, miss_error};
 pub(crate) use self::outbox::{
     COUNT_GRACE_MS, LONG_GRACE_MS, drop_aside, drop_pieces, end_recall, join_piece, piece, recall,
@@ -80,9 +84,7 @@ pub(crate) use self::reopening::{
 };
 pub use self::returned::{ReturnReader, ReturnedKey};
 pub(super) use self::sizes::exempt_bytes;
-pub(crate) use self::sizes::{
-    OPTIONAL_BYTES_MAX, RESERVE_BYTES, loan_bytes, outgrows_borrower, set_credit,
-};
+pub(crate) use self::sizes::{OPTIONAL_BYTES_MAX, RESERVE_BYTES, loan_bytes, set_credit};
 
 /// A copy of the records of loans in the system database, and this node's knowledge of their use.
 #[derive(Debug, Default)]
@@ -100,7 +102,9 @@ pub(crate) struct Loans {
     is_in_doubt: bool,
     outboxes: BTreeMap<ShardId, Outbox>,
     fences: Fences,
-    holds: Holds,
+    contests: Contests,
+    /// The size of the data above which the last relayed batch may not take the keys of pipelines. Not part of the state.
+    ceiling_bytes: Option<u64>,
     /// No borrowed key that a heavy one has drawn is [held](Terms::held_until_ms) beyond this log time.
     pub(crate) weighted_until_ms: u64,
     listed: Listed,
@@ -155,7 +159,7 @@ impl Loans {
         loans.may_any_borrow = tables::LOANS_ANYWHERE.entry(system, &()).is_some();
         loans.outboxes = Outbox::all_of(system);
         loans.fences = Fences::of(system);
-        loans.holds = Holds::of(system);
+        loans.contests = Contests::of(system);
         loans
     }
 

@@ -107,6 +107,11 @@ impl Loan {
         }
     }
 
+    /// Returns true if the key is lent only to save rounds. No operation has combined it with others.
+    pub(crate) fn is_of_pipeline(&self) -> bool {
+        (self.needed_count, self.weight()) == (0, 0) && self.terms.is_some() && self.number != 0
+    }
+
     pub(crate) fn is_of_large(&self) -> bool {
         u64::from(self.needed_count) > LARGE_KEY_COUNT
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use shards::ShardId;
 use shards::loans::Credit;
 
-use super::{Loan, Loans, Role, Terms, encode};
+use super::{Loan, Loans, Role, encode};
 use crate::data::{Count, EntryRef, entry_bytes};
 use crate::runtime::State;
 use crate::system::{MAXMEMORY, SYSTEM_DATABASE, tables};
@@ -18,14 +18,8 @@ use crate::work::meter;
 /// The bytes of small keys that a home lends beyond any credit. Clients need them to empty a full shard.
 pub(crate) const RESERVE_BYTES: u64 = 1 << 20;
 
-/// The size up to which a key moves although no operation needs that. It may always grow by as much.
+/// The size up to which a key moves although no operation needs that.
 pub(crate) const OPTIONAL_BYTES_MAX: u64 = 8 << 10;
-
-/// The most requests of a pipeline that borrow their keys at once.
-const STRETCH_REQUESTS_MAX: u64 = 1_024;
-
-/// A key that stays for longer has other users than its pipeline.
-const OPTIONAL_LOAN_MS: u64 = 2_000;
 
 /// The sums of the loans in each role, with each shard.
 #[derive(Debug, Default)]
@@ -34,8 +28,9 @@ pub(super) struct Sizes(BTreeMap<(Role, ShardId), Sums>);
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sums {
     pub(crate) key_count: u64,
-    /// The loans for large operations.
+    /// The loans for large operations, and for pipelines.
     pub(crate) large_count: u64,
+    pub(super) pipeline_count: u64,
     /// The sums of [`Loan::bytes`] and of [`Loan::shipped_bytes`].
     pub(crate) bytes: u64,
     pub(crate) shipped_bytes: u64,
@@ -61,6 +56,7 @@ impl Sizes {
         let sums = self.0.entry((role, peer)).or_default();
         apply(&mut sums.key_count, 1);
         apply(&mut sums.large_count, loan.is_of_large().into());
+        apply(&mut sums.pipeline_count, loan.is_of_pipeline().into());
         apply(&mut sums.bytes, loan.bytes);
         apply(&mut sums.shipped_bytes, shipped_bytes);
         apply(&mut sums.kept_bytes, loan.bytes * u64::from(is_kept));
@@ -137,24 +133,6 @@ pub(crate) fn set_credit(state: &mut State, credit: Credit) {
 pub(super) fn growth_bytes(state: &State, key: &[u8], loan: &Loan) -> u64 {
     let bytes = meter::free(|| loan_bytes(state.feature_level(), key, state.database(0).raw(key)));
     bytes.saturating_sub(loan.bytes)
-}
-
-/// Returns true if only a pipeline has borrowed a key, and would fill this shard if all its keys grew as much.
-pub(crate) fn outgrows_borrower(state: &State, key: &[u8], loan: &Loan) -> bool {
-    let is_recent = |it: Terms| state.time_ms() < it.held_until_ms + OPTIONAL_LOAN_MS;
-    let is_optional =
-        loan.needed_count == 0 && loan.weight() == 0 && loan.terms.is_some_and(is_recent);
-    if !is_optional || state.feature_level() < levels::SETTLING {
-        return false;
-    }
-    let rooms = || {
-        let below_limit = state
-            .eviction_limit()
-            .map(|it| it.saturating_sub(state.data_bytes()));
-        below_limit.into_iter().chain(state.memory_room())
-    };
-    let bytes = growth_bytes(state, key, loan);
-    bytes > OPTIONAL_BYTES_MAX && rooms().any(|it| bytes > it / STRETCH_REQUESTS_MAX)
 }
 
 /// Returns a home that has no room for the further growth of one of some keys.

@@ -98,9 +98,10 @@ impl Summary {
                     )) => {
                         (summary.leaving).extend(request.keys.into_iter().map(|(key, _)| key));
                     }
-                    Some(AnyEntry::Entry(
-                        LoanEntry::Lend { keys, .. } | LoanEntry::Return(keys),
-                    )) => {
+                    Some(
+                        AnyEntry::Entry(LoanEntry::Lend { keys, .. } | LoanEntry::Return(keys))
+                        | AnyEntry::Directive(Directive::Release(keys)),
+                    ) => {
                         summary.leaving.extend(keys);
                     }
                     Some(AnyEntry::Entry(LoanEntry::Take(_))) => summary.has_take = true,

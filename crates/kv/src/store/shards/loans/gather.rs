@@ -75,14 +75,16 @@ impl Store {
         for key in &plan.contested {
             self.expect_return(key, request.anchor, mode);
         }
-        let free = plan.borrowed.keys().filter(|key| !self.is_held(key));
-        self.send_home(free.cloned().collect(), effects);
+        let anchor = request.anchor.shard;
+        let mut free = Vec::from_iter(plan.borrowed.keys().cloned());
+        free.retain(|key| loans::passes_turns(&mut self.state, key, anchor) && !self.is_held(key));
+        self.send_home(free, effects);
         for key in plan.borrowed.keys() {
             self.name_place((key, Access::default()), &mut plan.misses);
         }
         match self.may_lend(&plan.own, request) {
-            Ok(true) => {}
-            Ok(false) => return Some(Misses::default().encode()),
+            Ok(true) if self.is_turn_of(anchor, &plan.own) => {}
+            Ok(_) => return Some(Misses::default().encode()),
             Err(error) => return Some(error),
         }
         let own = Vec::from_iter(plan.own.keys().cloned());
@@ -121,7 +123,7 @@ impl Store {
                 _ if is_borrowed => add_to(&mut plan.borrowed),
                 (Route::Here, Some(loan)) if loan.borrower() != request.anchor.shard => {
                     plan.contested.push(Key::new(key));
-                    (plan.misses).add_loan(key, loan.borrower(), Access::default());
+                    (plan.misses).add_lent(&self.state, key, loan, Access::default());
                 }
                 (Route::Here, Some(loan)) if loan.access().covers(*access) => {}
                 (Route::Here, _) if is_anchor => {}
@@ -199,6 +201,14 @@ impl Store {
             && self.state.loans.kept(borrower).bytes < UNCONFIRMED_BYTES_MAX)
     }
 
+    /// Returns true unless an own key that is at home must stay for the turn of another anchor.
+    fn is_turn_of(&mut self, anchor: ShardId, keys: &BTreeMap<Key, Access>) -> bool {
+        let state = &mut self.state;
+        (keys.keys()).all(|key| {
+            state.loans.lent.get(key).is_some() || loans::passes_turns(state, key, anchor)
+        })
+    }
+
     /// Recalls the heavy keys that the anchor has had for a while, because their leases are long.
     fn free_credit(&mut self, request: &Request) {
         let (borrower, time_ms) = (request.anchor.shard, self.time_ms());
@@ -260,8 +270,8 @@ impl Store {
             loans.borrowed.get(key),
             shards.route(key_slot(key)),
         ) {
-            (Some(loan), ..) => misses.add_loan(key, loan.borrower(), access),
-            (_, Some(loan), _) => misses.add_loan(key, loan.borrower(), Access::default()),
+            (Some(loan), ..) => misses.add_lent(&self.state, key, loan, access),
+            (_, Some(loan), _) => misses.add_lent(&self.state, key, loan, Access::default()),
             (.., Route::Arriving(owner) | Route::Elsewhere(owner)) => misses.add(key, Some(owner)),
             _ => misses.add(key, shards.number()),
         }

@@ -63,8 +63,12 @@ impl Store {
             return WriteOutcome::Done;
         };
         self.state.count_operations(1);
+        let moves_keys = !matches!(
+            entry,
+            AnyEntry::Credit(_) | AnyEntry::Directive(Directive::Reach(_) | Directive::Claim(..))
+        );
         // A key that has shrunk takes more exempt bytes away than it has, so that must count as growth too.
-        if level >= levels::CREDITS && !matches!(entry, AnyEntry::Credit(_)) {
+        if level >= levels::CREDITS && moves_keys {
             self.plan_eviction();
             self.state.ration_returns();
         }
@@ -74,6 +78,24 @@ impl Store {
                 loans::set_credit(&mut self.state, credit);
                 out.ok();
                 return WriteOutcome::Done;
+            }
+            AnyEntry::Directive(Directive::Reach(peer)) => {
+                let pair = self.pair(peer).cloned().unwrap_or_default();
+                out.array(2);
+                out.integer(pair.last_number as i64);
+                out.integer(pair.taken.number as i64);
+                return WriteOutcome::Done;
+            }
+            AnyEntry::Directive(Directive::Claim(turn, keys)) => {
+                (keys.iter()).for_each(|key| loans::claim_turn(&mut self.state, key, turn));
+                out.ok();
+                return WriteOutcome::Done;
+            }
+            AnyEntry::Directive(Directive::Release(keys)) => {
+                let borrowed = &self.state.loans.borrowed;
+                let keys = (keys.iter())
+                    .filter(|key| borrowed.get(key).is_some_and(|it| it.is_of_pipeline()));
+                self.send_home(keys.map(|key| Key::new(key)).collect(), effects);
             }
             AnyEntry::Entry(entry) => error = self.apply_entry_of_loans(entry, effects),
             AnyEntry::Directive(Directive::Gather(it)) => {
