@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use group::entry::batch::push_caller;
-use kv::users::{CHANGE, DEFAULT_NAME, Sha256, User, UserId};
+use kv::users::{CHANGE, Caller, DEFAULT_NAME, Sha256, User, UserId};
 use raft::LogIndex;
 
 use crate::client::{ClientId, ClientPort};
@@ -209,11 +209,15 @@ impl Gateway {
     }
 
     /// Returns the encoded caller of a connected client's next write.
-    pub(crate) fn caller(&mut self, client: ClientId) -> Vec<u8> {
-        let round = self.session(client).login.round();
-        let is_confirmed = self.access.rounds.is_confirmed(round);
-        let caller = self.session(client).login.caller(is_confirmed);
-        caller.encode().to_vec()
+    pub(crate) fn caller(&self, client: ClientId) -> Vec<u8> {
+        let session = self.sessions.find(client).expect("the client is connected");
+        self.caller_of(session).encode().to_vec()
+    }
+
+    #[inline]
+    pub(crate) fn caller_of(&self, session: &Session) -> Caller {
+        let is_confirmed = self.access.rounds.is_confirmed(session.login.round());
+        session.login.caller(is_confirmed)
     }
 
     /// Puts a change of users into the log that no client waits for.

@@ -40,7 +40,7 @@ use self::relayed::{Inner, Relayed};
 use self::runs::Runs;
 use self::tracker::Tracker;
 
-pub(crate) use self::relayed::Cover;
+pub(crate) use self::relayed::{ContextFacts, Cover};
 pub use self::table::Orders;
 pub(crate) use self::table::Sessions;
 pub(crate) use self::transaction::Multi;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use shards::{Member, ShardId};
 
 use crate::channel::{Channel, Packet, Place};
+use crate::table::Row;
 use crate::wire::Offer;
 
 /// After this silence, a channel that is opening is given up, and an open one gets no new connections.
@@ -25,6 +26,15 @@ const CHOICE_US: u64 = 10_000;
 
 /// The time for which a channel outlives its last connection.
 pub(crate) const UNUSED_US: u64 = 10_000_000;
+
+/// The low bits of a connection's id. A node has fewer clients than they count.
+const ROW_BITS: u32 = 24;
+
+/// Returns the row of the client that has opened a connection.
+#[inline]
+pub(crate) fn row_of(connection: u64) -> Row {
+    Row((connection % (1 << ROW_BITS)) as u32)
+}
 
 /// The place of a node, as far as the relay knows it. The best comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,9 +118,10 @@ impl Gateways {
         }
     }
 
-    pub(crate) fn new_connection(&mut self) -> u64 {
+    /// Returns the id for a new connection. It [has](row_of) the row of its client, so a reply needs no search.
+    pub(crate) fn new_connection(&mut self, row: Row) -> u64 {
         self.last_connection += 1;
-        self.last_connection
+        self.last_connection << ROW_BITS | u64::from(row.0)
     }
 
     /// Makes a node the last choice for a while.

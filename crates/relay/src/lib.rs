@@ -12,7 +12,7 @@
 //!
 //! - **Order.** Replies keep the order of the requests, and effects keep it as the [`PipelineOrder`] says. A command
 //!   without keys, a transaction and a blocking command keep their place among all others. A long pipeline borrows
-//!   its keys to one shard if that order would take many rounds.
+//!   its keys to one shard if that order would take many rounds. They are at home again before the replies leave.
 //! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on one of them.
 //!   A read that treats each key separately asks their shards instead, and then has them confirm their replies.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
@@ -41,6 +41,7 @@
 //! | `channel` | a reliable stream of frames over links, which may lose, repeat and reorder packets |
 //! | `wire`, `tracking` | the messages of lanes; those of client-side caches |
 //! | `replies` | finds the ends of replies without decoding them |
+//! | `table` | clients and sessions in an array |
 
 mod channel;
 mod client;
@@ -58,6 +59,7 @@ mod request;
 mod routes;
 mod scripts;
 mod successors;
+mod table;
 mod tracking;
 mod wire;
 

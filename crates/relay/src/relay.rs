@@ -8,7 +8,7 @@ use shards::{Overview, ShardId, ShardView};
 
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
-use crate::gateways::{Ended, Gateways};
+use crate::gateways::{Ended, Gateways, row_of};
 use crate::heard::HeardShards;
 use crate::job::{Job, PipelineOrder};
 use crate::lane::PopEvent;
@@ -18,6 +18,7 @@ use crate::request::{Pipelining, Request};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::successors::Successors;
+use crate::table::{Row, RowSet, Table};
 use crate::tracking::{Changes, Tracking};
 use crate::wire::{Offer, ToLane};
 
@@ -86,11 +87,13 @@ pub struct Counts {
 /// See the [crate] documentation. Call [`Relay::poll`] after each group of inputs, and at each tick.
 #[derive(Debug)]
 pub struct Relay<K> {
-    clients: BTreeMap<K, Client<K>>,
+    clients: Table<K, Client<K>>,
     shared: Shared<K>,
     /// The clients that have had news since the last poll, and those that wait for time or for credit.
-    touched: BTreeSet<K>,
-    waiting: BTreeSet<K>,
+    touched: RowSet,
+    waiting: RowSet,
+    /// True if a request has started since the last poll.
+    has_started: bool,
     /// The number of clients with requests in flight.
     busy_count: usize,
     request_count: u64,
@@ -102,7 +105,7 @@ pub struct Relay<K> {
     /// True if each step of a client checks all its invariants.
     is_checked: bool,
     /// The clients that have started requests since their last check.
-    unchecked: BTreeSet<K>,
+    unchecked: RowSet,
     tick_us: u64,
     packets: Vec<(String, Packet)>,
 }
@@ -111,7 +114,7 @@ impl<K: Copy + Ord> Relay<K> {
     /// `random` must differ between processes.
     pub fn new(random: u64) -> Self {
         Relay {
-            clients: BTreeMap::new(),
+            clients: Table::new(),
             shared: Shared {
                 gateways: Gateways::new(random),
                 routes: Routes::default(),
@@ -127,7 +130,6 @@ impl<K: Copy + Ord> Relay<K> {
                 chain_count: 0,
                 scripts: Scripts::default(),
                 wants_totals: false,
-                connections: BTreeMap::new(),
                 lanes: Lanes::new(),
                 redirect_count: 0,
                 crossing_count: 0,
@@ -135,15 +137,16 @@ impl<K: Copy + Ord> Relay<K> {
                 loan_timeout_count: 0,
                 order_wait_count: 0,
             },
-            touched: BTreeSet::new(),
-            waiting: BTreeSet::new(),
+            touched: RowSet::default(),
+            waiting: RowSet::default(),
+            has_started: false,
             busy_count: 0,
             request_count: 0,
             listeners: BTreeSet::new(),
             checked_us: 0,
             has_notes: false,
             is_checked: false,
-            unchecked: BTreeSet::new(),
+            unchecked: RowSet::default(),
             tick_us: 0,
             packets: Vec::new(),
         }
@@ -212,14 +215,14 @@ impl<K: Copy + Ord> Relay<K> {
     /// Returns true if a client's PUBLISH should join its requests here. `is_long` is true if many more follow.
     #[doc(hidden)]
     pub fn wants_message(&self, key: K, is_long: bool, now_us: u64) -> bool {
-        let client = self.clients.get(&key);
+        let client = self.clients.get(key);
         client.is_some_and(|it| it.wants_message(&self.shared, is_long, now_us))
     }
 
     /// Appends a finished reply to that of a client's last request. Returns false if it must wait for [`Clients::resume`].
     #[doc(hidden)]
     pub fn append_reply(&mut self, key: K, reply: &[u8]) -> bool {
-        (self.clients.get_mut(&key)).is_some_and(|it| it.append_reply(reply))
+        (self.clients.get_mut(key)).is_some_and(|it| it.append_reply(reply))
     }
 
     /// Returns true if any client has a request in flight, or if notes about waits may soon arrive.
@@ -246,7 +249,7 @@ impl<K: Copy + Ord> Relay<K> {
 
     /// Returns true if [`Relay::poll`] has work without further input.
     pub fn has_work(&self) -> bool {
-        !self.touched.is_empty() || self.shared.lanes.has_input()
+        self.has_started || !self.touched.is_empty() || self.shared.lanes.has_input()
     }
 
     /// Returns the bytes in the channels' buffers. [`Clients::note_held`] reports those of each client.
@@ -256,7 +259,7 @@ impl<K: Copy + Ord> Relay<K> {
 
     /// Returns true if a client may have written through the relay.
     pub fn is_connected(&self, client: K) -> bool {
-        let client = self.clients.get(&client);
+        let client = self.clients.get(client);
         client.is_some_and(|client| !client.connected_shards().is_empty())
     }
 
@@ -291,23 +294,26 @@ impl<K: Copy + Ord> Relay<K> {
     ) -> bool {
         let shared = &mut self.shared;
         shared.routes.follow(place.state);
-        let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
+        let (row, client) = self
+            .clients
+            .find_or_insert(key, |row| Client::new(key, row));
         if !client.may_start((shared, place), &request, pipelining.runs_alone) {
             return false;
         }
         self.request_count += 1;
         if client.is_idle() {
-            let context = request.context.take().unwrap_or_default();
-            client.follow_session(shared, context, request.has_watches);
+            client.follow_session(shared, request.context.take(), request.has_watches);
             client.turn = self.request_count;
             self.busy_count += 1;
-            // The request may end at once.
-            self.touched.insert(key);
         }
         client.start((shared, place), &request, pipelining);
+        if !client.is_under_way() {
+            self.touched.insert(row);
+        }
+        self.has_started = true;
         if self.is_checked {
             // The next poll checks all new requests together.
-            self.unchecked.insert(key);
+            self.unchecked.insert(row);
         }
         true
     }
@@ -315,7 +321,9 @@ impl<K: Copy + Ord> Relay<K> {
     /// Takes the options of an idle client's CLIENT TRACKING. `is_reversed` is true if CLIENT CACHING concerns
     /// its next request.
     pub fn set_tracking(&mut self, key: K, tracking: Option<Tracking>, is_reversed: bool) {
-        let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
+        let (_, client) = self
+            .clients
+            .find_or_insert(key, |row| Client::new(key, row));
         client.set_tracking(&mut self.shared, tracking);
         client.is_reversed = is_reversed;
         if client.is_broadcast() {
@@ -343,8 +351,8 @@ impl<K: Copy + Ord> Relay<K> {
 
     /// Makes all shards track the prefixes of an idle client, without a request. Its cache is emptied when they do.
     pub fn listen(&mut self, key: K, context: Context, has_watches: bool) {
-        if let Some(client) = self.clients.get_mut(&key) {
-            client.follow_session(&mut self.shared, context, has_watches);
+        if let Some(client) = self.clients.get_mut(key) {
+            client.follow_session(&mut self.shared, Some(context), has_watches);
             client.is_listening = true;
         }
     }
@@ -378,8 +386,8 @@ impl<K: Copy + Ord> Relay<K> {
             lane.push_note(WaitNote::Unblock(wait, reply));
             return true;
         }
-        self.touched.insert(key);
-        (self.clients.get_mut(&key)).is_some_and(|it| it.unblock(&mut self.shared, encoded))
+        self.touched.extend(self.clients.row(key));
+        (self.clients.get_mut(key)).is_some_and(|it| it.unblock(&mut self.shared, encoded))
     }
 
     /// Takes the news about popped elements, each with the identity of its shard. Call it before and after
@@ -418,15 +426,17 @@ impl<K: Copy + Ord> Relay<K> {
 
     /// Notes that a client has read all its replies, so that more may come.
     pub fn client_has_read(&mut self, key: K) {
-        if self.waiting.remove(&key) {
-            self.touched.insert(key);
+        if !self.waiting.is_empty() {
+            let row = self.clients.row(key);
+            self.touched
+                .extend(row.filter(|it| self.waiting.contains(*it)));
         }
     }
 
     /// Forgets a client that has left. Its writes in flight may still take effect.
     pub fn remove(&mut self, key: K) {
         self.shared.origins.remove(&key);
-        if let Some(mut client) = self.clients.remove(&key) {
+        if let Some(mut client) = self.clients.remove(key) {
             self.busy_count -= usize::from(!client.is_idle());
             client.close_all(&mut self.shared);
             self.listeners.remove(&key);
@@ -482,15 +492,16 @@ impl<K: Copy + Ord> Relay<K> {
                 }
                 other => other,
             };
-            let key = self.shared.connections.get(&(id, connection)).copied();
-            let Some((key, client)) = key.and_then(|it| Some((it, self.clients.get_mut(&it)?)))
-            else {
+            let Some((key, client)) = self.clients.at(row_of(connection)) else {
                 continue;
             };
-            self.touched.insert(key);
+            let Some(index) = client.find_connection(id, connection) else {
+                continue;
+            };
+            self.touched.insert(client.row);
             let shared = &mut self.shared;
             match frame {
-                Frame::Data(bytes) => client.receive(shared, place, connection, bytes),
+                Frame::Data(bytes) => client.receive(shared, place, index, bytes),
                 Frame::Control(Control::Closed { is_clean }) => {
                     client.lose(shared, Some(place.now_us), connection, is_clean);
                 }
@@ -527,13 +538,14 @@ impl<K: Copy + Ord> Relay<K> {
         place: &Place<'_>,
         sessions: &mut impl Clients<K>,
     ) -> Vec<(String, Packet)> {
+        self.has_started = false;
         self.shared.routes.follow(place.state);
         if place.now_us >= self.tick_us {
             self.tick_us = place.now_us + TICK_US;
             for ended in self.shared.gateways.expire(place, &mut self.packets) {
                 self.end_channel(ended, place.now_us);
             }
-            self.touched.append(&mut self.waiting);
+            self.touched.extend(self.waiting.take());
             self.shared.lanes.tick(place, &mut self.shared.gateways);
             self.take_answers(place);
             if place.now_us >= self.checked_us + CHECK_US {
@@ -544,26 +556,26 @@ impl<K: Copy + Ord> Relay<K> {
         }
         for key in self.shared.lanes.out.blocked.drain(..) {
             sessions.note_blocked(key);
-            if let Some(client) = self.clients.get_mut(&key) {
+            if let Some(client) = self.clients.get_mut(key) {
                 client.note_wait();
             }
         }
-        while let Some(key) = self.unchecked.pop_first() {
-            if let Some(client) = self.clients.get(&key) {
+        for row in self.unchecked.take() {
+            if let Some((_, client)) = self.clients.at(row) {
                 client.check_invariants(&self.shared);
             }
         }
         let mut due = Vec::new();
-        for key in std::mem::take(&mut self.touched) {
-            due.extend(self.advance(place, key, sessions).map(|turn| (turn, key)));
+        for row in self.touched.take() {
+            due.extend(self.advance(place, row, sessions).map(|turn| (turn, row)));
         }
         // Waiting clients keep their order when they follow a slot.
-        due.sort_unstable();
-        for (_, key) in due {
-            if let Some(client) = self.clients.get_mut(&key) {
+        due.sort_by_key(|(turn, _)| *turn);
+        for (_, row) in due {
+            if let Some((_, client)) = self.clients.at(row) {
                 client.run_round(&mut self.shared, place);
             }
-            self.advance(place, key, sessions);
+            self.advance(place, row, sessions);
         }
         self.shared.lanes.poll(place, &mut self.shared.gateways);
         self.has_notes = self.shared.lanes.has_hopeful_notes(place.now_us);
@@ -573,23 +585,24 @@ impl<K: Copy + Ord> Relay<K> {
 
     fn start_alone(&mut self, place: &Place<'_>, key: K, session: (Context, bool), job: Job) {
         self.shared.routes.follow(place.state);
-        let client = self.clients.entry(key).or_insert_with(|| Client::new(key));
-        client.follow_session(&mut self.shared, session.0, session.1);
+        let (row, client) = self
+            .clients
+            .find_or_insert(key, |row| Client::new(key, row));
+        client.follow_session(&mut self.shared, Some(session.0), session.1);
         client.add_job((&mut self.shared, place), job, false);
         self.busy_count += 1;
-        self.touched.insert(key);
+        self.touched.insert(row);
     }
 
     fn take_offer(&mut self, channel: u64, offer: Offer) {
         let outbound = self.shared.gateways.get(channel);
         if outbound.is_some_and(|it| it.offer.replace(offer).is_none()) {
             // These clients may have waited for it.
-            for key in std::mem::take(&mut self.waiting) {
-                self.clients
-                    .get_mut(&key)
-                    .into_iter()
-                    .for_each(Client::hurry);
-                self.touched.insert(key);
+            for row in self.waiting.take() {
+                if let Some((_, client)) = self.clients.at(row) {
+                    client.hurry();
+                    self.touched.insert(row);
+                }
             }
         }
     }
@@ -600,7 +613,7 @@ impl<K: Copy + Ord> Relay<K> {
         } = &mut self.shared;
         let mut open = lanes.open.values_mut();
         if let Some(lane) = open.find(|it| it.has_connection(connection)) {
-            let has_client = |key| self.clients.contains_key(&key);
+            let has_client = |key| self.clients.row(key).is_some();
             lane.receive((place, gateways), message, &has_client, &mut lanes.out);
         }
         self.take_answers(place);
@@ -609,13 +622,10 @@ impl<K: Copy + Ord> Relay<K> {
     /// Passes the answers of the lanes to their clients.
     fn take_answers(&mut self, place: &Place<'_>) {
         let mut answers = std::mem::take(&mut self.shared.lanes.out.answers);
-        let mut last = None;
         for (shard, ticket, answer) in answers.drain(..) {
-            if let Some(client) = self.clients.get_mut(&ticket.client()) {
+            if let Some(client) = self.clients.get_mut(ticket.client()) {
                 client.take_answer((&mut self.shared, place), shard, ticket, answer);
-                if last.replace(ticket.client()) != Some(ticket.client()) {
-                    self.touched.insert(ticket.client());
-                }
+                self.touched.insert(client.row);
             }
         }
         self.shared.lanes.out.answers = answers;
@@ -624,7 +634,7 @@ impl<K: Copy + Ord> Relay<K> {
     /// Connects the clients that track prefixes to the shards that they lack.
     fn keep_listening(&mut self, place: &Place<'_>) {
         for key in &self.listeners {
-            if let Some(client) = self.clients.get_mut(key) {
+            if let Some(client) = self.clients.get_mut(*key) {
                 client.keep_listening(&mut self.shared, place);
             }
         }
@@ -636,32 +646,32 @@ impl<K: Copy + Ord> Relay<K> {
         if self.busy_count == 0 {
             return;
         }
-        for (channel, is_fit) in self.shared.gateways.unwanted(place.now_us) {
-            for (id, key) in self.connections_of(channel) {
-                if let Some(client) = self.clients.get_mut(&key)
+        let unwanted = self.shared.gateways.unwanted(place.now_us);
+        let clients = self
+            .clients
+            .values_mut()
+            .take_while(|_| !unwanted.is_empty());
+        for client in clients.filter(|it| !it.is_idle()) {
+            for &(channel, is_fit) in &unwanted {
+                if let Some(id) = client.connection_on(channel)
                     && let Some(shard) = client.shard_of_reads(id)
                     && self.shared.gateways.has_fit_choice(place, shard, is_fit)
                 {
                     client.lose(&mut self.shared, Some(place.now_us), id, false);
-                    self.touched.insert(key);
+                    self.touched.insert(client.row);
                 }
             }
         }
-    }
-
-    fn connections_of(&self, channel: u64) -> Vec<(u64, K)> {
-        let found = (self.shared.connections).range((channel, 0)..=(channel, u64::MAX));
-        found.map(|((_, id), key)| (*id, *key)).collect()
     }
 
     /// Delivers a client's finished replies. Returns its turn if it needs a round now.
     fn advance(
         &mut self,
         place: &Place<'_>,
-        key: K,
+        row: Row,
         sessions: &mut impl Clients<K>,
     ) -> Option<u64> {
-        let client = self.clients.get_mut(&key)?;
+        let (key, client) = self.clients.at(row)?;
         let mut has_delivered = false;
         client.deliver_finished((&mut self.shared, place), &mut |reply| {
             sessions.deliver(key, reply);
@@ -671,7 +681,8 @@ impl<K: Copy + Ord> Relay<K> {
         if self.is_checked {
             client.check_invariants(&self.shared);
         }
-        sessions.note_held(key, client.held_bytes());
+        let reply_bytes = client.undelivered_bytes();
+        sessions.note_held(key, reply_bytes + client.request_bytes());
         if let Some(changes) = client.take_changes() {
             sessions.invalidate(key, changes);
         }
@@ -679,7 +690,7 @@ impl<K: Copy + Ord> Relay<K> {
             self.busy_count -= usize::from(client.is_idle());
             sessions.resume(key, client.is_idle());
         }
-        let is_too_large = client.undelivered_bytes() > sessions.reply_bytes_max();
+        let is_too_large = reply_bytes > 0 && reply_bytes > sessions.reply_bytes_max();
         if is_too_large {
             tracing::warn!(
                 "a client asks other shards for more than fits into memory, and is disconnected"
@@ -691,27 +702,23 @@ impl<K: Copy + Ord> Relay<K> {
             return None;
         }
         if client.is_joining() {
-            self.touched.insert(key);
-        }
-        if !sessions.is_behind(key) && !client.must_read(sessions.unread_bytes(key)) {
-            client.give_credit(&mut self.shared);
+            self.touched.insert(row);
         }
         if client.needs_tick() {
-            self.waiting.insert(key);
+            if !sessions.is_behind(key) && !client.must_read(sessions.unread_bytes(key)) {
+                client.give_credit(&mut self.shared);
+            }
+            self.waiting.insert(row);
         }
         client.needs_round(place.now_us).then_some(client.turn)
     }
 
     fn end_channel(&mut self, ended: Ended, now_us: u64) {
-        for (id, key) in self.connections_of(ended.id) {
-            if let Some(client) = self.clients.get_mut(&key) {
-                client.lose(
-                    &mut self.shared,
-                    ended.was_open.then_some(now_us),
-                    id,
-                    ended.is_clean,
-                );
-                self.touched.insert(key);
+        let open_until_us = ended.was_open.then_some(now_us);
+        for client in self.clients.values_mut() {
+            while let Some(id) = client.connection_on(ended.id) {
+                client.lose(&mut self.shared, open_until_us, id, ended.is_clean);
+                self.touched.insert(client.row);
             }
         }
     }

@@ -20,7 +20,7 @@ pub struct Request<'a> {
     pub has_watches: bool,
     /// The keys that the session has watched itself. Only EXEC has them.
     pub own_watches: &'a [Watch],
-    /// `None` if the client has a request in flight, and so the same context.
+    /// `None` if the client has the context of its last request, as it must while that is in flight.
     pub context: Option<Context>,
     /// Finds a script in this node's own shard.
     pub source_of: &'a dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,

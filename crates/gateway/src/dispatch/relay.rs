@@ -20,7 +20,7 @@ use crate::commands::COMMANDS;
 use crate::commands::kinds::{Kind, kind};
 use crate::node::Node;
 use crate::relaying::Relaying;
-use crate::session::{Multi, Session};
+use crate::session::{ContextFacts, Multi, Session};
 use crate::sharding::place;
 
 use super::feeds::lists_feeds;
@@ -241,12 +241,14 @@ impl Node<'_> {
                 .shard_levels()
                 .all(|it| it >= Some(levels::SHARD_TOTALS));
         self.survey_shards();
-        let mut context = self.context(client);
-        if let Some(context) = context.as_mut().filter(|_| lists_feeds(spec, args)) {
+        let mut facts = self.context_facts(client);
+        if let Some(facts) = facts.as_mut().filter(|_| lists_feeds(spec, args)) {
             // The list is the same in all databases, and later shards have only this one.
-            context.database = 0;
+            facts.database = 0;
         }
         let session = self.session(client);
+        let new_facts = facts.filter(|it| session.relayed_mut().context != Some(*it));
+        let context = new_facts.map(|it| context_of(session, it));
         let has_script =
             matches!(spec.bound, Bound::Script) || session.multi().is_some_and(|it| it.has_script);
         // Only the shard that runs a script sees its flushes and refusals.
@@ -256,7 +258,7 @@ impl Node<'_> {
         }
         let session = self.session(client);
         let is_tracking = session.tracker.is_some();
-        if (is_tracking || session.is_tracked_by_relay()) && context.is_some() {
+        if (is_tracking || session.is_tracked_by_relay()) && facts.is_some() {
             self.pass_tracking(client);
         }
         let (gateway, store) = (&mut *self.gateway, self.group.store());
@@ -309,6 +311,9 @@ impl Node<'_> {
         let may_wait =
             spec.flags.contains(CommandFlags::BLOCKING) && !is_joint_read && need.is_some();
         session.begin_relayed(runs_alone, may_wait);
+        if new_facts.is_some() {
+            session.relayed_mut().context = new_facts;
+        }
         if !may_wait {
             session.relayed_mut().note_start(place.now_us);
         }
@@ -340,17 +345,32 @@ impl Node<'_> {
 
     /// Returns a session's context, unless its requests in flight have it already.
     pub(super) fn context(&mut self, client: ClientId) -> Option<Context> {
-        if self.session(client).has_run_in_flight() {
-            return None;
-        }
-        let (caller, session) = (self.gateway.caller(client), self.session(client));
-        Some(Context {
-            caller,
-            is_resp3: session.protocol == Protocol::Resp3,
+        let (facts, session) = (self.context_facts(client)?, self.session(client));
+        // The caller may not pass it on.
+        session.relayed_mut().context = None;
+        Some(context_of(session, facts))
+    }
+
+    #[inline]
+    fn context_facts(&self, client: ClientId) -> Option<ContextFacts> {
+        let session = self.gateway.sessions.find(client);
+        let session = session.filter(|it| !it.has_run_in_flight())?;
+        Some(ContextFacts {
+            caller: self.gateway.caller_of(session),
+            protocol: session.protocol,
             database: session.db(),
             no_touch: session.no_touch,
-            address: session.info.peer_addr.clone(),
         })
+    }
+}
+
+fn context_of(session: &Session, facts: ContextFacts) -> Context {
+    Context {
+        caller: facts.caller.encode().to_vec(),
+        is_resp3: facts.protocol == Protocol::Resp3,
+        database: facts.database,
+        no_touch: facts.no_touch,
+        address: session.info.peer_addr.clone(),
     }
 }
 

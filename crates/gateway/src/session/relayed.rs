@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use kv::users::Caller;
+use resp::Protocol;
+
 use super::blocked::Sequel;
 use super::{Multi, Session};
 
@@ -18,6 +21,17 @@ pub(crate) struct Relayed {
     pub(crate) sequel: Option<Box<Sequel>>,
     /// True if the relay has options of this client's CLIENT TRACKING.
     pub(crate) is_tracked: bool,
+    /// The facts of the context that the relay has, if they are known.
+    pub(crate) context: Option<ContextFacts>,
+}
+
+/// The parts of a [`relay::Context`] that can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ContextFacts {
+    pub(crate) caller: Caller,
+    pub(crate) protocol: Protocol,
+    pub(crate) database: u8,
+    pub(crate) no_touch: bool,
 }
 
 impl Relayed {

@@ -156,8 +156,7 @@ impl<K: Copy + Ord> Client<K> {
         }
         self.close_where(shared, |it| it.shard == shard);
         shared.gateways.get(channel)?.connection_count += 1;
-        let id = shared.gateways.new_connection();
-        shared.connections.insert((channel, id), self.key);
+        let id = shared.gateways.new_connection(self.row);
         self.connections.push(Connection {
             id,
             shard,
@@ -171,6 +170,17 @@ impl<K: Copy + Ord> Client<K> {
             is_tracked: false,
         });
         Some(self.connections.len() - 1)
+    }
+
+    /// Returns the index of a connection, unless that is closed.
+    #[inline]
+    pub(crate) fn find_connection(&self, channel: u64, id: u64) -> Option<usize> {
+        (self.connections.iter()).position(|it| (it.id, it.channel) == (id, channel))
+    }
+
+    /// Returns the id of a connection on a channel.
+    pub(crate) fn connection_on(&self, channel: u64) -> Option<u64> {
+        Some(self.connections.iter().find(|it| it.channel == channel)?.id)
     }
 
     /// Returns the shard of a connection that waits only for reads, which any node there could answer.
@@ -216,9 +226,6 @@ impl<K: Copy + Ord> Client<K> {
         for connection in self.connections.extract_if(.., |it| selects(it)) {
             self.is_doomed |= connection.is_pinned;
             self.changes.is_everything |= connection.is_tracked;
-            shared
-                .connections
-                .remove(&(connection.channel, connection.id));
             if let Some(outbound) = shared.gateways.get(connection.channel) {
                 outbound.connection_count -= 1;
                 outbound.channel.push(connection.id, &Control::Close);

@@ -41,7 +41,7 @@ use shards::loans::LARGE_KEY_COUNT;
 use shards::{ShardId, Standing};
 
 use crate::channel::{Context, Place};
-use crate::gateways::Gateways;
+use crate::gateways::{Gateways, row_of};
 use crate::heard::HeardShards;
 use crate::job::{
     Job, Join, JointRead, Operation, Path, PipelineOrder, Rank, Setting, Stage, slots_of,
@@ -52,6 +52,7 @@ use crate::request::{Pipelining, Request};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::successors::Successors;
+use crate::table::Row;
 use crate::tracking::{Changes, Tracking};
 
 use self::connections::Connection;
@@ -65,6 +66,9 @@ use self::stretch::Stretch;
 const PARTS_MAX: usize = 1_024;
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 
+/// The node's account learns of smaller requests only with the client's next reply.
+const UNCOUNTED_BYTES_MAX: usize = 1 << 10;
+
 /// The replies to [`PARTS_MAX`] reads may have this size before their client must read them. Smaller replies do
 /// not wait, because many clients write a whole pipeline before they read.
 const READ_BYTES_AT_ONCE: usize = 1 << 20;
@@ -75,7 +79,7 @@ pub(crate) struct Shared<K> {
     pub(crate) gateways: Gateways,
     pub(crate) routes: Routes,
     /// The clients that the log names with their scripts.
-    pub(crate) origins: std::collections::BTreeMap<K, String>,
+    pub(crate) origins: BTreeMap<K, String>,
     pub(crate) lent: LentKeys,
     pub(crate) successors: Successors,
     /// The homes whose log's time is so far ahead that their lent keys would be down for long.
@@ -94,8 +98,6 @@ pub(crate) struct Shared<K> {
     pub(crate) scripts: Scripts,
     /// True if all shards are known to reduce their own groups of a search.
     pub(crate) wants_totals: bool,
-    /// The client of each inner connection, by its channel and its id.
-    pub(crate) connections: BTreeMap<(u64, u64), K>,
     pub(crate) lanes: Lanes<K>,
     pub(crate) redirect_count: u64,
     pub(crate) crossing_count: u64,
@@ -107,6 +109,7 @@ pub(crate) struct Shared<K> {
 #[derive(Debug)]
 pub(crate) struct Client<K> {
     key: K,
+    pub(crate) row: Row,
     context: Context,
     /// The bytes that name the client's user before each of its records.
     caller: Vec<u8>,
@@ -147,9 +150,10 @@ pub(crate) struct Client<K> {
 }
 
 impl<K: Copy + Ord> Client<K> {
-    pub(crate) fn new(key: K) -> Self {
+    pub(crate) fn new(key: K, row: Row) -> Self {
         Client {
             key,
+            row,
             context: Context::default(),
             jobs: Pipeline::default(),
             order: Order::default(),
@@ -196,10 +200,10 @@ impl<K: Copy + Ord> Client<K> {
         self.jobs.counts().reply_bytes + partial.sum::<usize>() + listed + held
     }
 
-    /// Returns the bytes of those replies, and of the requests that may be sent again.
-    pub(crate) fn held_bytes(&self) -> usize {
+    /// Returns the bytes of the requests that may be sent again.
+    pub(crate) fn request_bytes(&self) -> usize {
         let queued_bytes = self.jobs.joint_read().map_or(0, JointRead::request_bytes);
-        self.undelivered_bytes() + self.jobs.counts().request_bytes + queued_bytes
+        self.jobs.counts().request_bytes + queued_bytes
     }
 
     /// Returns true if further replies must wait until the client has read some. As without shards, a pipeline
@@ -212,6 +216,16 @@ impl<K: Copy + Ord> Client<K> {
     /// Returns true if the oldest job has all its replies, and needs another turn to join them.
     pub(crate) fn is_joining(&self) -> bool {
         self.jobs.front().is_some_and(|job| job.open_count == 0)
+    }
+
+    /// Returns true if a client that has just started a request only waits for answers, and holds few bytes.
+    #[inline]
+    pub(crate) fn is_under_way(&self) -> bool {
+        !self.jobs.has_unsent()
+            && !self.is_joining()
+            && self.tracking.is_none()
+            && self.jobs.joint_read().is_none()
+            && self.jobs.counts().request_bytes < UNCOUNTED_BYTES_MAX
     }
 
     /// Returns true if time, or room in the client's output, lets it go on.
@@ -261,11 +275,11 @@ impl<K: Copy + Ord> Client<K> {
     pub(crate) fn follow_session(
         &mut self,
         shared: &mut Shared<K>,
-        context: Context,
+        context: Option<Context>,
         has_watches: bool,
     ) {
         self.stretch.begin_pipeline();
-        if context != self.context {
+        if let Some(context) = context.filter(|it| *it != self.context) {
             self.caller.clear();
             if let Some(caller) = Caller::decode(&context.caller) {
                 push_caller(&mut self.caller, &caller);
@@ -274,7 +288,9 @@ impl<K: Copy + Ord> Client<K> {
             self.connections.iter_mut().for_each(Connection::outdate);
         }
         if !has_watches {
-            self.close_where(shared, |it| it.is_watching);
+            if self.connections.iter().any(|it| it.is_watching) {
+                self.close_where(shared, |it| it.is_watching);
+            }
             (self.watches, self.has_lost_watch) = (Vec::new(), false);
         } else if self.watches.is_empty() && !self.connections.iter().any(|it| it.is_watching) {
             self.has_lost_watch = true;
@@ -431,8 +447,7 @@ impl<K: Copy + Ord> Client<K> {
     pub(crate) fn check_invariants(&self, shared: &Shared<K>) {
         self.jobs.check_invariants();
         for connection in &self.connections {
-            let known = shared.connections.get(&(connection.channel, connection.id));
-            assert!(known == Some(&self.key));
+            assert_eq!(row_of(connection.id), self.row);
             let sent = || connection.sent.iter().map(|id| self.jobs.at(*id));
             assert!(sent().is_sorted_by(|earlier, later| earlier < later));
             sent().for_each(|at| assert_eq!(self.jobs.path(at), Path::Session(connection.shard)));

@@ -20,17 +20,14 @@ const OVERTAKEN: &str = "TRYAGAIN the key has moved away and back during this pi
 const SETTLED_US: u64 = 1_000_000;
 
 impl<K: Copy + Ord> Client<K> {
-    /// Takes bytes of the replies of a connection.
+    /// Takes bytes of the replies of the connection with this index.
     pub(crate) fn receive(
         &mut self,
         shared: &mut Shared<K>,
         place: &Place<'_>,
-        id: u64,
+        index: usize,
         bytes: &[u8],
     ) {
-        let Some(index) = self.connections.iter().position(|it| it.id == id) else {
-            return;
-        };
         let mut inbox = std::mem::take(&mut self.connections[index].inbox);
         inbox.uncredited += bytes.len() as u64;
         inbox.bytes.extend_from_slice(bytes);

@@ -4,7 +4,7 @@
 mod intake;
 mod lanes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use group::entry::batch::Watch;
 use resp::{Encoder, Protocol};
@@ -13,6 +13,7 @@ use shards::{SLOT_COUNT, SlotRange, SlotSet, Standing, State};
 use crate::channel::{self, CREDIT_BYTES, Channel, Context, Control, Frame, Packet, Place};
 use crate::gateways::DOUBT_US;
 use crate::replies;
+use crate::table::{Row, RowSet, Table};
 use crate::tracking::{Changes, Tracking};
 use crate::wire::Offer;
 
@@ -138,8 +139,8 @@ struct Inbound<S> {
     channel: Channel,
     address: String,
     token: u64,
-    /// The session of each connection.
-    sessions: BTreeMap<u64, S>,
+    /// The guest of each connection.
+    guests: BTreeMap<u64, Row>,
     /// The intake of each connection of a lane.
     intakes: BTreeMap<u64, Intake<S>>,
     /// The last offer that was sent.
@@ -179,9 +180,9 @@ enum Note {
 #[derive(Debug)]
 pub struct Endpoint<S> {
     channels: BTreeMap<u64, Inbound<S>>,
-    guests: BTreeMap<S, Guest>,
+    guests: Table<S, Guest>,
     /// The sessions that may have something to send.
-    touched: BTreeSet<S>,
+    touched: RowSet,
     last_token: u64,
     packets: Vec<(String, Packet)>,
 }
@@ -191,8 +192,8 @@ impl<S: Copy + Ord> Endpoint<S> {
     pub fn new(random: u64) -> Self {
         Endpoint {
             channels: BTreeMap::new(),
-            guests: BTreeMap::new(),
-            touched: BTreeSet::new(),
+            guests: Table::new(),
+            touched: RowSet::default(),
             last_token: random >> 1,
             packets: Vec::new(),
         }
@@ -213,7 +214,7 @@ impl<S: Copy + Ord> Endpoint<S> {
 
     /// Notes that a session has output, or is closing.
     pub fn touch(&mut self, session: S) {
-        self.touched.insert(session);
+        self.touched.extend(self.guests.row(session));
     }
 
     /// Takes a relay's packet.
@@ -228,7 +229,7 @@ impl<S: Copy + Ord> Endpoint<S> {
                 channel: Channel::new(place.now_us),
                 address: packet.address,
                 token: self.last_token,
-                sessions: BTreeMap::new(),
+                guests: BTreeMap::new(),
                 intakes: BTreeMap::new(),
                 offer: None,
                 has_said_bye: false,
@@ -265,10 +266,11 @@ impl<S: Copy + Ord> Endpoint<S> {
         let Some(frame) = inbound.take_lane_frame(connection, frame, node) else {
             return;
         };
+        let row = inbound.guests.get(&connection).copied();
+        let known = row.and_then(|row| Some((row, self.guests.at(row)?)));
         if let Frame::Control(Control::Open(context)) = &frame {
-            let entry = inbound.sessions.entry(connection);
-            let session = *entry.or_insert_with(|| node.open(context));
-            self.guests.entry(session).or_insert(Guest {
+            let session = known.map_or_else(|| node.open(context), |(_, (session, _))| session);
+            let (row, _) = self.guests.find_or_insert(session, |_| Guest {
                 channel: id,
                 connection,
                 credit: CREDIT_BYTES,
@@ -278,14 +280,13 @@ impl<S: Copy + Ord> Endpoint<S> {
                 has_asked: false,
                 closing_since_us: None,
             });
+            inbound.guests.insert(connection, row);
             if !node.set_context(session, context) {
                 self.end_session(session, Some(true), node);
             }
             return;
         }
-        let session = inbound.sessions.get(&connection).copied();
-        let Some((session, guest)) = session.and_then(|it| Some((it, self.guests.get_mut(&it)?)))
-        else {
+        let Some((row, (session, guest))) = known else {
             return;
         };
         match frame {
@@ -333,7 +334,7 @@ impl<S: Copy + Ord> Endpoint<S> {
             }
             Frame::Control(_) => {}
         }
-        self.touched.insert(session);
+        self.touched.insert(row);
     }
 
     /// Notes that bytes of an unfinished message have come from a peer address.
@@ -365,15 +366,15 @@ impl<S: Copy + Ord> Endpoint<S> {
         self.end_channels(node, is_silent);
         let is_stopping = node.is_stopping();
         if is_stopping {
-            self.touched.extend(self.guests.keys());
+            self.touched.extend(self.guests.rows());
         }
-        for session in std::mem::take(&mut self.touched) {
-            self.serve(place, session, node);
+        for row in self.touched.take() {
+            self.serve(place, row, node);
         }
         let is_fit = node.is_fit() && !is_stopping;
         for (id, inbound) in &mut self.channels {
             let is_idle =
-                inbound.sessions.is_empty() && inbound.intakes.values().all(Intake::is_idle);
+                inbound.guests.is_empty() && inbound.intakes.values().all(Intake::is_idle);
             if is_stopping && is_idle && !inbound.has_said_bye {
                 inbound.channel.push(0, &Control::Bye);
                 inbound.has_said_bye = true;
@@ -388,11 +389,11 @@ impl<S: Copy + Ord> Endpoint<S> {
         std::mem::take(&mut self.packets)
     }
 
-    fn serve(&mut self, place: &Place<'_>, session: S, node: &mut impl Sessions<Id = S>) {
-        let guest = self.guests.get_mut(&session);
-        let Some((inbound, guest)) =
-            guest.and_then(|it| Some((self.channels.get_mut(&it.channel)?, it)))
-        else {
+    fn serve(&mut self, place: &Place<'_>, row: Row, node: &mut impl Sessions<Id = S>) {
+        let Some((session, guest)) = self.guests.at(row) else {
+            return;
+        };
+        let Some(inbound) = self.channels.get_mut(&guest.channel) else {
             return;
         };
         let channel = &mut inbound.channel;
@@ -438,7 +439,7 @@ impl<S: Copy + Ord> Endpoint<S> {
             guest.credit = guest.credit.saturating_sub(note.len() as u64);
         } else if guest.note.is_some() && guest.is_answered {
             // A run can end after its last output, and nothing announces that.
-            self.touched.insert(session);
+            self.touched.insert(row);
         }
         let is_closing = node.is_closing(session);
         if !is_closing && !node.is_stopping() {
@@ -450,7 +451,7 @@ impl<S: Copy + Ord> Endpoint<S> {
             Activity::Running if is_closing && place.now_us >= since_us + CLOSING_US => {
                 self.end_session(session, Some(false), node);
             }
-            Activity::Running => _ = self.touched.insert(session),
+            Activity::Running => self.touched.insert(row),
         }
     }
 
@@ -462,10 +463,10 @@ impl<S: Copy + Ord> Endpoint<S> {
         node: &mut impl Sessions<Id = S>,
     ) {
         node.close(session);
-        if let Some(guest) = self.guests.remove(&session)
+        if let Some(guest) = self.guests.remove(session)
             && let Some(inbound) = self.channels.get_mut(&guest.channel)
         {
-            inbound.sessions.remove(&guest.connection);
+            inbound.guests.remove(&guest.connection);
             if let Some(is_clean) = is_clean {
                 inbound
                     .channel
@@ -490,7 +491,8 @@ impl<S: Copy + Ord> Endpoint<S> {
             return;
         };
         let intakes = inbound.intakes.into_values().map(|it| it.session);
-        for session in inbound.sessions.into_values().chain(intakes) {
+        let guests = (inbound.guests.into_values()).filter_map(|row| Some(self.guests.at(row)?.0));
+        for session in Vec::from_iter(guests.chain(intakes)) {
             self.end_session(session, None, node);
         }
     }

@@ -9,6 +9,7 @@ use crate::channel::{Control, Place};
 use crate::gateways::{DOUBT_US, Gateways, UNUSED_US};
 
 use super::{Lane, Outcomes};
+use crate::table::Row;
 use crate::wire::{Offer, ToIntake};
 
 /// The pause after a batch has not reached the log, and between attempts while all nodes have failed lately.
@@ -218,7 +219,7 @@ impl<K: Copy + Ord> Lane<K> {
         self.link.detach(far);
         self.link.attempt_us = now_us;
         let channel = far.open(address, self.terms.identity, now_us);
-        let connection = far.new_connection();
+        let connection = far.new_connection(Row(0));
         let Some(outbound) = far.get(channel) else {
             return;
         };
