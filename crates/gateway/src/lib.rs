@@ -115,6 +115,8 @@ pub use users::sources::UserNews;
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
+    pub use relay::internal::follows_other_slots;
+
     pub use crate::audit::{AuditEvent, AuditKind, Outcome as AuditOutcome};
     pub use crate::commands::{RegionReport, StandbyReport};
     pub use crate::drain::DrainTimes;

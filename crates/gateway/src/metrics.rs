@@ -275,6 +275,8 @@ metrics! {
             "reads_unleased" reads_unleased: u64 = stats.reads_unleased;
             /// Rounds in which pipeline-order has held a long pipeline back
             "relay_order_waits" relay_order_waits: u64 = relay.order_waits;
+            /// Requests that have asked for a loan only because of pipeline-order
+            "relay_order_loans" relay_order_loans: u64 = relay.order_loans;
             /// Lines that the audit log has dropped
             "audit_lost_lines" audit_lost_lines: u64 = gateway.audit.lost_count;
             /// Bytes written to the spill disk

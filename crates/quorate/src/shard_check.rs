@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `watch` | runs MONITOR on every node |
 //! | `judge` | puts one node's lines together, and applies the rules of [`kv::routing`] |
+//! | `burst` | finds the long pipelines among those lines |
 //! | `example` | describes a command without values or secrets |
 //! | `verdict` | names the fates of a command, each with its remedy |
 //! | `report` | counts the findings, and prints them |
 
+mod burst;
 mod example;
 mod judge;
 mod report;

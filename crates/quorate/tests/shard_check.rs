@@ -185,6 +185,28 @@ fn the_check_tells_who_would_cross_shards_and_still_succeeds() {
 }
 
 #[test]
+fn the_check_names_the_pipelines_that_would_borrow() {
+    let cluster = Cluster::start(&Plan::of(1));
+    let mut client = cluster.node(1).connect();
+    for (order, expected) in [("wakes", &["pipeline with ZADD"][..]), ("slots", &[])] {
+        send(&mut client, &format!("CONFIG SET pipeline-order {order}"));
+        let mut check = start(&cluster, &["--json"]);
+        for template in ["ZADD feed:# 1 post", "SET page:# x", "LPUSH {queue}# job"] {
+            let lines = (0..100).map(|at| template.replace('#', &at.to_string()) + "\r\n");
+            let text = String::from_iter(lines);
+            client.send(text.as_bytes()).expect("a connection");
+            for _ in 0..100 {
+                assert_eq!(client.receive().expect("a reply").as_error(), None);
+            }
+        }
+        assert_eq!(interrupt(&mut check), 0);
+        let report: Value = serde_json::from_str(&check.wait_for("\"findings\"")).expect("JSON");
+        let findings = report["findings"].as_array().expect("a list").iter();
+        assert_eq!(Vec::from_iter(findings.map(|it| &it["subject"])), expected);
+    }
+}
+
+#[test]
 fn the_check_follows_split_commands() {
     let cluster = Cluster::start(&Plan::of(1));
     let mut client = cluster.node(1).connect();

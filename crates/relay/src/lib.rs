@@ -65,6 +65,7 @@ mod wire;
 
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::job::follows_other_slots;
     pub use crate::request::Pipelining;
 }
 

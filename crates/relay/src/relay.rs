@@ -82,6 +82,9 @@ pub struct Counts {
     /// The rounds in which the [`PipelineOrder`] has held a long pipeline back.
     #[doc(hidden)]
     pub order_waits: u64,
+    /// The requests that have asked for loans only to keep that order.
+    #[doc(hidden)]
+    pub order_loans: u64,
 }
 
 /// See the [crate] documentation. Call [`Relay::poll`] after each group of inputs, and at each tick.
@@ -136,6 +139,7 @@ impl<K: Copy + Ord> Relay<K> {
                 miss_count: 0,
                 loan_timeout_count: 0,
                 order_wait_count: 0,
+                order_loan_count: 0,
             },
             touched: RowSet::default(),
             waiting: RowSet::default(),
@@ -244,6 +248,7 @@ impl<K: Copy + Ord> Relay<K> {
             misses: self.shared.miss_count,
             loan_timeouts: self.shared.loan_timeout_count,
             order_waits: self.shared.order_wait_count,
+            order_loans: self.shared.order_loan_count,
         }
     }
 

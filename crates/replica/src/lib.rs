@@ -91,6 +91,7 @@ pub use replica::Replica;
 /// Items for Quorate's own crates. No release offers them.
 #[doc(hidden)]
 pub mod internal {
+    pub use gateway::internal::follows_other_slots;
     pub use gateway::internal::{
         AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, RegionReport, Rejoin,
         SpillReport, StandbyReport,

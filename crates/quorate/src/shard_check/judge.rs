@@ -10,6 +10,7 @@ use kv::routing::{self, Need, Reach, Refusal};
 use kv::{CommandSpec, Handler, ShardRule, command_keys};
 use replica::COMMANDS;
 
+use super::burst::Burst;
 use super::example::{self, Excerpt};
 use super::report::{Case, Report, Sender};
 use super::verdict::{Crossing, Verdict};
@@ -27,6 +28,8 @@ pub(super) struct Judge {
     script: Option<Script>,
     /// The setting `split-commands`.
     splitting: Vec<u8>,
+    /// `None` with `pipeline-order slots`.
+    burst: Option<Burst>,
 }
 
 /// The masked names of a connection. Unknown ones are empty.
@@ -73,6 +76,8 @@ struct Script {
 
 /// A line of MONITOR.
 struct Line<'a> {
+    /// The bytes before the command.
+    head: &'a [u8],
     /// The client's address, or `lua`.
     caller: &'a str,
     database: u8,
@@ -81,10 +86,11 @@ struct Line<'a> {
 }
 
 impl Judge {
-    /// `clients` is the reply to CLIENT LIST.
-    pub(super) fn new(clients: &[u8], splitting: &[u8]) -> Judge {
+    /// `clients` is the reply to CLIENT LIST. The others are the values of `split-commands` and `pipeline-order`.
+    pub(super) fn new(clients: &[u8], splitting: &[u8], order: &[u8]) -> Judge {
         let mut judge = Judge {
             splitting: splitting.to_vec(),
+            burst: (order != b"slots").then(Burst::default),
             ..Judge::default()
         };
         for line in String::from_utf8_lossy(clients).lines() {
@@ -100,7 +106,7 @@ impl Judge {
 
     /// Takes a line such as `1.000000 [0 127.0.0.1:5000] "get" "key"`. Other lines are ignored.
     pub(super) fn take(&mut self, line: &[u8], report: &mut Report) {
-        let Some((database, caller, words)) = parse(line) else {
+        let Some((head, database, caller, words)) = parse(line) else {
             return;
         };
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -109,6 +115,7 @@ impl Judge {
             return;
         };
         let line = Line {
+            head,
             caller,
             database,
             spec,
@@ -151,8 +158,9 @@ impl Judge {
             report.count_command(line.database);
         }
         self.script = Script::of(line, need);
-        let Err(refusal) = need else {
-            return;
+        let refusal = match need {
+            Ok(need) => return self.take_pipelined(line, need, report),
+            Err(refusal) => refusal,
         };
         let is_divisible = match line.spec.shard_rule() {
             ShardRule::SplitSum | ShardRule::SplitValues => true,
@@ -173,6 +181,16 @@ impl Judge {
         match &mut self.script {
             Some(script) => script.note(case),
             None => report.add(self.sender(line.caller), case, 1),
+        }
+    }
+
+    /// Reports a command that makes its pipeline long enough to borrow.
+    fn take_pipelined(&mut self, line: &Line<'_>, need: Need, report: &mut Report) {
+        if (self.burst.as_mut()).is_some_and(|it| it.take(line.head, line.spec, need)) {
+            let excerpt = Excerpt::new(line.spec, line.args);
+            let mut case = Case::of(Verdict::Ordered, line.database, &[&excerpt]);
+            case.subject.insert_str(0, "pipeline with ");
+            report.add(self.sender(line.caller), case, 0);
         }
     }
 
@@ -434,11 +452,13 @@ pub(super) fn take_replicas(info: &Info, report: &mut Report) {
     }
 }
 
-/// Returns the database, the caller and the words of a line.
-fn parse(line: &[u8]) -> Option<(u8, &str, Vec<Vec<u8>>)> {
+/// The head, the database, the caller and the words of a line.
+type Parsed<'a> = (&'a [u8], u8, &'a str, Vec<Vec<u8>>);
+
+fn parse(line: &[u8]) -> Option<Parsed<'_>> {
     let end = line.windows(3).position(|it| it == b"] \"")?;
     let (_, source) = str::from_utf8(&line[..end]).ok()?.split_once(" [")?;
     let (database, caller) = source.split_once(' ')?;
     let words = resp::split_args(&line[end + 2..]).ok()?;
-    Some((database.parse().ok()?, caller, words))
+    Some((&line[..end], database.parse().ok()?, caller, words))
 }

@@ -16,6 +16,8 @@ pub(super) enum Verdict {
     Replica,
     /// It borrows keys, and runs in one of their shards.
     Crossing(Crossing),
+    /// It belongs to a long pipeline, which borrows keys to keep its order.
+    Ordered,
     /// It reads several shards without a loan.
     Gathered,
     /// The relay runs it once for each slot, so it is not atomic.
@@ -39,7 +41,7 @@ impl Verdict {
     pub(super) fn is_refused(self) -> bool {
         !matches!(
             self,
-            Verdict::Crossing(_) | Verdict::Gathered | Verdict::Split
+            Verdict::Crossing(_) | Verdict::Ordered | Verdict::Gathered | Verdict::Split
         )
     }
 
@@ -100,6 +102,12 @@ impl Verdict {
                 "Stop the replica, or plan one for the direct port of each shard.",
             ),
             Verdict::Crossing(crossing) => crossing.words(),
+            Verdict::Ordered => (
+                "ordered-pipeline",
+                "Slower, because a long pipeline keeps the order of its writes to different slots",
+                "If no client relies on that order, as in a bulk load or a fan-out, run CONFIG SET pipeline-order slots. \
+                 Otherwise these pipelines borrow their keys, and take a round for each key of over 8 KiB.",
+            ),
             Verdict::Gathered => (
                 "gathered",
                 "Read from several shards at once",

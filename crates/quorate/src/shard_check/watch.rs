@@ -150,13 +150,14 @@ impl Monitor {
         let mut connection = Connection::open(address, login, NODE_TIMEOUT)?;
         // Without the right to this command, older connections merely lack their names.
         let clients = connection.call(&["CLIENT", "LIST"], NODE_TIMEOUT)?;
-        // Without the right to CONFIG GET, the setting counts as off.
-        let setting = connection.call(&["CONFIG", "GET", "split-commands"], NODE_TIMEOUT)?;
-        let value = setting.as_slice().and_then(|it| it.last()?.as_bytes());
-        let judge = Judge::new(
-            clients.as_bytes().unwrap_or_default(),
-            value.unwrap_or_default(),
-        );
+        // Without the right to CONFIG GET, a setting counts as its default.
+        let mut setting = |name| {
+            let reply = connection.call(&["CONFIG", "GET", name], NODE_TIMEOUT)?;
+            let value = reply.as_slice().and_then(|it| it.last()?.as_bytes());
+            Ok::<_, ClientError>(value.unwrap_or_default().to_vec())
+        };
+        let (splitting, order) = (setting("split-commands")?, setting("pipeline-order")?);
+        let judge = Judge::new(clients.as_bytes().unwrap_or_default(), &splitting, &order);
         let replication = Info::of(&connection.call(&["INFO", "replication"], NODE_TIMEOUT)?);
         connection.set_line_bytes_max(LINE_BYTES_MAX);
         match connection.call(&["MONITOR"], NODE_TIMEOUT)?.as_error() {

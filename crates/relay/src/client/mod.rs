@@ -104,6 +104,7 @@ pub(crate) struct Shared<K> {
     pub(crate) miss_count: u64,
     pub(crate) loan_timeout_count: u64,
     pub(crate) order_wait_count: u64,
+    pub(crate) order_loan_count: u64,
 }
 
 #[derive(Debug)]

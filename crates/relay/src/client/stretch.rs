@@ -208,6 +208,7 @@ impl<K: Copy + Ord> Client<K> {
             return false;
         }
         for member in moving() {
+            shared.order_loan_count += u64::from(self.jobs[member.job].is_ranked_by_setting);
             let at = (member.job, 0);
             let span = self.span_of(member.shard, at);
             (span.is_loan_optional, span.stretch_count) = (true, span.stretch_count + 1);

@@ -38,7 +38,7 @@ pub(crate) use self::gather::Gather;
 pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
 pub use self::migrate::migrates_keys;
-pub use self::rank::PipelineOrder;
+pub use self::rank::{PipelineOrder, follows_other_slots};
 pub(crate) use self::rank::{Rank, slots_of};
 pub(crate) use self::span::{FIRST_ANCHOR, Span};
 

@@ -44,6 +44,11 @@ impl Rank {
     }
 }
 
+/// Returns true if a command on one slot follows the writes to other slots by default, and not with [`PipelineOrder::Slots`].
+pub fn follows_other_slots(spec: &CommandSpec) -> bool {
+    Rank::of(spec, false, PipelineOrder::Wakes) != Rank::InSlots
+}
+
 /// Returns true if a command publishes, or may bring elements to a key for which clients wait.
 #[inline]
 fn may_wake(spec: &CommandSpec) -> bool {

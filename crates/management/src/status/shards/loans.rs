@@ -36,14 +36,15 @@ record! {
     "loan_crossings_per_second" crossing_rate: u64 = watch.rates[1];
     "loan_misses_per_second" miss_rate: u64 = watch.rates[2];
     "order_waits_per_second" order_wait_rate: u64 = watch.rates[3];
+    "order_loans_per_second" order_loan_rate: u64 = watch.rates[4];
 }
 
 /// Turns this node's counters into rates.
 #[derive(Debug, Default)]
 pub(in crate::status) struct LoanWatch {
-    /// The time of the last sample, and its counts of loans, crossings, misses and waits for the order.
-    previous: (u64, [u64; 4]),
-    rates: [u64; 4],
+    /// The time of the last sample, and its counts of loans, crossings, misses, and waits and loans for the order.
+    previous: (u64, [u64; 5]),
+    rates: [u64; 5],
     /// The last time at which the shard was crowded, if that is recent.
     crowded_us: Option<u64>,
 }
@@ -63,6 +64,7 @@ impl LoanWatch {
                 metrics.relay_crossings,
                 metrics.relay_misses,
                 metrics.relay_order_waits,
+                metrics.relay_order_loans,
             ];
             let (then_us, before) = std::mem::replace(&mut self.previous, (now_us, counts));
             let elapsed_ms = (now_us.saturating_sub(then_us) / 1_000).max(1);
@@ -87,6 +89,7 @@ impl LoanReport {
             "crossings_per_second": self.crossing_rate,
             "misses_per_second": self.miss_rate,
             "order_waits_per_second": self.order_wait_rate,
+            "order_loans_per_second": self.order_loan_rate,
         })
     }
 
@@ -136,6 +139,7 @@ impl Status {
             crossing_rate: sum(|it| it.crossing_rate),
             miss_rate: sum(|it| it.miss_rate),
             order_wait_rate: sum(|it| it.order_wait_rate),
+            order_loan_rate: sum(|it| it.order_loan_rate),
             ..newest
         })
     }
@@ -153,6 +157,16 @@ impl Status {
         let prefixes = Vec::from_iter(prefixes);
         let is_busy = loans.iter().any(|(_, it)| it.key_count + it.begun_rate > 0);
         let hint = "quorate status at a shard lists the busiest prefixes of its borrowed keys, for a user who may run SCAN";
+        let hint = (is_busy && prefixes.is_empty()).then(|| hint.to_owned());
+        let order_loan_rate =
+            (loans.iter()).fold(0, |sum, (_, it)| it.order_loan_rate.saturating_add(sum));
+        let advice = (order_loan_rate > 0).then(|| {
+            format!(
+                "pipelines borrow keys {} times a second to keep their order, which costs several times a plain write; if no \
+                 client relies on the order of writes to different slots, run CONFIG SET pipeline-order slots",
+                grouped(order_loan_rate)
+            )
+        });
         [
             List {
                 title: "Operations across shards".to_owned(),
@@ -166,7 +180,7 @@ impl Status {
                     "Timeouts",
                 ],
                 rows: loans.iter().map(|(shard, it)| it.cells(*shard)).collect(),
-                note: (is_busy && prefixes.is_empty()).then(|| hint.to_owned()),
+                note: advice.or(hint),
             },
             List {
                 title: "Busiest prefixes of lent keys".to_owned(),

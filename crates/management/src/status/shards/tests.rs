@@ -380,6 +380,13 @@ fn loans_are_added_up_by_shard_and_a_crowded_shard_is_a_problem() {
     let json = &calm.to_json()["sharding"]["shards"];
     assert!(json[0]["loans"]["timeouts"] == 2 && json[2]["loans"].is_null());
 
+    let borrowing = status("order_loans_per_second:2000");
+    let text = borrowing.to_text();
+    assert!(
+        text.contains("borrow keys 2,000 times") && text.contains("pipeline-order slots"),
+        "{text}"
+    );
+    assert!(borrowing.problems().is_empty());
     assert!(status("order_waits_per_second:49").problems().is_empty());
     let slow = status("order_waits_per_second:300").problems();
     assert_eq!(
