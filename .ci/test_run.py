@@ -12,7 +12,7 @@ SCRIPT = Path(__file__).with_name("run")
 TOOLS = "apt-get cargo git gofmt micromamba python3 rclone"
 STUB = """#!/bin/sh
 line="${0#"$PWD"/bin/} $*"
-echo "$line incremental=${CARGO_INCREMENTAL-}" >>calls
+echo "$line incremental=${CARGO_INCREMENTAL-} program=${QUORATE-}" >>calls
 [ "$0" != "$KILLED" ] || kill -KILL $PPID
 for failing in $FAILING; do case $line in *"$failing"*) exit 1 ;; esac; done
 """
@@ -71,6 +71,14 @@ class Stages(unittest.TestCase):
 
     def test_a_killed_stage_has_not_passed(self) -> None:
         self.assertEqual(self.ci("scripts", code=1, killed="docs/build"), {"not finished": ["scripts"]})
+
+    def test_a_given_program_takes_the_place_of_the_debug_build(self) -> None:
+        program = self.root / "bin/git"
+        passed = self.ci(f"--program={program}")["passed"]
+        self.assertEqual((passed[:3], passed[-1]), (["tools", "build", "names"], "production"))
+        self.assertIn(f"tests/real/run --quick incremental=0 program={program}\n", self.calls)
+        self.assertNotIn("passed earlier", self.ci("--resume", "real"))
+        self.ci("--program=absent", code=2)
 
     def test_an_unknown_stage_runs_nothing(self) -> None:
         self.ci("lint", "aps", code=2)

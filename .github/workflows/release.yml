@@ -1,4 +1,4 @@
-# A tag such as v0.7.0 makes a draft release with tarballs and Debian packages, if CI passes on its commit.
+# A tag such as v0.7.0 makes a draft release with tarballs and Debian packages, if CI passes on its commit and on their programs.
 # To publish the image too, set the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 
@@ -18,7 +18,8 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    # Each of the two programs is compiled twice, with a training between.
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {persist-credentials: false}
@@ -29,8 +30,31 @@ jobs:
           path: dist
           if-no-files-found: error
 
+  # The image has the program of the Debian package.
+  test:
+    needs: build
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        package: [.deb, -musl.tar.gz]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: {persist-credentials: false}
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: ${{ matrix.runner }}
+          path: ${{ runner.temp }}/files
+      - run: |
+          program=$(packaging/release/unpack "$RUNNER_TEMP"/files/*"$PACKAGE" target/shipped)
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --program="$program"
+        env:
+          PACKAGE: ${{ matrix.package }}
+
   publish:
-    needs: [ci, build]
+    needs: [ci, test]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
