@@ -188,6 +188,15 @@ class Pages(unittest.TestCase):
         self.assertIn(" and 9.0.0 ", readme)
         self.assertIn("**Tail.**", readme)
 
+    def test_the_page_and_the_readme_name_each_build(self) -> None:
+        results = invented(0)
+        results["tail"]["machine"] = MACHINE | {"build": "unknown"}
+        results["cpu"]["machine"] = MACHINE | {"build": "pgo"}
+        page, _, readme = (" ".join(text.split()) for text in rendered(results))
+        for build in ("an unknown build", "`packaging/program/build`"):
+            self.assertIn(f"Quorate came from {build}.", page)
+            self.assertIn(build, readme)
+
     def test_each_part_renders_alone(self) -> None:
         for name in pages.TABLES:
             page, node_page, _ = rendered({name: invented(0)[name]})

@@ -6,7 +6,8 @@ It runs these subcommands. Each also runs alone, and then replaces only its own 
 
   {parts}
 
-QUORATE and QUORATE_LOAD name programs that are built already. Run nothing else on the machine meanwhile.
+QUORATE and QUORATE_LOAD name programs that are built already; QUORATE=target/pgo/quorate measures that of the packages. The pages take
+the kind of build from the name of its folder. Run nothing else on the machine meanwhile.
 """
 
 import argparse

@@ -17,7 +17,7 @@ docs/reference/benchmarks.md and the README. A run of named workloads or systems
   bench/run --smoke            tests this script in seconds, with the installed systems; writes no docs
 
 The other benchmarks are subcommands, each with its own --help: across, all, archive, capacity, cpu, failover, instructions, memory,
-profile, regions, search, shards, spill, start, tail, threads, vectors and zones.
+pairs, profile, regions, search, shards, spill, start, tail, threads, vectors and zones.
 
 Redis and Valkey come from testing/harness/install-references. etcd and protoc are installed from Debian if they are missing. QUORATE
 and QUORATE_LOAD name programs that are built already; for etcd, the load generator needs its feature `etcd`. Run nothing else on the

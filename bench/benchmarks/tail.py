@@ -41,7 +41,8 @@ from nodes import PATIENCE_SECONDS, Connection, Failure, encoded, wait_until
 
 STORES = [store for store in tails.STORES if store != "against"]
 # A host that steals a hundredth of the time sets the p99, so this benchmark allows less than the others.
-DEFAULTS = {"keys": 1_000_000, "seconds": 2, "trials": TRIALS, "stolen_percent": 0.5, "repeat_seconds": 60,
+STOLEN_PERCENT = 0.5
+DEFAULTS = {"keys": 1_000_000, "seconds": 2, "trials": TRIALS, "stolen_percent": STOLEN_PERCENT, "repeat_seconds": 60,
             "stores": ",".join(STORES)}
 SMOKE = {"keys": 20_000, "seconds": 0.3, "trials": 1, "repeat_seconds": 0}
 CONNECTIONS, BATCH_KEYS = 100, 200

@@ -18,6 +18,7 @@ from nodes import LIBC
 from nodes import Failure as Trouble
 
 from . import steal
+from .report import BUILDS
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # The Debian packages that each program needs.
@@ -107,9 +108,13 @@ def reference(name: str) -> pathlib.Path:
 
 def build(with_etcd, profile="release"):
     """Returns Quorate and the load generator, built unless QUORATE and QUORATE_LOAD name them."""
-    # One after the other, so that neither is built with features that only the other asks for. The generator has the profile `dist`,
-    # because `release` leaves its gRPC client unoptimized, which would count against etcd.
-    return build_quorate(profile), build_program("QUORATE_LOAD", "load", "quorate-load", *(["--features", "etcd"] if with_etcd else []))
+    # One after the other, so that neither is built with features that only the other asks for.
+    return build_quorate(profile), build_generator(with_etcd)
+
+
+def build_generator(with_etcd):
+    # It has the profile `dist`, because `release` leaves its gRPC client unoptimized, which would count against etcd.
+    return build_program("QUORATE_LOAD", "load", "quorate-load", *(["--features", "etcd"] if with_etcd else []))
 
 
 def build_quorate(profile="release"):
@@ -199,11 +204,16 @@ def describe(folder, systems, quorate):
         "sync_us": round(sync_microseconds(folder)),
         "load_average": round(os.getloadavg()[0], 2),
         "versions": versions,
-        # Cargo names the program's folder after its profile.
-        "build": next((name for name in ("release", "dist") if pathlib.Path(quorate).parent.name == name), None),
+        "build": build_of(quorate),
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
         "turns": steal.begin_part(),
     }
+
+
+def build_of(quorate):
+    """Returns the kind of build, after which Cargo and packaging/program/build name their folders. A peer's run has none."""
+    folder = pathlib.Path(quorate).parent.name
+    return folder if folder in BUILDS else "unknown" if folder else None
 
 
 def free_ports(count, given=set()):

@@ -8,6 +8,8 @@ from typing import Any
 from .ratios import figure
 
 LINE_WIDTH = 150
+# The command that makes each kind of build.
+BUILDS = {"release": "`cargo build --release`", "dist": "`cargo build --profile dist`", "pgo": "`packaging/program/build`"}
 
 
 def number(value: float) -> str:
@@ -52,7 +54,12 @@ def setting(machines: Sequence[Mapping[str, Any]]) -> str:
     return (
         f"{', '.join(versions)} on {span('date')}. The machine had {span('cores')} cores ({span('processor')}), {span('memory_gib')} GiB, "
         f"Linux {span('kernel')} and {span('file_system')}, where syncing 4 KiB took {span('sync_us')} µs."
-    ) + " Quorate had the profile `dist`." * (machines[0].get("build") == "dist")
+    ) + (f" Quorate came from {builds(machines)}." if builds(machines) else "")
+
+
+def builds(machines: Sequence[Mapping[str, Any]]) -> str:
+    """Names the commands that have built Quorate for these parts."""
+    return " and ".join(sorted({BUILDS.get(it["build"], "an unknown build") for it in machines if it.get("build")}))
 
 
 def origins(parts: Mapping[str, Mapping[str, Any]]) -> list[str]:

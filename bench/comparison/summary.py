@@ -32,7 +32,8 @@ def lines(figures: Mapping[str, Any], machines: Sequence[Mapping[str, Any]]) -> 
 def origin(machines: Sequence[Mapping[str, Any]]) -> str:
     versions = " and ".join(sorted({it["versions"]["Quorate"].split()[0] for it in machines}))
     cores = " or ".join(sorted({str(it["cores"]) for it in machines}))
-    return f"Quorate {versions} shared {cores} cores with its clients. [Benchmarks]({PAGE}) has the ranges, commits and machines."
+    return (f"Quorate {versions} from {report.builds(machines)} shared {cores} cores with its clients. "
+            f"[Benchmarks]({PAGE}) has the ranges, commits and machines.")
 
 
 def tail(figures: Mapping[str, Any]) -> str:
