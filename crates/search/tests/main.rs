@@ -7,3 +7,4 @@ mod documents;
 mod fuzz;
 mod model;
 mod scores;
+mod vectors;

@@ -41,7 +41,8 @@ pub(super) struct Hybrid<'a> {
 #[derive(Clone, Copy)]
 enum Reach {
     Nearest(usize),
-    Radius(f64),
+    /// A radius, and its `EPSILON`.
+    Radius(f64, Option<f64>),
 }
 
 impl<'a> Hybrid<'a> {
@@ -160,8 +161,8 @@ impl<'a> Hybrid<'a> {
         } else if args.accept("RANGE") {
             let [radius, epsilon] = read_pairs(args, "RANGE", ["RADIUS", "EPSILON"])?;
             let number = radius.number(|it| it >= 0.0)?;
-            self.reach = Reach::Radius(number.ok_or_else(|| radius.required())?);
-            epsilon.number(|it| it > 0.0)?;
+            let radius = number.ok_or_else(|| radius.required())?;
+            self.reach = Reach::Radius(radius, epsilon.number(|it| it > 0.0)?);
         }
         if args.accept("FILTER") {
             match args.peek().and_then(integer) {
@@ -184,7 +185,7 @@ impl<'a> Hybrid<'a> {
         };
         if size.size()?.is_some() && is_exact {
             return Err(Error::invalid("BATCH_SIZE is irrelevant for POLICY ADHOC"));
-        } else if words.len() > 1 && matches!(self.reach, Reach::Radius(_)) {
+        } else if words.len() > 1 && matches!(self.reach, Reach::Radius(..)) {
             return Err(Error::invalid("POLICY and BATCH_SIZE are only for KNN"));
         } else if is_exact {
             self.ef_runtime = Some(u32::MAX);
@@ -298,12 +299,12 @@ impl<'a> Hybrid<'a> {
                 });
                 Ok(count)
             }
-            Reach::Radius(radius) => {
+            Reach::Radius(radius, epsilon) => {
                 let range = Node::new(query::Clause::VectorRange(VectorRange {
                     field,
                     vector,
                     radius,
-                    epsilon: None,
+                    epsilon,
                     distance: Some(0),
                 }));
                 let filter = std::mem::replace(&mut query.root, range);

@@ -119,7 +119,8 @@ impl Fields {
     }
 
     /// Frees the room beyond `slot_count`, merges segments and tends the vectors. Returns true if work remains.
-    pub(super) fn tend(&mut self, slot_count: usize, steps: u64) -> bool {
+    /// With `is_loading`, it builds no partitions.
+    pub(super) fn tend(&mut self, slot_count: usize, steps: u64, is_loading: bool) -> bool {
         let sharers = self.0.iter().filter(|it| it.vectors.is_some()).count() as u64;
         let (mut has_work, mut left) = (false, steps);
         for field in &mut self.0 {
@@ -128,9 +129,17 @@ impl Fields {
         }
         for vectors in self.0.iter_mut().filter_map(|it| it.vectors.as_mut()) {
             vectors.truncate(slot_count);
-            has_work |= vectors.tend(left.max(steps / 2).div_ceil(sharers));
+            has_work |= match is_loading {
+                true => vectors.has_work(),
+                false => vectors.tend(left.max(steps / 2).div_ceil(sharers)),
+            };
         }
         has_work
+    }
+
+    pub(super) fn lacks_partitions(&self) -> bool {
+        let mut vectors = self.0.iter().filter_map(|it| it.vectors.as_deref());
+        vectors.any(VectorField::lacks_partitions)
     }
 
     /// Returns fields with the same documents, for queries.

@@ -193,6 +193,13 @@ impl Index {
 
     /// Does about `steps` of the work that only makes the index faster or smaller. Returns true if more remains.
     pub fn tend(&mut self, steps: u64) -> bool {
+        self.tend_while(steps, false)
+    }
+
+    /// Like [`Index::tend`]. `is_loading` says that many documents will follow at once. Partitions
+    /// of vectors then wait, because each doubling of a field would replace them.
+    #[doc(hidden)]
+    pub fn tend_while(&mut self, steps: u64, is_loading: bool) -> bool {
         let slot_count = |it: &Index| it.state.numbers.slot_count();
         let is_sparse = |it: &Index| it.free.len() * FREE_SHARE > slot_count(it).into();
         let mut left = steps;
@@ -204,7 +211,13 @@ impl Index {
         self.state.slots.truncate(count);
         self.state.versions.truncate(count);
         self.state.lengths.truncate(count);
-        self.state.fields.tend(count, left.max(steps / 2)) || is_sparse(self)
+        (self.state.fields).tend(count, left.max(steps / 2), is_loading) || is_sparse(self)
+    }
+
+    /// Returns true if a large `HNSW` field waits for its first partitions. Its queries are exact but slow until then.
+    #[doc(hidden)]
+    pub fn lacks_partitions(&self) -> bool {
+        self.state.fields.lacks_partitions()
     }
 
     /// Returns the limit of bytes for which a document has failed since the last call.

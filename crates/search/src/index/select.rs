@@ -14,7 +14,7 @@ use super::plan::{Keys, Kind, Plan, Term};
 use super::sets::{Union, copy, filter, in_batches, intersect, pass_steps, subset_bytes, unite};
 use super::{View, positions};
 use crate::query::{Proximity, Query, VectorRange};
-use crate::schema::FieldKind;
+use crate::schema::{FieldKind, VectorOptions};
 use crate::vector::{Filter, Neighbour, Probe, VectorField};
 use crate::{Budget, Error, Item, Source};
 
@@ -129,7 +129,8 @@ impl<'a> Selection<'a> {
         budget: &mut Budget,
     ) -> Result<RoaringBitmap, Error> {
         let (view, field) = (self.view, range.field);
-        let probe = view.probe(field, &range.vector, within, None);
+        let epsilon = range.epsilon.unwrap_or(view.vector_options(field).epsilon);
+        let probe = (view.probe(field, &range.vector, within, None)).widened(epsilon);
         let originals = &mut |number, budget: &mut Budget, visit: &mut dyn FnMut(&[u8])| {
             view.visit_vectors(field, number, budget, visit)
         };
@@ -167,13 +168,17 @@ impl View {
         within: &'a RoaringBitmap,
         effort: Option<u32>,
     ) -> Probe<'a> {
-        let FieldKind::Vector(options) = self.definition.fields[field].kind else {
-            unreachable!("the query names a field of vectors")
-        };
         Probe {
             blob,
             filter: (within.len() < self.indexed.len()).then_some(within),
-            effort: effort.unwrap_or(options.ef_runtime) as usize,
+            effort: effort.unwrap_or(self.vector_options(field).ef_runtime) as usize,
+        }
+    }
+
+    fn vector_options(&self, field: usize) -> VectorOptions {
+        match self.definition.fields[field].kind {
+            FieldKind::Vector(options) => options,
+            _ => unreachable!("the query names a field of vectors"),
         }
     }
 
@@ -226,24 +231,11 @@ pub(super) struct WideRange<'a> {
     range: &'a RangeInclusive<u64>,
 }
 
-impl WideRange<'_> {
-    /// Tests both ends at once, because a branch would be mispredicted.
-    fn holds(&self, key: Option<u64>) -> bool {
-        let (least, most) = (*self.range.start(), *self.range.end());
-        key.is_some_and(|it| it.wrapping_sub(least) <= most - least)
-    }
-}
-
 impl Filter for WideRange<'_> {
+    /// Tests both ends at once, because a branch would be mispredicted.
     fn passes(&self, document: u32) -> bool {
-        self.holds(self.column.first(document))
-    }
-
-    fn count_passing(&self, documents: &[u32]) -> usize {
-        self.column
-            .firsts(documents)
-            .filter(|it| self.holds(*it))
-            .count()
+        let (least, most) = (*self.range.start(), *self.range.end());
+        (self.column.first(document)).is_some_and(|it| it.wrapping_sub(least) <= most - least)
     }
 }
 
@@ -371,21 +363,4 @@ fn select_keys(
         }
         Ok(false)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A count that is too high would end a search early, and lower its recall.
-    #[test]
-    fn a_wide_range_counts_only_the_documents_that_pass() {
-        let mut column = Column::new();
-        (1..8).for_each(|it| column.set(it, &[it.into()]));
-        let wide = WideRange {
-            column: &column,
-            range: &(3..=5),
-        };
-        assert_eq!(wide.count_passing(&[6, 5, 0, 3, 2, 900, 4]), 3);
-    }
 }

@@ -1,6 +1,6 @@
-//! The inner loops, in one version for AVX2 and one for all other processors.
+//! The inner loops, with versions for AVX2, for NEON and for all other processors.
 //!
-//! Both give the same bits. Sums of floats have a fixed order, and Rust never fuses a
+//! All give the same bits. Sums of floats have a fixed order, and Rust never fuses a
 //! multiplication with an addition.
 
 use branches::prefetch_read_data;
@@ -42,7 +42,7 @@ pub(super) fn code_products(query: &[i16], codes: &[i8], products: &mut [i32]) {
 }
 
 /// Returns each vector's sum of table entries, and meanwhile loads a `later` block. The caller rules out an overflow.
-#[multiversion(targets("x86_64+avx2"))]
+#[multiversion(targets("x86_64+avx2", "aarch64+neon"))]
 pub(super) fn table_sums(
     tables: &[[Table; 2]],
     block: &[Signs],
@@ -50,6 +50,10 @@ pub(super) fn table_sums(
 ) -> [u16; BLOCK_ROWS] {
     match_target! {
         "x86_64+avx2" => avx2::table_sums(tables, block, later),
+        "aarch64+neon" => {
+            prefetch(later);
+            neon::table_sums(tables, block)
+        },
         _ => {
             prefetch(later);
             plain::table_sums(tables, block)
@@ -119,25 +123,25 @@ pub(super) fn round(numbers: &[f64], gain: f64, code: &mut [i16]) -> (f64, f64) 
 }
 
 /// Multiplies the numbers by `factors`, and applies the Walsh-Hadamard transform without its
-/// normalization. All slices have the same length, a power of two.
+/// normalization. Both slices have the same length, a power of two.
 #[multiversion(targets("x86_64+avx2"))]
-pub(super) fn hadamard(numbers: &mut [f64], factors: &[f64], spare: &mut [f64]) {
-    for (number, factor) in numbers.iter_mut().zip(factors) {
-        *number *= factor;
+pub(super) fn hadamard(numbers: &mut [f64], factors: &[f64]) {
+    let fours = numbers.as_chunks_mut::<4>().0;
+    for (four, factors) in fours.iter_mut().zip(factors.as_chunks::<4>().0) {
+        let [a, b, c, d] = std::array::from_fn(|at| four[at] * factors[at]);
+        let [a, b, c, d] = [a + b, a - b, c + d, c - d];
+        *four = [a + c, b + d, a - c, b - d];
     }
-    let stages = numbers.len().ilog2();
-    let (mut from, mut to) = (numbers, spare);
-    for _ in 0..stages {
-        let (sums, differences) = to.split_at_mut(from.len() / 2);
-        for (([left, right], sum), difference) in
-            from.as_chunks().0.iter().zip(sums).zip(differences)
-        {
-            (*sum, *difference) = (left + right, left - right);
+    // The later stages add whole registers.
+    for stride in (0..fours.len().ilog2()).map(|it| 1 << it) {
+        for run in fours.chunks_exact_mut(2 * stride) {
+            let (lefts, rights) = run.split_at_mut(stride);
+            for (left, right) in lefts.iter_mut().zip(rights) {
+                let (a, b) = (*left, *right);
+                *left = std::array::from_fn(|at| a[at] + b[at]);
+                *right = std::array::from_fn(|at| a[at] - b[at]);
+            }
         }
-        (from, to) = (to, from);
-    }
-    if stages % 2 == 1 {
-        to.copy_from_slice(from);
     }
 }
 
@@ -232,5 +236,85 @@ mod avx2 {
             );
         }
         cast([first, last])
+    }
+}
+
+#[cfg(target_arch = "aarch64")]
+mod neon {
+    use std::arch::aarch64::{
+        uint8x16_t, vaddq_u8, vaddw_high_u8, vaddw_u8, vandq_u8, vdupq_n_u8, vdupq_n_u16,
+        vget_low_u8, vqtbl1q_u8, vshrq_n_u8,
+    };
+
+    use bytemuck::cast;
+
+    use super::{BLOCK_ROWS, Signs, Table};
+
+    /// Works like the version for AVX2, on each half of the rows.
+    #[inline]
+    #[target_feature(enable = "neon")]
+    pub(super) fn table_sums(tables: &[[Table; 2]], block: &[Signs]) -> [u16; BLOCK_ROWS] {
+        let nibble = vdupq_n_u8(15);
+        let mut sums = [[vdupq_n_u16(0); 2]; 2];
+        for (tables, block) in (tables.as_chunks::<4>().0.iter()).zip(block.as_chunks::<4>().0) {
+            let mut bytes = [vdupq_n_u8(0); 2];
+            for (pair, signs) in tables.iter().zip(block) {
+                let [low, _, high, _]: [uint8x16_t; 4] = cast(*pair);
+                let halves: [uint8x16_t; 2] = cast(*signs);
+                for (bytes, signs) in bytes.iter_mut().zip(halves) {
+                    *bytes = vaddq_u8(*bytes, vqtbl1q_u8(low, vandq_u8(signs, nibble)));
+                    *bytes = vaddq_u8(*bytes, vqtbl1q_u8(high, vshrq_n_u8::<4>(signs)));
+                }
+            }
+            for ([first, last], bytes) in sums.iter_mut().zip(bytes) {
+                *first = vaddw_u8(*first, vget_low_u8(bytes));
+                *last = vaddw_high_u8(*last, bytes);
+            }
+        }
+        cast(sums)
+    }
+}
+
+/// `tests/platforms/run arm64` runs these for NEON.
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vector::space::draw;
+
+    #[test]
+    fn the_kernels_agree_with_the_plain_ones() {
+        let mut turns = 0..;
+        let mut below = |count| draw(turns.next().unwrap(), count);
+        // The widest tables with the largest entries fill the sums to the top.
+        for (width, least_entry) in [(32, 0), (96, 0), (384, 0), (8_448, TABLE_ENTRY_MAX)] {
+            let query = Vec::from_iter((0..width.min(384)).map(|_| below(1 << 16) as i16));
+            let code = Vec::from_iter(query.iter().map(|_| below(256) as i8));
+            let mut product = [0];
+            code_products(&query, &code, &mut product);
+            assert_eq!(product, [plain::code_product(&query, &code)]);
+
+            let mut table = || {
+                let half = [(); 16].map(|()| least_entry.max(below(TABLE_ENTRY_MAX + 1)) as u8);
+                std::array::from_fn(|at| half[at % 16])
+            };
+            let tables = Vec::from_iter((0..width / 8).map(|_| [table(), table()]));
+            let signs = |_| std::array::from_fn(|_| below(256) as u8);
+            let block = Vec::from_iter((0..width / 8).map(signs));
+            assert_eq!(
+                table_sums(&tables, &block, &block),
+                plain::table_sums(&tables, &block)
+            );
+        }
+    }
+
+    #[test]
+    fn a_transform_gives_the_rows_of_the_hadamard_matrix() {
+        for row in 0..64_usize {
+            let mut numbers = [0.0; 64];
+            numbers[row] = 1.0;
+            hadamard(&mut numbers, &[2.0; 64]);
+            let entry = |column: usize| [2.0, -2.0][(row & column).count_ones() as usize % 2];
+            assert_eq!(numbers, std::array::from_fn(entry));
+        }
     }
 }

@@ -18,6 +18,7 @@ mod shortlist;
 mod store;
 
 mod centroids;
+mod list;
 mod partitions;
 mod space;
 
@@ -25,8 +26,8 @@ use roaring::RoaringBitmap;
 
 use self::centroids::Training;
 pub use self::element::ElementType;
-pub(crate) use self::partitions::Filter;
-use self::partitions::{Effort, Partitions};
+pub(crate) use self::list::Filter;
+use self::partitions::Partitions;
 pub use self::shape::{DIMENSION_MAX, Metric, Shape};
 use self::shortlist::Shortlist;
 pub use self::shortlist::{Neighbour, Originals};
@@ -35,8 +36,10 @@ use crate::{Budget, Error};
 
 /// An `HNSW` field gets partitions at this many vectors, and loses them below half as many.
 const LARGE_COUNT: usize = 10_000;
-/// The passes over a vector that put it into a partition, apart from finding the centroid.
-const PLACING_PASSES: usize = 12;
+/// The passes over a vector that put it into its partitions, apart from ranking the centroids.
+const PLACING_PASSES: usize = 48;
+/// The `EPSILON` up to which a range query has the field's effort. This is RediSearch's default.
+const PLAIN_EPSILON: f64 = 0.01;
 /// An insert is charged for this many centroids, so its charge does not depend on the node.
 const CHARGED_CENTROID_COUNT: usize = 1024;
 /// The most bytes that a query needs for each dimension.
@@ -51,6 +54,15 @@ pub struct Probe<'a> {
     pub filter: Option<&'a RoaringBitmap>,
     /// `EF_RUNTIME` of the query, or else of the field. RediSearch's default is 10.
     pub effort: usize,
+}
+
+impl Probe<'_> {
+    /// Raises the effort with the square root of a range's `EPSILON`.
+    pub(crate) fn widened(self, epsilon: f64) -> Self {
+        let factor = (epsilon / PLAIN_EPSILON).max(1.0).sqrt();
+        let effort = (self.effort as f64 * factor) as usize;
+        Probe { effort, ..self }
+    }
 }
 
 /// The vectors of one field. Its memory grows with the highest document number.
@@ -106,7 +118,7 @@ impl VectorField {
         let (mut steps, mut bytes) = (4 * shape.pass_steps(), width + size_of::<Row>());
         if shape.is_approximate {
             steps += self.placing_steps(CHARGED_CENTROID_COUNT);
-            bytes += width / 8 + partitions::ROW_BYTES;
+            bytes += Partitions::vector_bytes(shape);
         }
         budget.charge(count.saturating_mul(steps))?;
         budget.charge_bytes(count.saturating_mul(bytes))?;
@@ -162,7 +174,7 @@ impl VectorField {
     /// Does about `steps` of the work that only makes queries faster. Returns true if more remains.
     pub fn tend(&mut self, steps: u64) -> bool {
         let mut taken = 0;
-        while self.build.is_some() || self.needs_build() {
+        while self.has_work() {
             if taken >= steps {
                 return true;
             }
@@ -243,11 +255,20 @@ impl VectorField {
     /// Returns the most documents of a filter that a query compares one by one, because the partitions would save little.
     /// Returns `None` if it does so for any filter.
     pub(crate) fn few_count(&self, effort: usize) -> Option<u64> {
-        let patience = Effort::new(effort, self.store.count()).patience as u64;
         let count = self.store.count() as u64;
-        // The partitions would pass `patience * count / passing` vectors, each for a quarter of a code.
-        (self.partitions.is_some() && count > patience)
-            .then(|| patience.max((patience * count / 4).isqrt()))
+        let least = (effort.max(1) as u64).saturating_mul(5 * count.isqrt());
+        // The partitions would pass about `least * count / passing` vectors, each for a quarter of a code.
+        (self.partitions.is_some() && count > least).then(|| least.max((least * count / 4).isqrt()))
+    }
+
+    /// Returns true if the field is large enough for partitions, and has none yet.
+    pub(crate) fn lacks_partitions(&self) -> bool {
+        self.partitions.is_none() && self.has_work()
+    }
+
+    /// Returns true if [`VectorField::tend`] has work.
+    pub(crate) fn has_work(&self) -> bool {
+        self.build.is_some() || self.needs_build()
     }
 
     fn needs_build(&self) -> bool {
@@ -268,7 +289,7 @@ impl VectorField {
                     &self.store,
                     self.shape.width(),
                 ))));
-                return space::SAMPLE_COUNT * self.placing_steps(0);
+                return space::SAMPLE_COUNT * self.placing_steps(0) / 4;
             }
             Some(Build::Training(mut training)) => {
                 let count = training.centroids.count();
@@ -295,7 +316,10 @@ impl VectorField {
     }
 
     fn placing_steps(&self, centroid_count: usize) -> usize {
-        self.shape.code_steps(centroid_count) + PLACING_PASSES * self.shape.pass_steps()
+        // A ranking estimates all centroids, and measures few.
+        let measured_count = centroid_count.min(2 * centroids::BATCH_COUNT);
+        let ranking_steps = self.shape.code_steps(centroid_count / 4 + measured_count);
+        ranking_steps + PLACING_PASSES * self.shape.pass_steps()
     }
 
     fn search(
@@ -308,13 +332,15 @@ impl VectorField {
         budget: &mut Budget,
     ) -> Result<Vec<Neighbour>, Error> {
         let shape = self.shape;
-        let centroid_count = self.partitions.as_ref().map_or(0, |it| it.centroid_count());
-        let bytes = shape.width() * QUERY_BYTES + centroid_count * 2 * size_of::<Neighbour>();
+        // Partitions need a ranking of the centroids, and at most a bit for each offered vector.
+        let partition_bytes = (self.partitions.as_ref()).map_or(0, |it| {
+            it.centroid_count() * 3 * size_of::<Neighbour>() + self.store.count() / 8
+        });
+        let bytes = shape.width() * QUERY_BYTES + partition_bytes;
         budget.charge(4 * shape.pass_steps())?;
         budget.charge_bytes(bytes)?;
         shape.element_type.check(probe.blob, shape.dimension)?;
         let mut shortlist = Shortlist::new(shape, &self.store, probe.blob, count, radius);
-        let effort = Effort::new(probe.effort, self.store.count());
         let has_many = self
             .few_count(probe.effort)
             .is_some_and(|few| probe.filter.is_none_or(|it| it.len() > few));
@@ -325,7 +351,7 @@ impl VectorField {
         match (&self.partitions, probe.filter) {
             (Some(partitions), filter) if has_many => {
                 let filter = wide.or(filter.map(|it| it as &dyn Filter));
-                partitions.search(&mut shortlist, filter, effort, budget)?;
+                partitions.search(&mut shortlist, filter, probe.effort, budget)?;
             }
             (_, Some(filter)) => shortlist.offer_documents(filter, budget)?,
             (_, None) => shortlist.offer_all(budget)?,

@@ -90,10 +90,9 @@ impl Space {
     /// A transform needs a power of two, so the transforms take turns at both ends.
     fn rotated(&self, mut numbers: Vec<f64>) -> Vec<f64> {
         let length = self.factors.len() / TRANSFORM_COUNT;
-        let mut spare = vec![0.0; length];
         for (turn, factors) in self.factors.chunks(length).enumerate() {
             let start = turn % 2 * (numbers.len() - length);
-            hadamard(&mut numbers[start..][..length], factors, &mut spare);
+            hadamard(&mut numbers[start..][..length], factors);
         }
         numbers
     }

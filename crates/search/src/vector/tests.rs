@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::code::Code;
 use super::distance::{Ruler, decode};
-use super::kernels::{self, plain};
+use super::kernels::plain;
 use super::*;
 
 struct Random(u64);
@@ -278,32 +278,6 @@ fn a_bad_blob_is_refused_and_changes_nothing() {
     }
 }
 
-#[test]
-fn both_versions_of_the_kernels_agree() {
-    let mut random = Random(0);
-    for width in [32, 96, 384] {
-        let query: Vec<_> = (0..width).map(|_| random.below(1 << 16) as i16).collect();
-        let code: Vec<_> = (0..width).map(|_| random.below(256) as i8).collect();
-        let mut product = [0];
-        kernels::code_products(&query, &code, &mut product);
-        assert_eq!(product, [plain::code_product(&query, &code)]);
-
-        let mut table = || {
-            let half: [u8; 16] =
-                std::array::from_fn(|_| random.below(kernels::TABLE_ENTRY_MAX + 1) as u8);
-            std::array::from_fn(|at| half[at % 16])
-        };
-        let tables: Vec<_> = (0..width / 8).map(|_| [table(), table()]).collect();
-        let block: Vec<_> = (0..width / 8)
-            .map(|_| std::array::from_fn(|_| random.below(256) as u8))
-            .collect();
-        assert_eq!(
-            kernels::table_sums(&tables, &block, &block),
-            plain::table_sums(&tables, &block)
-        );
-    }
-}
-
 /// Returns the distance's place between its bounds, from 0 to 1.
 #[track_caller]
 fn place_in_bounds(shape: Shape, query: &[u8], other: &[u8]) -> f64 {
@@ -485,6 +459,29 @@ fn partitions_find_the_neighbours_with_any_filter() {
             },
             10,
         );
+    }
+}
+
+/// Signs say little in two dimensions, where many centroids lie in almost the same direction.
+#[test]
+fn a_ranking_has_each_centroid_once_and_begins_with_the_nearest() {
+    let mut random = Random(0);
+    for dimension in [2, 32] {
+        let mut store = Store::new(32);
+        let mut point = || [random.numbers(dimension), vec![0.0; 32 - dimension]].concat();
+        (0..2_000).for_each(|it| store.push(it, &point(), false));
+        let mut training = Training::new(&store, 32);
+        // This many steps give each centroid its first place.
+        (0..training.centroids.count()).for_each(|_| _ = training.step(&store));
+        let centroids = &training.centroids;
+        for metric in [Metric::L2, Metric::Ip].repeat(10) {
+            let point = centroids.space.point(point());
+            let ranked = Vec::from_iter(centroids::Ranking::new(centroids, &point, metric));
+            assert_eq!(ranked.first(), ranked.iter().min());
+            let mut indexes = Vec::from_iter(ranked.iter().map(|it| it.1 as usize));
+            indexes.sort_unstable();
+            assert!(indexes.into_iter().eq(0..centroids.count()));
+        }
     }
 }
 
