@@ -42,7 +42,7 @@ pub(super) fn code_products(query: &[i16], codes: &[i8], products: &mut [i32]) {
 }
 
 /// Returns each vector's sum of table entries, and meanwhile loads a `later` block. The caller rules out an overflow.
-#[multiversion(targets("x86_64+avx2", "aarch64+neon"))]
+#[multiversion(targets("x86_64+avx2"))]
 pub(super) fn table_sums(
     tables: &[[Table; 2]],
     block: &[Signs],
@@ -50,12 +50,13 @@ pub(super) fn table_sums(
 ) -> [u16; BLOCK_ROWS] {
     match_target! {
         "x86_64+avx2" => avx2::table_sums(tables, block, later),
-        "aarch64+neon" => {
-            prefetch(later);
-            neon::table_sums(tables, block)
-        },
         _ => {
             prefetch(later);
+            // Every arm64 processor has NEON, so `multiversion` would make no version that may call it.
+            #[cfg(target_arch = "aarch64")]
+            if let Some(token) = fearless_simd::Level::baseline().as_neon() {
+                return neon::table_sums(token, tables, block);
+            }
             plain::table_sums(tables, block)
         }
     }
@@ -250,29 +251,35 @@ mod neon {
 
     use super::{BLOCK_ROWS, Signs, Table};
 
-    /// Works like the version for AVX2, on each half of the rows.
-    #[inline]
-    #[target_feature(enable = "neon")]
-    pub(super) fn table_sums(tables: &[[Table; 2]], block: &[Signs]) -> [u16; BLOCK_ROWS] {
-        let nibble = vdupq_n_u8(15);
-        let mut sums = [[vdupq_n_u16(0); 2]; 2];
-        for (tables, block) in (tables.as_chunks::<4>().0.iter()).zip(block.as_chunks::<4>().0) {
-            let mut bytes = [vdupq_n_u8(0); 2];
-            for (pair, signs) in tables.iter().zip(block) {
-                let [low, _, high, _]: [uint8x16_t; 4] = cast(*pair);
-                let halves: [uint8x16_t; 2] = cast(*signs);
-                for (bytes, signs) in bytes.iter_mut().zip(halves) {
-                    *bytes = vaddq_u8(*bytes, vqtbl1q_u8(low, vandq_u8(signs, nibble)));
-                    *bytes = vaddq_u8(*bytes, vqtbl1q_u8(high, vshrq_n_u8::<4>(signs)));
+    fearless_simd::kernel!(
+        /// Works like the version for AVX2, on each half of the rows.
+        #[inline]
+        pub(super) fn table_sums(
+            _token: Neon,
+            tables: &[[Table; 2]],
+            block: &[Signs],
+        ) -> [u16; BLOCK_ROWS] {
+            let nibble = vdupq_n_u8(15);
+            let mut sums = [[vdupq_n_u16(0); 2]; 2];
+            for (tables, block) in (tables.as_chunks::<4>().0.iter()).zip(block.as_chunks::<4>().0)
+            {
+                let mut bytes = [vdupq_n_u8(0); 2];
+                for (pair, signs) in tables.iter().zip(block) {
+                    let [low, _, high, _]: [uint8x16_t; 4] = cast(*pair);
+                    let halves: [uint8x16_t; 2] = cast(*signs);
+                    for (bytes, signs) in bytes.iter_mut().zip(halves) {
+                        *bytes = vaddq_u8(*bytes, vqtbl1q_u8(low, vandq_u8(signs, nibble)));
+                        *bytes = vaddq_u8(*bytes, vqtbl1q_u8(high, vshrq_n_u8::<4>(signs)));
+                    }
+                }
+                for ([first, last], bytes) in sums.iter_mut().zip(bytes) {
+                    *first = vaddw_u8(*first, vget_low_u8(bytes));
+                    *last = vaddw_high_u8(*last, bytes);
                 }
             }
-            for ([first, last], bytes) in sums.iter_mut().zip(bytes) {
-                *first = vaddw_u8(*first, vget_low_u8(bytes));
-                *last = vaddw_high_u8(*last, bytes);
-            }
+            cast(sums)
         }
-        cast(sums)
-    }
+    );
 }
 
 /// `tests/platforms/run arm64` runs these for NEON.
@@ -283,6 +290,8 @@ mod tests {
 
     #[test]
     fn the_kernels_agree_with_the_plain_ones() {
+        #[cfg(target_arch = "aarch64")]
+        assert!(fearless_simd::Level::baseline().as_neon().is_some());
         let mut turns = 0..;
         let mut below = |count| draw(turns.next().unwrap(), count);
         // The widest tables with the largest entries fill the sums to the top.
