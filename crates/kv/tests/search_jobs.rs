@@ -83,6 +83,32 @@ fn running_queries_keep_their_views_and_hold_up_nothing() {
 }
 
 #[test]
+fn indexes_are_behind_with_a_long_backlog_and_without_their_partitions() {
+    let replica = &mut Replica::new();
+    let catch_up = |replica: &Replica| {
+        assert!(replica.store.are_indexes_behind());
+        while replica.store.are_indexes_behind() {
+            let jobs = take(replica, &|_| true).into_iter();
+            jobs.for_each(|it| _ = finish(replica, it));
+        }
+    };
+    for n in 0..10_000 {
+        replica.run(&format!("HSET doc:{n} v {n:05}"));
+    }
+    replica.run("FT.CREATE i SCHEMA v VECTOR HNSW 6 TYPE INT8 DIM 5 DISTANCE_METRIC L2");
+    catch_up(replica);
+    assert!(ask(replica, "FT.INFO i").contains("partitions"));
+    // As in a replayed log, these documents arrive after the build.
+    let page = "x".repeat(4_000);
+    for n in 0..3_000 {
+        replica.run(&format!("HSET page:{n} v {n:05} page {page}"));
+    }
+    catch_up(replica);
+    assert_eq!(replica.store.noted_count(), 0);
+    assert!(replica.store.index_backlog_bytes() <= kv::INDEX_BACKLOG_BYTES);
+}
+
+#[test]
 fn a_query_of_an_unchanged_index_is_one_job() {
     let replica = &mut indexed();
     queue(replica, "FT.SEARCH i w1");

@@ -68,6 +68,12 @@ impl Store {
         self.local.workers.borrow().noted_count(&self.state)
     }
 
+    /// Returns true while a search would wait long for an index, or lack its partitions. A starting node is not ready until then.
+    #[doc(hidden)]
+    pub fn are_indexes_behind(&self) -> bool {
+        self.local.workers.borrow().are_behind(&self.state)
+    }
+
     /// Adds the jobs that should run now, and the answers that need none. Call it after each turn.
     pub fn take_search_jobs(
         &self,

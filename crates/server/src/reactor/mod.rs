@@ -561,7 +561,8 @@ impl Reactor {
     /// Publishes state for the admin port and INFO, periodically and as soon as the node becomes
     /// ready.
     fn publish(&mut self, now: Now) {
-        let is_newly_ready = !self.was_ready && self.parts.replica.group().is_ready();
+        let is_newly_ready =
+            !self.was_ready && self.parts.replica.group().is_ready() && !self.awaits_indexes();
         if now.mono_us < self.next_publish_us && !is_newly_ready {
             return;
         }
@@ -607,6 +608,7 @@ impl Reactor {
             host: self.host,
             turns: self.turns,
             is_stopping: self.parts.replica.is_leaving(),
+            awaits_indexes: self.awaits_indexes(),
             has_bad_users: self.parts.user_files.has_failed(),
             has_audit_failed: self.parts.audit.iter().any(AuditLog::has_failed),
             has_bad_settings: self.parts.reload.iter().any(Reload::has_failed),
@@ -620,11 +622,15 @@ impl Reactor {
         parts.published.publish(snapshot);
     }
 
+    fn awaits_indexes(&self) -> bool {
+        !self.was_ready && self.parts.replica.group().store().are_indexes_behind()
+    }
+
     /// Adds the shell's conditions, which concern only the start, to the replica's readiness.
     fn judge_readiness(&mut self, now: Now, metrics: &mut replica::Metrics) {
         metrics.ready &= now.mono_us >= self.parts.serves_clients_from_us;
         self.replay.note(metrics);
-        metrics.ready &= self.was_ready || metrics.search_indexes_building == 0;
+        metrics.ready &= !self.awaits_indexes();
         self.was_ready |= metrics.ready;
         if metrics.ready && !self.is_ready {
             info!(

@@ -25,6 +25,8 @@ pub(crate) struct Snapshot {
     pub(crate) turns: u64,
     /// True while the node stops, so that load balancers avoid it.
     pub(crate) is_stopping: bool,
+    /// True while the start waits for the search indexes.
+    pub(crate) awaits_indexes: bool,
     /// True while `acl-file` or `requirepass-file` cannot be used.
     pub(crate) has_bad_users: bool,
     /// True if the last reload of the settings found a mistake.
@@ -112,9 +114,7 @@ impl Published {
                 "stalled: an entry has waited {} for the links and disks of a majority",
                 time_text(own.status.request_delay_ms)
             ))
-        } else if metrics.search_indexes_building > 0
-            && metrics.applied_index >= metrics.commit_index
-        {
+        } else if snapshot.awaits_indexes && metrics.applied_index >= metrics.commit_index {
             Some("catching up: building the search indexes".into())
         } else if metrics.applied_index >= metrics.commit_index {
             Some(format!(

@@ -36,6 +36,8 @@ pub(super) struct Upkeep {
     pub(super) views: ViewCount,
     /// Each task with the log's time at its place in the queue. A run leaves the unfinished ones.
     pub(super) tasks: VecDeque<(u64, Task)>,
+    /// True if many documents wait for the index. It then builds no partitions, which they would soon make stale.
+    pub(super) is_loading: bool,
     /// The limits for each document.
     pub(super) budget: Budget,
     /// True if the free memory has lowered them. A document that exceeds them then ends the job.
@@ -51,6 +53,8 @@ pub(super) struct Upkeep {
     pub(super) figures: Figures,
     /// True if the index has work that only makes queries faster.
     pub(super) needs_tending: bool,
+    /// As [`Index::lacks_partitions`].
+    pub(super) lacks_partitions: bool,
 }
 
 /// An element of an index's queue.
@@ -132,10 +136,12 @@ impl Upkeep {
         let worked = guard::catch(|| {
             let steps = self.work(&mut index);
             // A busy index is tended too, or its segments would pile up. Ready queries wait for that.
-            let has_more = index.tend(match self.ready.is_empty() {
+            let tending_steps = match self.ready.is_empty() {
                 true => JOB_STEPS.max(steps),
                 false => steps / 2,
-            });
+            };
+            let has_more = index.tend_while(tending_steps, self.is_loading);
+            self.lacks_partitions = index.lacks_partitions();
             // Tending ends with a job that replaces the view.
             self.needs_tending = has_more || (self.needs_tending && !self.ready.is_empty());
             self.figures = index.figures();

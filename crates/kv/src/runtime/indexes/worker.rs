@@ -11,6 +11,7 @@ use super::changes::Changes;
 use super::job::QueryTicket;
 use super::tally::Tally;
 use super::upkeep::{Build, Moment, Task, Upkeep, ViewCount};
+use super::workers::INDEX_BACKLOG_BYTES;
 use crate::data::{Entry, Key};
 use crate::runtime::State;
 
@@ -50,6 +51,7 @@ pub(super) struct Worker {
     /// The error that all its queries get.
     pub(super) refusal: Option<&'static str>,
     needs_tending: bool,
+    lacks_partitions: bool,
     /// The figures and the progress of the build, as of the last job.
     pub(super) figures: Figures,
     pub(super) built: Option<f64>,
@@ -89,6 +91,7 @@ impl Worker {
             is_retired: false,
             refusal: None,
             needs_tending: false,
+            lacks_partitions: false,
             figures: Figures::default(),
             built: Some(0.0),
         }
@@ -158,6 +161,7 @@ impl Worker {
         let Place::Here(index) = std::mem::replace(&mut self.place, Place::InJob) else {
             unreachable!("the index was here");
         };
+        let is_loading = count > 0 && self.is_loading();
         let tasks = self.queue.drain(..count);
         Some(Box::new(Upkeep {
             worker: id,
@@ -171,6 +175,7 @@ impl Worker {
             },
             views,
             tasks: (tasks.filter(|(_, task)| task.ticket().is_none_or(is_wanted))).collect(),
+            is_loading,
             budget,
             is_short_of_memory,
             exceeded_bytes: None,
@@ -179,6 +184,7 @@ impl Worker {
             ready: VecDeque::new(),
             figures: Figures::default(),
             needs_tending: self.needs_tending,
+            lacks_partitions: false,
         }))
     }
 
@@ -193,6 +199,7 @@ impl Worker {
         self.place = job.index.map_or(Place::Lost, Place::Here);
         (self.moment, self.usual_bytes) = (job.moment, job.usual_bytes);
         (self.figures, self.needs_tending) = (job.figures, job.needs_tending);
+        self.lacks_partitions = job.lacks_partitions;
     }
 
     pub(super) fn is_lost(&self) -> bool {
@@ -202,6 +209,16 @@ impl Worker {
     /// Returns true if a query waits only for the changes before it.
     pub(super) fn is_serving(&self) -> bool {
         self.built.is_none() && self.refusal.is_none()
+    }
+
+    /// Returns true if a query would wait long, or compare all vectors of a large `HNSW` field.
+    pub(super) fn is_behind(&self) -> bool {
+        self.refusal.is_none() && (self.is_loading() || self.lacks_partitions)
+    }
+
+    /// Returns true during the build, and with a long backlog, such as that of a replayed log.
+    fn is_loading(&self) -> bool {
+        self.built.is_some() || self.backlog.bytes() > INDEX_BACKLOG_BYTES
     }
 
     pub(super) fn status(&self) -> IndexStatus {

@@ -223,6 +223,15 @@ impl Workers {
         }
     }
 
+    /// Returns true if an index is behind, or has changes that its worker has not got yet.
+    pub(crate) fn are_behind(&self, state: &State) -> bool {
+        let mut workers = self.current.values().filter_map(|it| self.all.get(it));
+        let catalogue = &state.indexes.catalogue;
+        (catalogue.is_changed.get() && catalogue.definitions().len() > 0)
+            || self.noted_count(state) > 0
+            || workers.any(Worker::is_behind)
+    }
+
     pub(crate) fn noted_count(&self, state: &State) -> usize {
         (self
             .databases
