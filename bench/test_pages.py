@@ -80,7 +80,7 @@ def invented_search(source, part, system):
         node = {"rates": [[value()], [value()]], "loads": [{"wait_ms": value(), "rate": value(), "refused": 0}]}
     else:
         own |= {among: [{"effort": it, "recall": 0.89 + it / 200, "rates": [value()]} for it in (10, 20)] for among in ("all", "half")}
-        node = {"writing_ms": [value()]}
+        node = {"writing_ms": [value()], "alone": own["half"]}
     return own | (node if system == "quorate" else {})
 
 
@@ -117,7 +117,7 @@ class Pages(unittest.TestCase):
             self.assertEqual(reader.mistakes(page), [], f"seed {seed}")
             if seed == 0:
                 self.assertEqual(page.count("geometric mean"), 2)
-                self.assertEqual(len(list(reader.claims(page))), 2 * (9 + 1 + 7 + 4))
+                self.assertEqual(len(list(reader.claims(page))), 2 * (9 + 1 + 7 + 5 + 3))
 
     def test_each_published_ratio_follows_from_its_figures(self):
         for page in PAGES:

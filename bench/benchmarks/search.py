@@ -1,15 +1,17 @@
 """Text and vector queries through the server, beside tantivy and hnswlib.
 
-  bench/run search                         both parts at 1,000,000 documents; about 35 minutes, plus hnswlib's build
-  bench/run search text                    one part
+  bench/run search                         all parts; about 45 minutes the first time
+  bench/run search text                    1,000,000 passages
+  bench/run search vectors                 100,000 embeddings by a model
+  bench/run search spliced                 200,000 averages of words, which suit a graph
   bench/run search --systems quorate       keeps the stored figures of the peers
   bench/run search --smoke                 a minute, once the tools are installed; prints, and changes no page
   bench/run search --render                only writes the page from the stored results
 
 A run replaces only the stored figures of its own parts, sizes and systems. It installs the peers from PyPI into target/vectors, and
-downloads a model from Hugging Face and Debian's dict-gcide. The documents stay in target/search. So does hnswlib's index with
-the figures of its one build, which takes half an hour or more; delete target/search/hnswlib-* to build it again.
-QUORATE names a program that is built already.
+downloads a model from Hugging Face and Debian's dict-gcide and wordnet-base. The documents stay in target/search and target/vectors.
+So does hnswlib's index with the figures of its one build; delete target/search/hnswlib-* to build it again.
+QUORATE names a program that is built already, and QUORATE_VECTORS the example `vectors` of the crate `search`.
 """
 
 import argparse
@@ -30,7 +32,7 @@ from typing import Any, TypeVar
 from comparison import machine, pages, passages, search_node, searches, steal, workers
 from comparison.machine import ROOT, TARGET, say
 from comparison.neighbours import DIMENSION, VECTOR_BYTES, Point
-from comparison.passages import QUERY_COUNT, Row
+from comparison.passages import Row
 from comparison.ratios import TRIALS, rotated
 from comparison.search_node import Node, search
 from comparison.searches import EFFORT, Build, Figures, Results, Text, Vectors
@@ -39,6 +41,8 @@ from comparison.workers import PYTHON, Worker
 from nodes import Failure, encoded
 
 FOLDER = TARGET / "search"
+COUNTS = {"text": 1_000_000, "vectors": 100_000, "spliced": 200_000}
+GLOSS_QUERY_COUNT = 500
 ROWS = passages.ROWS | {"absent": passages.ABSENT}
 TEXT_SCHEMA = "text TEXT tag TAG SORTABLE number NUMERIC SORTABLE"
 VECTOR_SCHEMA = f"number NUMERIC vector VECTOR HNSW 6 TYPE FLOAT32 DIM {DIMENSION} DISTANCE_METRIC COSINE"
@@ -46,7 +50,7 @@ COSTLY_QUERY = "con*|pro*|com*|int*"
 WRITE_RATE, BULK_COUNT_MAX = 500, 100_000
 # The tokenizers differ, and tantivy applies patterns to stems. A larger factor means that the systems answer different questions.
 MATCHES_FACTOR_MAX = 1.5
-EFFORTS = {"quorate": [2, 4, EFFORT, 20, 40, 80, 160], "hnswlib": [10, 20, 40, 80, 160, 320]}
+EFFORTS = {"quorate": [1, 2, 3, 4, 6, EFFORT, 20, 40, 80, 160], "hnswlib": [10, 14, 20, 28, 40, 56, 80, 160, 320]}
 FILTERS = {"all": "*", "half": f"(@number:[0 ({passages.NUMBER_COUNT // 2}])"}
 # A system gets no higher effort once it has this recall.
 RECALL_ENOUGH = 0.97
@@ -66,6 +70,25 @@ class VectorSystem:
     # Takes a filter and an effort, and returns the processor seconds and the neighbours of all queries.
     turn: Callable[[str, int], tuple[float, list[set[int]]]]
     node: Node | None = None
+
+
+@dataclass(frozen=True)
+class VectorData:
+    """A file with the vectors of the queries, and then those of the documents."""
+
+    path: Path
+    query_count: int
+    count: int
+    # The names of the measured filters.
+    filters: tuple[str, ...]
+
+    def read(self) -> bytes:
+        with self.path.open("rb") as file:
+            return file.read((self.query_count + self.count) * VECTOR_BYTES)
+
+    def worker(self, name: str, *program: object) -> contextlib.AbstractContextManager[Worker]:
+        command = program or (PYTHON, ROOT / "bench/vectors/peer.py")
+        return workers.started(name, [*command, name, self.path, DIMENSION, self.query_count, self.count])
 
 
 System = TypeVar("System", TextSystem, VectorSystem)
@@ -167,48 +190,46 @@ def measure_text(count: int, folder: str, options: argparse.Namespace) -> dict[s
     return {name: system.figures for name, system in systems.items()}
 
 
-def vector_file(count: int) -> Path:
-    """Returns the file with the vectors of the queries, and then those of the documents."""
-    path = FOLDER / f"vectors-{count}.f32"
-    if not path.exists():
+def vector_data(part: str, count: int) -> VectorData:
+    """Makes the vectors of a part, unless they are stored."""
+    if part == "vectors":
+        workers.run("embed the texts", PYTHON, ROOT / "bench/vectors/embed.py", "glosses", workers.FOLDER, GLOSS_QUERY_COUNT + count)
+        return VectorData(workers.FOLDER / "glosses.f32", GLOSS_QUERY_COUNT, count, tuple(FILTERS))
+    if not (path := FOLDER / f"vectors-{count}.f32").exists():
         workers.run("make the vectors", PYTHON, ROOT / "bench/vectors/average.py", passages.stored(FOLDER, count), path)
-    return path
+    return VectorData(path, passages.QUERY_COUNT, count, ("all",))
 
 
-def vector_peer(name: str, count: int) -> contextlib.AbstractContextManager[Worker]:
-    return workers.started(name, [PYTHON, ROOT / "bench/vectors/peer.py", name, vector_file(count), DIMENSION, QUERY_COUNT, count])
-
-
-def true_neighbours(count: int) -> dict[str, list[set[int]]]:
+def true_neighbours(data: VectorData) -> dict[str, list[set[int]]]:
     truth = {}
-    with vector_peer("truth", count) as worker:
+    with data.worker("truth") as worker:
         worker.ask("insert")
-        for among in FILTERS:
-            worker.ask(f"search {among} 0 {QUERY_COUNT}")
+        for among in data.filters:
+            worker.ask(f"search {among} 0 {data.query_count}")
             truth[among] = worker.found()
     return truth
 
 
-def nearest(vectors: bytes, among: str, effort: int) -> list[bytes]:
+def nearest(queries: bytes, among: str, effort: int) -> list[bytes]:
     query = f"{FILTERS[among]}=>[KNN 10 @vector $blob EF_RUNTIME {effort} AS distance]"
-    blobs = (vectors[row * VECTOR_BYTES : (row + 1) * VECTOR_BYTES] for row in range(QUERY_COUNT))
+    blobs = (queries[start : start + VECTOR_BYTES] for start in range(0, len(queries), VECTOR_BYTES))
     return [search(query, "PARAMS", 2, "blob", blob, "SORTBY", "distance") for blob in blobs]
 
 
-def vector_node(stack: contextlib.ExitStack, count: int, folder: str, vectors: bytes) -> Node:
+def vector_node(stack: contextlib.ExitStack, folder: str, documents: bytes) -> Node:
     def write(key: int, source: int) -> bytes:
         # The filter passes the even keys, as in the peers. The product scatters the numbers within each half.
-        half, start = passages.NUMBER_COUNT // 2, (QUERY_COUNT + source) * VECTOR_BYTES
+        half, start = passages.NUMBER_COUNT // 2, source * VECTOR_BYTES
         number = key % 2 * half + source * 2_654_435_761 % half
-        return encoded("HSET", f"passage:{key}", "number", number, "vector", vectors[start : start + VECTOR_BYTES])
+        return encoded("HSET", f"passage:{key}", "number", number, "vector", documents[start : start + VECTOR_BYTES])
 
-    return stack.enter_context(search_node.started(folder, count, write))
+    return stack.enter_context(search_node.started(folder, len(documents) // VECTOR_BYTES, write))
 
 
-def our_vectors(node: Node, vectors: bytes) -> VectorSystem:
+def our_vectors(node: Node, queries: bytes) -> VectorSystem:
     def turn(among: str, effort: int) -> tuple[float, list[set[int]]]:
         before = node.system.cpu_seconds()
-        replies = [node.client.ask(request) for request in nearest(vectors, among, effort)]
+        replies = [node.client.ask(request) for request in nearest(queries, among, effort)]
         return node.system.cpu_seconds() - before, [{int(key.partition(":")[2]) for key in reply[1:]} for reply in replies]
 
     seconds, _ = node.build(*VECTOR_SCHEMA.split())
@@ -216,15 +237,18 @@ def our_vectors(node: Node, vectors: bytes) -> VectorSystem:
     return VectorSystem(Vectors(builds=[build], all=[], half=[]), turn, node)
 
 
-def kept_index(count: int, processor: str) -> Path:
+def library(worker: Worker, data: VectorData, figures: Vectors) -> VectorSystem:
+    return VectorSystem(figures, lambda among, effort: (worker.timed(f"search {among} {effort} {data.query_count}"), worker.found()))
+
+
+def kept_index(data: VectorData, processor: str) -> Path:
     """Returns the place of hnswlib's index. Its name covers all that the index and the time of its build depend on."""
-    with vector_file(count).open("rb") as file:
-        digest = hashlib.file_digest(file, "sha256")
+    digest = hashlib.sha256(data.read())
     digest.update((ROOT / "bench/vectors/peer.py").read_bytes() + f"{workers.pins()['hnswlib']} {processor}".encode())
-    return FOLDER / f"hnswlib-{count}-{digest.hexdigest()[:12]}.index"
+    return FOLDER / f"hnswlib-{data.count}-{digest.hexdigest()[:12]}.index"
 
 
-def their_vectors(worker: Worker, index: Path) -> VectorSystem:
+def their_vectors(worker: Worker, data: VectorData, index: Path) -> VectorSystem:
     # The figures are written last, so an interrupted run leaves no index that looks complete.
     record = index.with_suffix(".json")
     if record.exists() and index.exists():
@@ -237,8 +261,7 @@ def their_vectors(worker: Worker, index: Path) -> VectorSystem:
         build = Build(seconds=round(worker.timed("insert"), 3), bytes=machine.allocated_bytes(worker.pid) - empty_bytes)
         worker.ask(f"save {index}")
         record.write_text(json.dumps(build))
-    figures = Vectors(builds=[json.loads(record.read_text())], all=[], half=[])
-    return VectorSystem(figures, lambda among, effort: (worker.timed(f"search {among} {effort} {QUERY_COUNT}"), worker.found()))
+    return library(worker, data, Vectors(builds=[json.loads(record.read_text())], all=[], half=[]))
 
 
 def curve(system: VectorSystem, among: str, efforts: list[int], truth: list[set[int]]) -> list[Point]:
@@ -253,31 +276,40 @@ def curve(system: VectorSystem, among: str, efforts: list[int], truth: list[set[
     return points
 
 
-def measure_vectors(count: int, folder: str, options: argparse.Namespace) -> dict[str, Figures]:
-    truth = true_neighbours(count)
+def measure_vectors(data: VectorData, folder: str, options: argparse.Namespace) -> dict[str, Figures]:
+    truth, turns = true_neighbours(data), list[tuple[VectorSystem, str, Point]]()
+
+    def traced(system: VectorSystem, among: str, name: str) -> list[Point]:
+        points = curve(system, among, EFFORTS[name], truth[among])
+        turns.extend((system, among, point) for point in points)
+        return points
+
     with contextlib.ExitStack() as stack:
         systems, node, pool = {}, None, ThreadPoolExecutor(1)
         stack.callback(pool.shutdown, wait=False)
         # hnswlib's build is long, so it runs beside Quorate's.
         peer = None
         if "hnswlib" in options.systems:
-            peer = pool.submit(their_vectors, stack.enter_context(vector_peer("hnswlib", count)), kept_index(count, options.processor))
+            peer = pool.submit(their_vectors, stack.enter_context(data.worker("hnswlib")), data, kept_index(data, options.processor))
         if "quorate" in options.systems:
-            vectors = vector_file(count).read_bytes()
-            systems["quorate"] = built(stack, lambda own: our_vectors(vector_node(own, count, folder, vectors), vectors), options.builds)
-            node = systems["quorate"].node
+            documents = data.read()
+            queries, documents = documents[: data.query_count * VECTOR_BYTES], documents[data.query_count * VECTOR_BYTES :]
+            ours = systems["quorate"] = built(stack, lambda own: our_vectors(vector_node(own, folder, documents), queries), options.builds)
+            node, index = ours.node, stack.enter_context(data.worker("hnsw", workers.vector_index()))
+            index.ask("insert")
+            index.ask("finish")
+            ours.figures["alone"] = traced(library(index, data, ours.figures), "all", "quorate")
         if peer:
             systems["hnswlib"] = peer.result()
         say("queries at each effort")
-        turns: list[tuple[VectorSystem, str, Point]] = []
         for name, system in systems.items():
-            system.figures["all"], system.figures["half"] = curves = [curve(system, it, EFFORTS[name], truth[it]) for it in FILTERS]
-            turns += [(system, among, point) for among, points in zip(FILTERS, curves, strict=True) for point in points]
+            system.figures["all"] = traced(system, "all", name)
+            system.figures["half"] = traced(system, "half", name) if "half" in data.filters else []
         for number in range(options.rounds):
             for system, among, point in rotated(turns, number):
-                point["rates"].append(round(QUERY_COUNT / steal.turn(system.turn, among, point["effort"])[0], 1))
+                point["rates"].append(round(data.query_count / steal.turn(system.turn, among, point["effort"])[0], 1))
         if node:
-            times = [steal.turn(node.turn, nearest(vectors, "all", EFFORT), options.seconds, WRITE_RATE) for _ in range(options.rounds)]
+            times = [steal.turn(node.turn, nearest(queries, "all", EFFORT), options.seconds, WRITE_RATE) for _ in range(options.rounds)]
             systems["quorate"].figures["writing_ms"] = [round(it, 4) for it in times]
     return {name: system.figures for name, system in systems.items()}
 
@@ -289,7 +321,7 @@ def measure(results: Results, options: argparse.Namespace) -> None:
     Quorate.program = machine.build_quorate() if "quorate" in options.systems else None
     folder = machine.work_folder(options.dir)
     try:
-        for part, count in itertools.product(options.parts or searches.SYSTEMS, options.counts):
+        for part, count in ((it, count) for it in options.parts or COUNTS for count in options.counts or [COUNTS[it]]):
             if not (names := [name for name in searches.SYSTEMS[part] if name in options.systems]):
                 continue
             say(f"{part}: building the indexes of {count:,} documents")
@@ -297,7 +329,8 @@ def measure(results: Results, options: argparse.Namespace) -> None:
             options.processor = described["processor"]
             versions = {"Quorate": described["versions"]["Quorate"]} if "quorate" in names else {}
             versions |= {name: version for name, version in workers.pins().items() if name in names}
-            for name, figures in (measure_text if part == "text" else measure_vectors)(count, folder, options).items():
+            data = None if part == "text" else vector_data(part, count)
+            for name, figures in (measure_vectors(data, folder, options) if data else measure_text(count, folder, options)).items():
                 figures["machine"] = described | {"versions": versions}
                 searches.record(results, part, count, name, figures)
             # An interrupted run keeps its finished sizes for --render.
@@ -310,8 +343,8 @@ def measure(results: Results, options: argparse.Namespace) -> None:
 def main() -> None:
     systems = ["quorate", "tantivy", "hnswlib"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("parts", nargs="*", metavar="PART", help="text or vectors (default: both)")
-    parser.add_argument("--counts", type=int, nargs="+", default=[1_000_000], metavar="N", help="the numbers of documents")
+    parser.add_argument("parts", nargs="*", metavar="PART", help="text, vectors or spliced (default: all)")
+    parser.add_argument("--counts", type=int, nargs="+", default=[], metavar="N", help="the numbers of documents (default: as above)")
     parser.add_argument("--systems", nargs="+", choices=systems, default=systems)
     parser.add_argument("--rounds", type=int, default=TRIALS, help="the turns at each row; fewer than %(default)s change no page")
     parser.add_argument("--builds", type=int, default=TRIALS, help="the builds of each index but hnswlib's (default: %(default)s)")
@@ -323,8 +356,8 @@ def main() -> None:
         parser.set_defaults(counts=[10_000], rounds=1, builds=1, seconds=0.05)
     options = parser.parse_args()
     if not set(options.parts) <= set(searches.SYSTEMS):
-        parser.error("a part is text or vectors")
-    if min(options.rounds, options.builds) < 1 or min(options.counts) < 1_000:
+        parser.error("a part is text, vectors or spliced")
+    if min(options.rounds, options.builds) < 1 or min(options.counts, default=1_000) < 1_000:
         parser.error("--rounds and --builds must be at least 1, and each of --counts at least 1000")
     options.publish = not options.smoke and options.rounds >= TRIALS
     results = {} if options.smoke else searches.stored()

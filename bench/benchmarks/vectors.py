@@ -22,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from comparison import machine, neighbours, steal, workers
-from comparison.machine import ROOT, TARGET, say
+from comparison.machine import ROOT, say
 from comparison.neighbours import DIMENSION, Figures, Point, Results
 from comparison.ratios import rotated
 from comparison.workers import FOLDER, PYTHON, Worker, run
@@ -45,7 +45,7 @@ SLOW_QUERY_COUNT = 100
 @contextlib.contextmanager
 def started(name: str, count: int, program: Path) -> Iterator[Worker]:
     command = [*([program] if name in ("flat", "hnsw") else [PYTHON, SCRIPTS / "peer.py"]), name]
-    command += [FOLDER / "embeddings.f32", DIMENSION, QUERY_COUNT, count]
+    command += [FOLDER / "phrases.f32", DIMENSION, QUERY_COUNT, count]
     with contextlib.ExitStack() as stack:
         server = None
         if name == "redis":
@@ -112,11 +112,8 @@ def measure(count: int, program: Path, options: argparse.Namespace) -> dict[str,
 def prepare(count: int) -> Path:
     """Installs the peers, embeds the texts, and returns Quorate's program."""
     workers.install()
-    run("embed the texts", PYTHON, SCRIPTS / "embed.py", FOLDER, QUERY_COUNT + count)
-    if "QUORATE_VECTORS" in os.environ:
-        return Path(os.environ["QUORATE_VECTORS"]).resolve()
-    run("build the example", "cargo", "build", "--release", "--locked", "--quiet", "-p", "quorate-search", "--example", "vectors")
-    return Path(TARGET / "release/examples/vectors")
+    run("embed the texts", PYTHON, SCRIPTS / "embed.py", "phrases", FOLDER, QUERY_COUNT + count)
+    return workers.vector_index()
 
 
 def describe(systems: list[str]) -> dict[str, object]:

@@ -12,7 +12,7 @@ from .passages import ABSENT, ROWS
 from .ratios import figure, printed, rate, ratio, with_range
 
 PAGE, RESULTS = "bench/results/search.md", "bench/results/search.json"
-SYSTEMS = {"text": ("quorate", "tantivy"), "vectors": ("quorate", "hnswlib")}
+SYSTEMS = {"text": ("quorate", "tantivy"), "vectors": ("quorate", "hnswlib"), "spliced": ("quorate", "hnswlib")}
 # The default of `EF_RUNTIME`.
 EFFORT = 10
 
@@ -51,7 +51,8 @@ class Vectors(Figures):
     # Without and with the filter, by rising effort.
     all: list[Point]
     half: list[Point]
-    # Only Quorate has the rest.
+    # Only Quorate has the rest. `alone` is its index without the server and without the filter.
+    alone: NotRequired[list[Point]]
     writing_ms: NotRequired[list[float]]
 
 
@@ -81,6 +82,7 @@ def parts(results: Results) -> dict[str, list[str]]:
         "writes": compared(text, "tantivy", {f"{row.title}, ms": time_cell("writing_ms", name) for name, row in ROWS.items()}),
         "node": [ours(text, NODE_CELLS)],
         "vectors": [*compared(vectors, "hnswlib", VECTOR_CELLS), ours(vectors, DEFAULT_EFFORT_CELLS)],
+        "spliced": compared(results.get("spliced", {}), "hnswlib", SPLICED_CELLS),
         "runs": [runs(results)],
     }
     joined = {name: [line for table in own if table for line in [*table, ""]][:-1] for name, own in tables.items()}
@@ -177,10 +179,13 @@ NODE_CELLS: dict[str, Cell] = {
     "queries that got an error meanwhile": load_cell("refused", report.number),
     "growth of the resident memory by the build, MB": lambda it, _: built(it, "resident_bytes", 1e6),
 }
-VECTOR_CELLS: dict[str, Cell] = {
-    f"ms at recall {RECALL}": lambda it, _: ms_at_recall(it["all"]),
-    f"ms at recall {RECALL} with the filter": lambda it, _: ms_at_recall(it["half"]),
+SPLICED_CELLS: dict[str, Cell] = {
+    f"the index alone, ms at recall {RECALL}": lambda it, _: ms_at_recall(it.get("alone", it["all"])),
+    f"the server, ms at recall {RECALL}": lambda it, _: ms_at_recall(it["all"]),
     "the build, s": lambda it, _: built(it, "seconds"),
+}
+VECTOR_CELLS: dict[str, Cell] = SPLICED_CELLS | {
+    f"the server with the filter, ms at recall {RECALL}": lambda it, _: ms_at_recall(it["half"]),
     "resident bytes a vector, with its original": lambda it, count: built(it, "bytes", count),
 }
 DEFAULT_EFFORT_CELLS: dict[str, Cell] = {

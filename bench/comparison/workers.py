@@ -2,10 +2,12 @@
 
 import contextlib
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 from nodes import Failure
 
@@ -67,6 +69,14 @@ def install() -> None:
     if not PYTHON.exists():
         run("make a virtual environment", sys.executable, "-m", "venv", FOLDER / "venv")
     run("install the peers", PYTHON, "-m", "pip", "install", "-q", "--disable-pip-version-check", "-r", REQUIREMENTS)
+
+
+def vector_index() -> Path:
+    """Returns the worker that runs Quorate's vector index without a server."""
+    if "QUORATE_VECTORS" in os.environ:
+        return Path(os.environ["QUORATE_VECTORS"]).resolve()
+    run("build the example", "cargo", "build", "--release", "--locked", "--quiet", "-p", "quorate-search", "--example", "vectors")
+    return Path(TARGET / "release/examples/vectors")
 
 
 def pins() -> dict[str, str]:

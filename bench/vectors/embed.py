@@ -1,7 +1,7 @@
-"""Embeds short English texts: `embed.py FOLDER COUNT`.
+"""Embeds English texts from Princeton University's WordNet 3.0: `embed.py glosses|phrases FOLDER COUNT`.
 
-FOLDER/embeddings.f32 then has at least COUNT rows of 384 floats. A later call continues that file.
-The texts are the words of Princeton University's WordNet 3.0, and all runs of two or three words in its definitions and examples.
+FOLDER/glosses.f32 or phrases.f32 then has at least COUNT rows of 384 floats. A later call continues that file.
+A gloss is a definition with its examples. The phrases are the words, and all runs of two or three words in the glosses.
 """
 
 import random
@@ -18,7 +18,8 @@ from huggingface_hub import hf_hub_download
 from tokenizers import Tokenizer
 
 MODEL, WEIGHTS, DIMENSION = "Xenova/all-MiniLM-L6-v2", "onnx/model_quantized.onnx", 384
-PIECE_ROWS, BATCH_ROWS = 5_000, 64
+PARTS = ("noun", "verb", "adj", "adv")
+PIECE_ROWS, BATCH_ROWS = 5_000, 16
 
 
 def wordnet(folder: Path) -> Path:
@@ -32,10 +33,14 @@ def wordnet(folder: Path) -> Path:
     return unpacked
 
 
-def texts(folder: Path) -> list[str]:
-    """Returns distinct texts, in an order that is random but always the same."""
+def glosses(folder: Path) -> set[str]:
+    lines = (line for part in PARTS for line in (folder / f"data.{part}").read_text().splitlines())
+    return {line.partition(" | ")[2].strip().lower() for line in lines if " | " in line}
+
+
+def phrases(folder: Path) -> set[str]:
     found = set()
-    for part in ("noun", "verb", "adj", "adv"):
+    for part in PARTS:
         for line in (folder / f"index.{part}").read_text().splitlines():
             if not line.startswith(" "):
                 found.add(line.partition(" ")[0].replace("_", " "))
@@ -44,9 +49,7 @@ def texts(folder: Path) -> list[str]:
                 words = re.findall(r"[a-z0-9'-]+", sentence)
                 for length in (2, 3):
                     found.update(" ".join(words[start : start + length]) for start in range(len(words) - length + 1))
-    ordered = sorted(found)
-    random.Random(0).shuffle(ordered)
-    return ordered
+    return found
 
 
 def model() -> tuple[Any, Any]:
@@ -74,15 +77,17 @@ def embed(session: Any, tokenizer: Any, piece: list[str]) -> bytes:
 
 
 def main() -> None:
-    folder, count = Path(sys.argv[1]), int(sys.argv[2])
-    with open(folder / "embeddings.f32", "ab") as file:
+    kind, folder, count = sys.argv[1], Path(sys.argv[2]), int(sys.argv[3])
+    texts = {"glosses": glosses, "phrases": phrases}[kind]
+    with open(folder / f"{kind}.f32", "ab") as file:
         done = file.tell() // (4 * DIMENSION)
         if done >= count:
             return
         file.truncate(done * 4 * DIMENSION)
-        every = texts(wordnet(folder))
+        every = sorted(texts(wordnet(folder)))
+        random.Random(0).shuffle(every)
         if count > len(every):
-            sys.exit(f"WordNet has only {len(every):,} texts, not {count:,}")
+            sys.exit(f"WordNet has only {len(every):,} {kind}, not {count:,}")
         session, tokenizer = model()
         for start in range(done, count, PIECE_ROWS):
             end = min(start + PIECE_ROWS, count)
