@@ -127,9 +127,10 @@ mod tests {
     fn a_removed_key_frees_its_row_and_no_other() {
         let mut table = Table::new();
         let [a, b] = ["a", "b"].map(|key| table.find_or_insert(key, |row| row.0).0);
-        assert_eq!(table.find_or_insert("b", |_| 9), (b, &mut b.0));
+        assert_eq!(table.find_or_insert("b", |_| 9), (b, &mut 1));
         assert_eq!(table.remove("a").as_deref(), Some(&a.0));
-        assert_eq!((table.at(a), table.row("b")), (None, Some(b)));
+        assert_eq!(table.at(a), None);
+        assert_eq!(table.row("b"), Some(b));
         assert_eq!(table.find_or_insert("c", |_| 9), (a, &mut 9));
         assert_eq!(table.get("a"), None);
     }

@@ -1,7 +1,8 @@
 //! Holds replies back until the keys that a pipeline has borrowed are at home again.
 //!
-//! So an acknowledged write to one key depends on that key's shard alone. A job *owes* the return if it has asked for
-//! such a loan, or has written to the key of one without combining it with others. Its reply, and all later ones, wait.
+//! So an acknowledged write to one key depends on that key's shard alone. A job on one slot *owes* the return if it has
+//! asked for such a loan, or has written to the key of one. Its reply, and all later ones, wait. A job that combines
+//! slots would borrow anyway, so it owes nothing.
 //!
 //! A return has two steps. The borrower [releases](Directive::Release) the keys, and names the last piece that it has
 //! made for their home. The home is then [asked](Directive::Reach) until it has taken that piece. Both may be repeated.
@@ -106,7 +107,7 @@ impl<K: Copy + Ord> Client<K> {
         let spans = job.parts.iter_mut().filter_map(|it| it.span.as_deref_mut());
         let is_write = job.is_write;
         for span in
-            spans.filter(|it| it.has_run && (it.stretch_count > 0 || (is_write && !it.crosses)))
+            spans.filter(|it| it.has_run && !it.crosses && (is_write || it.stretch_count > 0))
         {
             let shard = span.shard;
             if shared.heard.lacks_level(shard, levels::PIPELINE_RETURNS) {
