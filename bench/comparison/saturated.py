@@ -186,8 +186,17 @@ class QuorateNodes(Nodes):
             self.add(self.shards[-1])
         sharded.enrol(self.shards)
         self.fill(is_direct=False)
-        sharded.wait_until_resting(self.shards)
+        wait_until("the slots to stay", self.keeps_slots)
         self.move_to(rig.client_core)
+
+    def keeps_slots(self) -> bool:
+        """Returns true if no slot moves for some reports. The balancer may act on sizes from the middle of the fill."""
+        with contextlib.closing(Connection(self.ports[1])) as connection:
+            sharded.wait_until_resting(self.shards)
+            before = connection.call("CLUSTER", "SLOTS")
+            time.sleep(2 * self.rig.warm_up_seconds)
+            sharded.wait_until_resting(self.shards)
+            return bool(connection.call("CLUSTER", "SLOTS") == before)
 
     @contextlib.contextmanager
     def prepared(self, work: Work) -> Iterator[None]:
