@@ -323,7 +323,8 @@ fn each_bad_value_is_one_line_with_its_place() {
         (
             "cluster",
             "127.0.0.1:1",
-            "\"127.0.0.1:1\" is not a member: write ID=HOST:PORT, such as 1=127.0.0.1:8001",
+            "\"127.0.0.1:1\" is not a member: write ID=HOST:PORT with the node's peer port, such as \
+             1=127.0.0.1:8001; only tools such as `quorate status` take client addresses here",
         ),
         (
             "cluster",

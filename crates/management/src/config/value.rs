@@ -173,7 +173,10 @@ impl Value for Members {
         }
         for part in text.split(',') {
             let (id, address) = part.split_once('=').ok_or_else(|| {
-                format!("{part:?} is not a member: write ID=HOST:PORT, such as 1=127.0.0.1:8001")
+                format!(
+                    "{part:?} is not a member: write ID=HOST:PORT with the node's peer port, such as \
+                     1=127.0.0.1:8001; only tools such as `quorate status` take client addresses here"
+                )
             })?;
             let id = u64::parse(id).map_err(|expected| format!("{id:?} is {expected}"))?;
             let address =
