@@ -9,7 +9,7 @@ from pathlib import Path
 from unittest import mock
 
 from benchmarks import capacity
-from comparison import quotas, reader, replay, summary
+from comparison import quotas, reader, replay
 from comparison.saturated import Interval
 from nodes import Failure, wait_until
 
@@ -103,11 +103,6 @@ class Table(unittest.TestCase):
     def test_the_control_must_gain_with_each_shard(self) -> None:
         faults = [capacity.fault("valkey", 8, self.result(it, 1, 1)) for it in (4, 7.8, 10)]
         self.assertEqual(list(map(bool, faults)), [True, False, True])
-
-    def test_the_readme_has_gains_only_if_all_of_them_count(self) -> None:
-        gains = {"direct": ["1.80", "7.00"], "plain": ["1.10", "3.20"], "web": ["0.70", "1.60"]}
-        self.assertRegex(summary.shards({"capacity": gains}), "7.00 .*3.20 .*1.60 .*Two reach 1.80, 1.10 and 0.70 times.$")
-        self.assertEqual(summary.shards({"capacity": gains | {"web": ["", "1.60"]}}), "")
 
 
 if __name__ == "__main__":

@@ -120,41 +120,31 @@ class Pages(unittest.TestCase):
                 self.assertEqual(len(list(reader.claims(page))), 2 * (9 + 1 + 7 + 5 + 3))
 
     def test_each_published_ratio_follows_from_its_figures(self):
-        for page in PAGES:
+        for page in (pages.PAGE, pages.NODE_PAGE):
             text = (ROOT / page).read_text()
             self.assertTrue(list(reader.claims(text)), page)
             self.assertEqual(reader.mistakes(text), [], page)
 
     def test_each_ratio_of_any_run_follows_from_its_figures(self):
         for seed in range(20):
-            page, node_page, readme = rendered(invented(seed))
-            self.assertEqual(reader.mistakes(page + node_page + readme), [], f"seed {seed}")
+            page, node_page, _ = rendered(invented(seed))
+            self.assertEqual(reader.mistakes(page + node_page), [], f"seed {seed}")
             # The tail, three nodes and memory. Then processor time, the peaks and threads.
             self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 12 + 16 + 11)
             self.assertEqual(len(list(reader.claims(node_page))), 8 + 4 + 24)
-            rates = re.findall(r"^\|[^|]*\| (?!Quorate)[^|]*\| [^|]*±[^|]*\| (\S+) \|", page.partition("## Shards")[0], re.MULTILINE)
-            self.assertEqual((len(rates), sorted(re.findall(r"\d \((\S+)\) \|", readme))), (8, sorted(rates)))
 
     def test_figures_whose_ranges_overlap_are_equal(self):
         self.assertEqual([ratios.compared("100 ±5%", other) for other in ("110 ±5%", "112 ±5%", "94")], ["equal", "0.89", "1.06"])
         table = "| workload | system | rate | Quorate ÷ this |\n|---|\n| SET | Quorate | 100 ±5% |  |\n|  | Redis | {} | equal |\n"
         self.assertEqual([len(reader.mistakes(table.format(other))) for other in ("110 ±5%", "112 ±5%")], [0, 1])
 
-    def test_the_readme_repeats_the_means_of_the_page(self):
-        page, node_page, readme = rendered(invented(0))
-        means = [line.split("**")[3] for line in (page + node_page).splitlines() if "**geometric mean**" in line]
-        self.assertEqual(len(means), 2)
-        for mean in means:
-            self.assertIn(f" {mean} times ", " ".join(readme.split()))
-
-    def test_the_readme_repeats_the_worst_ratios_of_the_page(self):
-        page, node_page, readme = rendered(invented(0))
-        times, sizes = (list(reader.claims(text.partition(f"part: {name}")[2].partition("<!--")[0]))
-                        for text, name in [(node_page, "cpu"), (page, "memory")])
-        # The first column of times is that of Redis.
-        for claims in (times[: len(times) // 2], sizes):
-            worst, _ = max(claims, key=lambda claim: claim[1])
-            self.assertIn(f"the worst ratio is {worst} (", " ".join(readme.split()))
+    def test_the_readme_has_one_table_whose_figures_are_on_the_page(self) -> None:
+        page, _, readme = rendered(invented(0))
+        part = readme.partition("part: speed")[2].partition("<!--")[0]
+        figures = re.findall(r"(?<=\| )[\d.,]+(?= \|)", part)
+        self.assertEqual((part.count("|---|"), len(figures)), (1, 20))
+        for figure in figures:
+            self.assertIn(f"| {figure} ", page)
 
     def test_the_stored_gains_of_shards_are_those_of_the_page(self):
         part = (ROOT / pages.PAGE).read_text().partition("part: capacity")[2].partition("<!--")[0]
@@ -182,16 +172,14 @@ class Pages(unittest.TestCase):
         results = {name: part | {"machine": MACHINE} for name, part in invented(0).items()}
         self.assertIn("**All parts:**", rendered(results)[0])
         results["tail"]["machine"] = MACHINE | {"versions": {"Quorate": "9.0.0 (commit abc)"}, "turns": {"counted": 90, "disturbed": 2}}
-        page, _, readme = rendered(results)
+        page = rendered(results)[0]
         self.assertIn("- **tail:** Quorate 9.0.0 (commit abc) on", page)
         self.assertIn("tail -->\nStolen time remains in 2 of 90 turns.", page)
-        self.assertIn(" and 9.0.0 ", readme)
-        self.assertIn("**Tail.**", readme)
 
     def test_the_page_and_the_readme_name_each_build(self) -> None:
         results = invented(0)
-        results["tail"]["machine"] = MACHINE | {"build": "unknown"}
-        results["cpu"]["machine"] = MACHINE | {"build": "pgo"}
+        results["zones"]["machine"] = MACHINE | {"build": "unknown"}
+        results["clusters"]["machine"] = MACHINE | {"build": "pgo"}
         page, _, readme = (" ".join(text.split()) for text in rendered(results))
         for build in ("an unknown build", "`packaging/program/build`"):
             self.assertIn(f"Quorate came from {build}.", page)

@@ -1,7 +1,7 @@
 """Measures the capacity that shards add: the rate of saturated shards, divided by that of one saturated node.
 
   bench/run capacity                             about six minutes
-  bench/run capacity --publish                   also rewrites its figures in docs/reference/benchmarks.md and the README
+  bench/run capacity --publish                   also rewrites its figures in docs/reference/benchmarks.md
   bench/run capacity plain web --shards 8        prints only these rows
   bench/run capacity plain --against PROGRAM     measures a second Quorate too, in alternating turns
   bench/run capacity --smoke                     seconds
@@ -165,7 +165,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"some of {' '.join(ROWS)} (default: all)")
     parser.add_argument("--smoke", action="store_true")
-    parser.add_argument("--publish", action="store_true", help="replace these figures in the manual and the README")
+    parser.add_argument("--publish", action="store_true", help="replace these figures in the manual")
     parser.add_argument("--against", type=Path, metavar="PROGRAM", help="a second Quorate")
     parser.add_argument("--shards", type=int, nargs="+", default=SHARD_COUNTS, metavar="N", help="default: 2 8")
     parser.add_argument("--share", type=float, default=SHARE, help="each node's share of a core (default: %(default)s)")

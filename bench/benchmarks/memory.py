@@ -32,7 +32,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--keys", type=int, default=memory.KEYS, help="each row has a share of these keys (default: %(default)s)")
     parser.add_argument("--trials", type=int, default=TRIALS)
     parser.add_argument("--smoke", action="store_true")
-    parser.add_argument("--publish", action="store_true", help="replace these figures in the manual and the README")
+    parser.add_argument("--publish", action="store_true", help="replace these figures in the manual")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
     if parser.parse_args().smoke:
         parser.set_defaults(keys=memory.SMOKE_KEYS, trials=1)

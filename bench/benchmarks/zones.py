@@ -173,6 +173,6 @@ def main() -> None:
         f"With sessions, a follower answered {plain} of its reads by its lease. In a full cache under `allkeys-lru`, where each of "
         f"those writes adds a key, it answered {evicting}."
     )
-    medians = {title: {name: [*map(statistics.median, own)] for name, own in figures[title].items()} for title in summary.ZONE_ROWS}
+    medians = {title: {name: [*map(statistics.median, own)] for name, own in figures[title].items()} for _, title, _ in summary.ZONE_ROWS}
     table = [*lines(systems, figures), "", *report.paragraph(shares)[:-1]]
     pages.finish("zones", pages.Part(machine=described, method=method, figures=medians), table, options.publish)

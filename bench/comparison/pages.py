@@ -62,8 +62,9 @@ def write(root: Path, results: Results) -> None:
         replace_parts(root / page, {name: with_method(results[name], table(results[name]["figures"])) if name in results else []})
     machines = {TITLES.get(name, name): part["machine"] for name, part in results.items()}
     replace_parts(root / PAGE, {"run": report.origins(machines)})
-    figures = {name: part["figures"] for name, part in results.items()}
-    replace_parts(root / README, {"speed": summary.lines(figures, list(machines.values()))})
+    shown = {name: results[name] for name in summary.PARTS if name in results}
+    figures = {name: part["figures"] for name, part in shown.items()}
+    replace_parts(root / README, {"speed": summary.lines(figures, [part["machine"] for part in shown.values()])})
 
 
 def stored() -> Results:
