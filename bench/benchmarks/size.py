@@ -1,6 +1,6 @@
 """Runs one node with four times as much data as memory, through overwrites, snapshots, a second node's catch-up and a kill.
 
-  bench/run size                                        2 GiB, 8 GB and 30 minutes; rewrites its part of bench/results/spill.md
+  bench/run size                                        2 GiB, 8 GB and 30 minutes; rewrites its part of docs/reference/bench/spill.md
   bench/run size --limit 512 --gigabytes 2 --minutes 3  a smaller run, which only prints
   bench/run size --smoke                                seconds, with little data, which need not reach the disk
 
@@ -32,7 +32,7 @@ from comparison.single import batches, is_saving, template
 from nodes import Connection, Failure, Node, Refusal, encoded, wait_until
 
 MIB = 1 << 20
-PAGE = "bench/results/spill.md"
+PAGE = "docs/reference/bench/spill.md"
 NAME, NAME_BYTES, VALUE_BYTES = "session:%032x", 40, 1000
 SET = template("SET", (NAME, NAME_BYTES), ("%b", VALUE_BYTES), "EX", "86400")
 BULK = b"$%d\r\n%%b\r\n" % VALUE_BYTES
