@@ -4,6 +4,7 @@
 //! The parent only starts, watches and stops the nodes, and validates the whole plan first. No
 //! child outlives it: each watches a pipe that the kernel closes when the parent dies.
 
+mod demo;
 mod node;
 mod plan;
 mod ports;
@@ -25,10 +26,11 @@ use std::{
 
 use clap::Args;
 use signal_hook::{
-    consts::{SIGHUP, SIGINT, SIGTERM},
+    consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR1},
     flag,
 };
 
+pub(crate) use self::plan::advice_for_flag;
 use self::{node::Node, plan::Plan, watch::Watch};
 use crate::{failure::Failure, login::Login, status};
 
@@ -49,6 +51,15 @@ type Leaders = BTreeMap<u16, u64>;
 /// Arguments of `quorate dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevArguments {
+    /// Kill nodes while clients write, and count the lost writes. The demo takes 15 seconds unless you
+    /// give a time. It starts its own cluster, and removes the data afterwards. The exit code is 0 only
+    /// if writes were acknowledged and none is lost.
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "15", conflicts_with = "restart", value_parser = clap::value_parser!(u64).range(1..=600))]
+    demo: Option<u64>,
+    /// Make each node an ordinary Redis master, as most libraries expect. This is short for
+    /// `-- --redis-mode plain`. Cluster clients cannot use the client ports then.
+    #[arg(long)]
+    plain: bool,
     /// Number of nodes, of each shard if there are several.
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
@@ -56,17 +67,18 @@ pub(crate) struct DevArguments {
     /// ports are free.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
     shards: u16,
-    /// First client port. The nodes use BASE, BASE+1 and so on, and serve their status pages from
-    /// BASE+2000 if those ports are free. Other ports are chosen automatically.
-    #[arg(long, value_name = "BASE", default_value_t = 7001)]
-    port: u16,
+    /// First client port, 7001 unless set. The nodes use BASE, BASE+1 and so on, and serve their status
+    /// pages from BASE+2000 if those ports are free. Other ports are chosen automatically. The demo
+    /// looks for free ports from 7101 on.
+    #[arg(long, value_name = "BASE")]
+    port: Option<u16>,
     /// Directory of data and logs [default: quorate-dev].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Remove data and logs on exit. Without --data-dir, use a temporary directory.
     #[arg(long)]
     ephemeral: bool,
-    /// Restart a node when it dies.
+    /// Restart a node when it dies. Otherwise SIGUSR1 restarts the dead nodes.
     #[arg(long)]
     restart: bool,
     /// Flags of `quorate serve` for every node, after `--`.
@@ -77,8 +89,14 @@ pub(crate) struct DevArguments {
 /// Runs a cluster until Ctrl-C.
 pub(crate) fn run(arguments: &DevArguments) -> Result<ExitCode, Failure> {
     let stop = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM, SIGHUP] {
-        flag::register(signal, Arc::clone(&stop))
+    let restart = Arc::new(AtomicBool::new(false));
+    for (signal, raised) in [
+        (SIGINT, &stop),
+        (SIGTERM, &stop),
+        (SIGHUP, &stop),
+        (SIGUSR1, &restart),
+    ] {
+        flag::register(signal, Arc::clone(raised))
             .map_err(|error| Failure::running(format!("cannot handle signals: {error}")))?;
     }
     let plan = Plan::make(arguments)?;
@@ -92,30 +110,29 @@ pub(crate) fn run(arguments: &DevArguments) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::SUCCESS);
     }
     plan.create_directory()?;
-    plan.found()?;
-    let outcome = run_plan(&plan, arguments.restart, &stop);
-    if arguments.ephemeral {
+    let outcome = plan.found().and_then(|()| match arguments.demo {
+        Some(seconds) => demo::run(&plan, Duration::from_secs(seconds), &stop),
+        None => run_plan(&plan, arguments.restart, &stop, &restart),
+    });
+    if plan.ephemeral_flag.is_some() {
         plan.remove_directory();
     }
     outcome
 }
 
-fn run_plan(plan: &Plan, restarts: bool, stop: &AtomicBool) -> Result<ExitCode, Failure> {
-    let count = plan.nodes.len();
-    let nodes_word = if count == 1 { "node" } else { "nodes" };
-    eprintln!(
-        "starting {count} {nodes_word}, data in {}",
-        plan.directory.display()
-    );
-    let mut nodes = Vec::new();
-    for node_plan in &plan.nodes {
-        nodes.push(Node::start(node_plan)?);
-    }
-    let outcome = match wait_for_leaders(&mut nodes, &plan.login, stop)? {
+fn run_plan(
+    plan: &Plan,
+    restarts: bool,
+    stop: &AtomicBool,
+    restart: &AtomicBool,
+) -> Result<ExitCode, Failure> {
+    let mut nodes = start_all(plan)?;
+    let announce = || eprintln!("waiting for a leader");
+    let outcome = match wait_for_leaders(&mut nodes, &plan.login, stop, announce)? {
         Some(leaders) if shards::enrol(plan, stop)? => {
             let processes: Vec<u32> = nodes.iter().map(Node::process_id).collect();
             table::print(plan, &processes, &leaders)?;
-            Watch::new(nodes, plan.login.clone(), leaders, restarts).run(stop)
+            Watch::new(nodes, plan.login.clone(), leaders, restarts).run(stop, restart)
         }
         _ => Ok(nodes),
     };
@@ -133,12 +150,23 @@ fn run_plan(plan: &Plan, restarts: bool, stop: &AtomicBool) -> Result<ExitCode, 
     Ok(code)
 }
 
-/// Waits until the nodes of each shard report the same leader. Returns `None` after Ctrl-C. If a node
-/// dies, fails at once with its message.
+fn start_all(plan: &Plan) -> Result<Vec<Node>, Failure> {
+    let count = plan.nodes.len();
+    let nodes_word = if count == 1 { "node" } else { "nodes" };
+    eprintln!(
+        "starting {count} {nodes_word}, data in {}",
+        plan.directory.display()
+    );
+    plan.nodes.iter().map(Node::start).collect()
+}
+
+/// Waits until the nodes of each shard report the same leader, and calls `announce` if that takes a
+/// while. Returns `None` after Ctrl-C. If a node dies, fails at once with its message.
 fn wait_for_leaders(
     nodes: &mut [Node],
     login: &Login,
     stop: &AtomicBool,
+    announce: fn(),
 ) -> Result<Option<Leaders>, Failure> {
     let started = Instant::now();
     let mut is_announced = false;
@@ -167,7 +195,7 @@ fn wait_for_leaders(
             return Ok(Some(leaders));
         }
         if !is_announced && started.elapsed() > POLL * 10 {
-            eprintln!("waiting for a leader");
+            announce();
             is_announced = true;
         }
         std::thread::sleep(POLL);

@@ -3,6 +3,7 @@
 use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
+    path::Path,
     process::Command,
     time::Duration,
 };
@@ -133,6 +134,7 @@ fn three_nodes_start_serve_and_stop_at_ctrl_c() {
     ];
     let mut cluster = Running::start(&mut dev(base, &flags));
     cluster.wait_for("Ctrl-C stops all nodes");
+    cluster.wait_for("run dev with --plain");
     let rows = table(&cluster);
     assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(
@@ -318,4 +320,120 @@ fn shards_are_enrolled_and_find_their_data_again() {
             "{run:?}"
         );
     }
+}
+
+#[test]
+fn a_plain_cluster_is_small_and_restarts_a_dead_node_at_a_signal() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let base = free_dev_ports();
+    let mut cluster = Running::start(dev(base, &["--plain"]).current_dir(directory.path()));
+    cluster.wait_for("Ctrl-C stops all nodes");
+    wait_until("the mode is plain", || {
+        ask(base, "CONFIG GET redis-mode").is_some_and(|it| it.contains("plain"))
+    });
+    let segments = std::fs::read_dir(directory.path().join("quorate-dev/node-1/data/wal"));
+    let sizes = segments
+        .expect("a log")
+        .flatten()
+        .flat_map(|it| it.metadata());
+    assert!(sizes.map(|it| it.len()).sum::<u64>() < 40 << 20);
+    assert_eq!(ask(base, "SET key value").as_deref(), Some("+OK\r\n"));
+
+    signal(table(&cluster)[0].1, Signal::KILL);
+    cluster.wait_for(&format!(
+        "start it again with: kill -USR1 {}",
+        cluster.child.id()
+    ));
+    assert_eq!(ask(base, "PING"), None);
+    signal(cluster.child.id(), Signal::USR1);
+    wait_until("the node serves again", || {
+        ask(base, "EXISTS key").as_deref() == Some(":1\r\n")
+    });
+}
+
+/// Starts a short demo whose working directory and temporary directory are `directory`.
+fn demo(base: u16, directory: &Path) -> Running {
+    let mut command = dev(base, &["--demo", "3"]);
+    Running::start(command.current_dir(directory).env("TMPDIR", directory))
+}
+
+/// Returns the number in a row of the demo's result.
+fn counted(demo: &mut Running, row: &str) -> u64 {
+    let line = demo.wait_for(&format!("{row}  "));
+    let number = line.split_whitespace().nth(1).expect("a number");
+    number.replace(',', "").parse().expect("a number")
+}
+
+fn entry_count(directory: &Path) -> usize {
+    std::fs::read_dir(directory).expect("a directory").count()
+}
+
+#[test]
+fn the_demo_loses_nothing_and_leaves_earlier_data_alone() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let earlier = directory.path().join("quorate-dev");
+    std::fs::create_dir_all(earlier.join("node-1")).expect("created");
+    let mut demo = demo(free_dev_ports(), directory.path());
+    for step in [", the leader", ", a follower", "kill -9 all nodes"] {
+        demo.wait_for(step);
+    }
+    assert_eq!(demo.wait(), 0, "{:#?}", demo.lines());
+    assert!(counted(&mut demo, "acknowledged") > 0);
+    assert_eq!(counted(&mut demo, "lost"), 0);
+    let folders = [directory.path(), &earlier, &earlier.join("node-1")];
+    assert_eq!(folders.map(entry_count), [1, 1, 0]);
+}
+
+#[test]
+fn the_demo_counts_a_deleted_and_an_overwritten_key_as_lost() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let base = free_dev_ports();
+    let mut demo = demo(base, directory.path());
+    demo.wait_for(", the leader");
+    // The demo must not read back before the damage is done. Its nodes run on.
+    signal(demo.child.id(), Signal::STOP);
+    for (command, reply) in [("DEL demo:1", ":"), ("SET demo:2 other", "+OK")] {
+        wait_until(command, || {
+            (base..base + 3).any(|port| ask(port, command).is_some_and(|it| it.starts_with(reply)))
+        });
+    }
+    signal(demo.child.id(), Signal::CONT);
+    assert_eq!(demo.wait(), 1, "{:#?}", demo.lines());
+    assert_eq!(counted(&mut demo, "lost"), 2);
+    demo.wait_for("acknowledged writes are lost, first that of the key demo:1;");
+}
+
+#[test]
+fn an_interrupted_demo_fails_and_leaves_nothing() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let base = free_dev_ports();
+    let mut demo = demo(base, directory.path());
+    demo.wait_for("clients write");
+    assert_eq!(entry_count(directory.path()), 1);
+    signal(demo.child.id(), Signal::INT);
+    assert_eq!(demo.wait(), 1, "{:#?}", demo.lines());
+    demo.wait_for("the demo was interrupted");
+    assert_eq!(entry_count(directory.path()), 0);
+    assert!((base..base + 3).all(|port| ask(port, "PING").is_none()));
+}
+
+#[test]
+fn flags_that_contradict_the_demo_or_the_mode_are_refused() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(directory.path().join("precious"), "data").expect("written");
+    let base = free_dev_ports();
+    for (flags, expected) in [
+        ("--demo --nodes 2", "--demo needs --nodes 3 or more"),
+        ("--demo --restart", "cannot be used with '--restart'"),
+        ("--demo --data-dir .", "--demo would remove the files"),
+        (
+            "--plain -- --redis-mode cluster",
+            "give only one of the two",
+        ),
+    ] {
+        let flags = Vec::from_iter(flags.split(' '));
+        let run = output(dev(base, &flags).current_dir(directory.path()));
+        assert!(run.code == 2 && run.stderr.contains(expected), "{run:?}");
+    }
+    assert_eq!(entry_count(directory.path()), 1);
 }

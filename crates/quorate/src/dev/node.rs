@@ -117,9 +117,14 @@ impl Node {
         }
     }
 
+    /// Sends it SIGKILL, and does not wait.
+    pub(super) fn send_kill(&mut self) {
+        let _ = self.child.kill();
+    }
+
     /// Kills it and waits until it is dead.
     pub(super) fn kill(&mut self) {
-        let _ = self.child.kill();
+        self.send_kill();
         let _ = self.child.wait();
     }
 }

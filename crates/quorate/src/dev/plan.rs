@@ -10,16 +10,19 @@ use std::{
 };
 
 use clap::{Args, FromArgMatches};
-use server::config::{Address, Config};
+use server::config::{Address, Config, Origin, Setting};
 use vfs::StdVfs;
 
 use super::{
     DEV_DATA_DIRECTORY, DevArguments,
-    ports::{HOST, Ports},
+    ports::{DEFAULT_BASE, HOST, Ports, demo_base},
 };
 use crate::{failure::Failure, login::Login, serve_arguments::ServeArguments};
 
 const DEFAULT_DIRECTORY: &str = "quorate-dev";
+/// A node allocates two segments at its start, so the default would take 128 MiB. This size still holds
+/// the largest entry.
+const SEGMENT_SIZE: &str = "17MiB";
 /// Per-node settings, which the shared flags must not contain.
 const OWN_SETTINGS: &[&str] = &[
     "node-id",
@@ -42,8 +45,10 @@ pub(super) struct Plan {
     pub(super) directory: PathBuf,
     pub(super) login: Login,
     pub(super) shutdown_timeout: Duration,
-    /// If true, the directory is removed at the end, so it must start empty.
-    is_ephemeral: bool,
+    /// True if the settings name a `redis-mode`.
+    pub(super) has_mode: bool,
+    /// The flag because of which the directory is removed at the end, and so must start empty.
+    pub(super) ephemeral_flag: Option<&'static str>,
 }
 
 #[derive(Debug, Clone)]
@@ -66,26 +71,33 @@ pub(super) struct NodePlan {
 impl Plan {
     /// Builds and validates the plan without changing any file.
     pub(super) fn make(arguments: &DevArguments) -> Result<Self, Failure> {
-        let common = parse_serve_flags(&arguments.serve_flags)?;
-        let count = arguments.nodes * arguments.shards;
-        let last = u32::from(arguments.port) + u32::from(count) - 1;
-        if arguments.port == 0 || last > u32::from(u16::MAX) {
-            return Err(Failure::usage(format!(
-                "--port {}: this needs ports up to {last}, and the largest is {}: choose a base from 1 to {}",
-                arguments.port,
-                u16::MAX,
-                u16::MAX - (count - 1)
-            )));
+        if arguments.demo.is_some() && arguments.nodes < 3 {
+            return Err(Failure::usage(
+                "--demo needs --nodes 3 or more, because fewer nodes have no majority after a kill",
+            ));
         }
-        let directory = match (&arguments.data_dir, arguments.ephemeral) {
+        let common = parse_serve_flags(&arguments.serve_flags, arguments.plain)?;
+        let base = base_port(arguments)?;
+        let ephemeral_flag = match arguments.demo {
+            Some(_) => Some("--demo"),
+            None => arguments.ephemeral.then_some("--ephemeral"),
+        };
+        let directory = match (&arguments.data_dir, ephemeral_flag.is_some()) {
             (Some(path), _) => path.clone(),
             (None, true) => {
                 std::env::temp_dir().join(format!("quorate-dev-{}", std::process::id()))
             }
             (None, false) => PathBuf::from(DEFAULT_DIRECTORY),
         };
-        let nodes = plan_nodes(arguments, &common, &directory)?;
+        let mut nodes = plan_nodes(arguments, base, &common, &directory)?;
         let config = check_configurations(&nodes)?;
+        let is_default = |key| *config.origin(key) == Origin::Default;
+        if is_default("wal-segment-size") && is_default("max-entry-size") {
+            for node in &mut nodes {
+                let flags = vec![("wal-segment-size", SEGMENT_SIZE.to_owned())];
+                node.arguments = node.arguments.with_flags(flags);
+            }
+        }
         if config.has_client_tls() {
             return Err(Failure::usage(
                 "after `--`: dev does not support TLS: remove tls-cert",
@@ -103,7 +115,8 @@ impl Plan {
                 ..Login::default()
             },
             shutdown_timeout: config.shutdown_timeout,
-            is_ephemeral: arguments.ephemeral,
+            has_mode: config.redis_mode.is_some(),
+            ephemeral_flag,
         })
     }
 
@@ -174,11 +187,11 @@ impl Plan {
     }
 
     pub(super) fn create_directory(&self) -> Result<(), Failure> {
-        if self.is_ephemeral
+        if let Some(flag) = self.ephemeral_flag
             && std::fs::read_dir(&self.directory).is_ok_and(|mut entries| entries.next().is_some())
         {
             return Err(Failure::usage(format!(
-                "{}: --ephemeral would remove the files that are already there: name an empty directory, or omit --data-dir",
+                "{}: {flag} would remove the files that are already there: name an empty directory, or omit --data-dir",
                 self.directory.display()
             )));
         }
@@ -244,15 +257,51 @@ impl NodePlan {
     }
 }
 
+/// Returns advice for a flag that `dev` does not know, if `serve` takes it.
+pub(crate) fn advice_for_flag(flag: &str) -> Option<String> {
+    let name = flag.strip_prefix("--")?;
+    let value = match name {
+        _ if OWN_SETTINGS.contains(&name) => {
+            return Some("dev sets it for each node; choose the ports with --port BASE".to_owned());
+        }
+        "redis-mode" => "plain",
+        "config" => "FILE",
+        _ => Setting::by_key(name)?.value_name,
+    };
+    Some(format!(
+        "give the settings of the nodes after `--`, as in 'quorate dev -- {flag} {value}'"
+    ))
+}
+
+/// Returns the first client port.
+fn base_port(arguments: &DevArguments) -> Result<u16, Failure> {
+    let count = arguments.nodes * arguments.shards;
+    let base = match (arguments.port, arguments.demo) {
+        (Some(base), _) => base,
+        (None, Some(_)) => demo_base(count),
+        (None, None) => DEFAULT_BASE,
+    };
+    let last = u32::from(base) + u32::from(count) - 1;
+    if base == 0 || last > u32::from(u16::MAX) {
+        return Err(Failure::usage(format!(
+            "--port {base}: this needs ports up to {last}, and the largest is {}: choose a base from 1 to {}",
+            u16::MAX,
+            u16::MAX - (count - 1)
+        )));
+    }
+    Ok(base)
+}
+
 /// Chooses the ports, the directory and the flags of each node.
 fn plan_nodes(
     arguments: &DevArguments,
+    base: u16,
     common: &ServeArguments,
     directory: &Path,
 ) -> Result<Vec<NodePlan>, Failure> {
     let (size, is_sharded) = (arguments.nodes, arguments.shards > 1);
     let places = || (1..=arguments.shards).flat_map(|shard| (1..=size).map(move |id| (shard, id)));
-    let client_of = |(shard, id): (u16, u16)| arguments.port + (shard - 1) * size + (id - 1);
+    let client_of = |(shard, id): (u16, u16)| base + (shard - 1) * size + (id - 1);
     // A cluster that began without shards becomes the first shard, and its files stay in place.
     let began_unsharded = !is_sharded || directory.join("node-1").exists();
     let is_original = |shard: u16| shard == 1 && began_unsharded;
@@ -316,7 +365,7 @@ fn plan_nodes(
 }
 
 /// Reads flags of `serve` that were given to all nodes.
-fn parse_serve_flags(flags: &[String]) -> Result<ServeArguments, Failure> {
+fn parse_serve_flags(flags: &[String], is_plain: bool) -> Result<ServeArguments, Failure> {
     let command = ServeArguments::augment_args(clap::Command::new("serve")).no_binary_name(true);
     let refuse = |error: clap::Error| {
         let text = error.to_string();
@@ -334,7 +383,14 @@ fn parse_serve_flags(flags: &[String]) -> Result<ServeArguments, Failure> {
             )));
         }
     }
-    ServeArguments::from_arg_matches(&matches).map_err(refuse)
+    if is_plain && matches.contains_id("redis-mode") {
+        return Err(Failure::usage(
+            "--plain is short for `-- --redis-mode plain`: give only one of the two",
+        ));
+    }
+    let common = ServeArguments::from_arg_matches(&matches).map_err(refuse)?;
+    let mode = is_plain.then(|| ("redis-mode", "plain".to_owned()));
+    Ok(common.with_flags(Vec::from_iter(mode)))
 }
 
 /// Validates every node's configuration and returns the first.

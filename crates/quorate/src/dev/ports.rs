@@ -9,6 +9,12 @@ use crate::failure::Failure;
 
 pub(super) const HOST: &str = "127.0.0.1";
 
+/// The first client port, unless `--port` names another.
+pub(super) const DEFAULT_BASE: u16 = 7001;
+
+/// The first client ports that the demo tries. They omit the default, whose clients expect another cluster.
+const DEMO_BASES: Range<u16> = 7101..8001;
+
 /// Distance of the preferred metrics port from the client port.
 const METRICS_DISTANCE: u16 = 2000;
 
@@ -76,6 +82,13 @@ impl Ports {
                 ))
             })
     }
+}
+
+/// Returns the first of `count` free client ports for the demo, or else the port that it prefers.
+pub(super) fn demo_base(count: u16) -> u16 {
+    let is_free = |port| TcpListener::bind((HOST, port)).is_ok();
+    let mut bases = DEMO_BASES.step_by(100);
+    (bases.find(|base| (*base..base + count).all(is_free))).unwrap_or(DEMO_BASES.start)
 }
 
 fn recorded_peer(data_dir: &Path, id: u64, client: u16) -> Option<u16> {

@@ -28,6 +28,8 @@ pub(super) struct Watch {
 struct Watched {
     node: Node,
     is_reported_dead: bool,
+    /// The node is dead, and starts again when the user asks for that.
+    awaits_request: bool,
     /// When to start it again.
     restart_at: Option<Instant>,
     restart_delay: Duration,
@@ -41,6 +43,7 @@ impl Watch {
             .map(|node| Watched {
                 node,
                 is_reported_dead: false,
+                awaits_request: false,
                 restart_at: None,
                 restart_delay: RESTART_DELAY_MIN,
             })
@@ -53,9 +56,15 @@ impl Watch {
         }
     }
 
-    /// Watches until it is told to stop, and gives the nodes back.
-    pub(super) fn run(mut self, stop: &AtomicBool) -> Result<Vec<Node>, AllDied> {
+    /// Watches until it is told to stop, and gives the nodes back. `restart` asks it to start the dead nodes.
+    pub(super) fn run(
+        mut self,
+        stop: &AtomicBool,
+        restart: &AtomicBool,
+    ) -> Result<Vec<Node>, AllDied> {
         while !stop.swap(false, Ordering::Relaxed) {
+            // This comes first, so that the request covers every death before it.
+            let is_requested = restart.swap(false, Ordering::Relaxed);
             for watched in &mut self.nodes {
                 for line in watched.node.new_lines() {
                     if is_warning(&line) {
@@ -63,20 +72,25 @@ impl Watch {
                     }
                 }
             }
-            self.look_for_deaths();
-            self.start_again();
+            let needs_advice = self.look_for_deaths() && !is_requested;
+            self.start_again(is_requested);
             self.look_for_leader();
             let is_alive =
                 |watched: &Watched| !watched.is_reported_dead || watched.restart_at.is_some();
             if !self.nodes.iter().any(is_alive) {
                 return Err(AllDied);
             }
+            if needs_advice {
+                eprintln!("start it again with: kill -USR1 {}", std::process::id());
+            }
             std::thread::sleep(POLL);
         }
         Ok(self.nodes.into_iter().map(|watched| watched.node).collect())
     }
 
-    fn look_for_deaths(&mut self) {
+    /// Reports new deaths. Returns true if one of those nodes starts only at the user's request.
+    fn look_for_deaths(&mut self) -> bool {
+        let mut needs_request = false;
         for watched in self
             .nodes
             .iter_mut()
@@ -108,21 +122,18 @@ impl Watch {
                 watched.restart_at = Some(Instant::now() + watched.restart_delay);
                 watched.restart_delay = (watched.restart_delay * 2).min(RESTART_DELAY_MAX);
             } else {
-                let line: Vec<String> = watched
-                    .node
-                    .plan()
-                    .arguments
-                    .to_command_line()
-                    .into_iter()
-                    .map(|word| word.to_string_lossy().into_owned())
-                    .collect();
-                eprintln!("start it again with: quorate {}", line.join(" "));
+                watched.awaits_request = true;
+                needs_request = true;
             }
         }
+        needs_request
     }
 
-    fn start_again(&mut self) {
+    fn start_again(&mut self, is_requested: bool) {
         for watched in &mut self.nodes {
+            if is_requested && std::mem::take(&mut watched.awaits_request) {
+                watched.restart_at = Some(Instant::now());
+            }
             if watched.restart_at.is_none_or(|at| at > Instant::now()) {
                 continue;
             }
