@@ -34,7 +34,9 @@ def subcommand(program: Path, words: list[str], hidden: dict[str, list[str]], al
         choices += "".join(re.findall(r"\[possible\s+values:([^]]*)", entry)).replace(",", " ").split()
         flags += [*forms, *(f"{forms[-1]}={choice}" for choice in choices)]
     yield from ((group, flag) for flag in flags)
-    for name in re.findall(r"^  ([\w-]+)", page.partition("\nCommands:\n")[2].partition("\n\n")[0], re.M):
+    # The program lists its subcommands under several headings, and a subcommand lists its own under one.
+    listed = page.partition("\nCommands:\n")[2].partition("\n\n")[0] if words else page
+    for name in re.findall(r"^  (\w[\w-]*)", listed, re.M):
         yield group, name
         if name != "help":
             yield from subcommand(program, [*words, name], hidden, aliases)

@@ -6,7 +6,7 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 use clap::Subcommand;
 use server::config::Config;
 
-use crate::failure::Failure;
+use crate::{failure::Failure, help::wrapped};
 
 /// The width of comments in the sample configuration.
 const LINE_WIDTH: usize = 100;
@@ -54,7 +54,8 @@ pub(crate) fn run(
 
 fn sample_config() -> String {
     let mut text = String::from(
-        "## Every setting of `quorate serve` with its default, or with a placeholder if it has none.\n",
+        "## Every setting of `quorate serve` with its default, or with a placeholder if it has none.\n\
+         ## Most new clusters should set redis-mode = \"plain\". `quorate init` writes a whole setup.\n",
     );
     for setting in Config::settings()
         .iter()
@@ -63,18 +64,14 @@ fn sample_config() -> String {
         if let Some(heading) = setting.heading() {
             text += &format!("\n{:#<LINE_WIDTH$}\n", format!("#### {heading} "));
         }
-        let mut line = String::from("\n##");
-        for word in setting.help().split(' ') {
-            if line.len() + word.len() > LINE_WIDTH {
-                text += &std::mem::replace(&mut line, "\n##".to_owned());
-            }
-            line.extend([" ", word]);
+        for line in wrapped(&setting.help(), LINE_WIDTH - "## ".len()) {
+            text += &format!("\n## {line}");
         }
         let value = match setting.default {
             "" => setting.value_name,
             default => default,
         };
-        text += &format!("{line}\n# {} = \"{value}\"\n", setting.key);
+        text += &format!("\n# {} = \"{value}\"\n", setting.key);
     }
     text
 }

@@ -1,11 +1,32 @@
-//! Arranges the help of all subcommands: `-h` fits one screen, and `--help` has everything.
+//! Arranges the help. The subcommands stand under headings. For each of them, `-h` fits one screen, and
+//! `--help` has everything.
 
 use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 
+use crate::progress::terminal_width;
+
 /// The id of the flag that shares the letter `h` with the help.
 pub(crate) const HOST: &str = "node-host";
+
+/// The width of the help, unless the terminal is narrower.
+pub(crate) const WIDTH_MAX: usize = 100;
+
+/// The headings of the program's help, and the subcommands under each.
+const GROUPS: &[(&str, &str)] = &[
+    ("Getting started", "dev init serve cli"),
+    ("Monitoring", "status health largest"),
+    (
+        "Nodes and upgrades",
+        "add-node remove-node replace-node promote demote transfer finish-upgrade",
+    ),
+    ("Shards", "shard-check add-shard remove-shard"),
+    ("Regions", "switchover failover rejoin"),
+    ("Backup and repair", "backup restore archive recover wal"),
+    ("Moving from and to Redis", "import convert-config export"),
+    ("Other tools", "cert generate help"),
+];
 
 /// The flags that the short help of a subcommand shows, if it has too many for one screen.
 const SHORT_LISTS: &[(&str, &str)] = &[
@@ -31,18 +52,20 @@ const SHORT_LISTS: &[(&str, &str)] = &[
 const USUAL: &str = "cluster host port certs-dir user pass-file";
 const RARE: &str = "socket uri config pass tls cacert sni cert key";
 
-/// Returns true if the command line has only the names of a tool, and then `-h`.
+/// Returns true if the command line has only the names of a tool, and then `-h`. `dev` may have flags
+/// between the two, because it never takes a host.
 ///
 /// redis-cli names a host with `-h`, so a script can leave the letter bare through a variable that is not set.
 /// Help exits with 0, which would tell such a script that its command has run.
-pub(crate) fn is_lone_letter(words: &[OsString], program: fn() -> Command) -> bool {
+pub(crate) fn is_help_letter(words: &[OsString], program: fn() -> Command) -> bool {
     let [_, names @ .., last] = words else {
         return false;
     };
     last == "-h"
-        && (names.iter())
-            .try_fold(&program(), |tool, name| tool.find_subcommand(name))
-            .is_some()
+        && (names.first().is_some_and(|it| it == "dev")
+            || (names.iter())
+                .try_fold(&program(), |tool, name| tool.find_subcommand(name))
+                .is_some())
 }
 
 /// Returns true if a command line that gives help does so through `-h`, and not through `--help` or `help`.
@@ -53,7 +76,48 @@ pub(crate) fn has_only_letter(words: &[OsString]) -> bool {
 
 /// Returns the program with its help arranged.
 pub(crate) fn arranged(program: Command, asks_for_help: bool) -> Command {
-    program.mut_subcommands(|tool| shortened(with_letter(tool, asks_for_help)))
+    let width = terminal_width(std::io::stdout()).map_or(WIDTH_MAX, |it| it.min(WIDTH_MAX));
+    let template = grouped_template(&program, width);
+    (program.help_template(template))
+        .mut_subcommands(|tool| shortened(with_letter(tool, asks_for_help)))
+}
+
+/// Returns the template of the program's help. It lists the subcommands itself, because clap has only one
+/// heading for them.
+fn grouped_template(program: &Command, width: usize) -> String {
+    let styles = program.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let names = program.get_subcommands().map(|it| it.get_name().len());
+    let name_width = names.max().unwrap_or(0);
+    let indent = name_width + 4;
+    let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (heading, names) in GROUPS {
+        text += &format!("\n{header}{heading}:{header:#}\n");
+        for name in names.split(' ') {
+            let about = match program.find_subcommand(name).and_then(Command::get_about) {
+                Some(about) => about.to_string(),
+                // clap adds this subcommand later.
+                None if name == "help" => "Print this list, or the help of a subcommand".to_owned(),
+                None => continue,
+            };
+            let lines = wrapped(&about, width.saturating_sub(indent));
+            let about = lines.join(&format!("\n{:indent$}", ""));
+            text += &format!("  {literal}{name:name_width$}{literal:#}  {about}\n");
+        }
+    }
+    text + &format!("\n{header}Options:{header:#}\n{{options}}")
+}
+
+/// Breaks a text into lines of at most `width` characters, unless a word is longer.
+pub(crate) fn wrapped(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < width => line.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
 }
 
 fn with_letter(tool: Command, asks_for_help: bool) -> Command {

@@ -25,6 +25,7 @@ mod generate;
 mod health;
 mod help;
 mod import;
+mod init;
 mod join;
 mod largest;
 mod local;
@@ -47,12 +48,13 @@ mod spill;
 mod status;
 mod target;
 mod url;
+mod usage;
 mod wal_tools;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 /// The text of `--version`. Scripts take the release from its first word.
@@ -68,7 +70,7 @@ const VERSION: &str = concat!(
 #[command(
     name = "quorate",
     version = VERSION,
-    max_term_width = 100,
+    max_term_width = help::WIDTH_MAX,
     subcommand_required = true
 )]
 struct Arguments {
@@ -78,9 +80,11 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Write the setup of a production cluster.
+    Init(init::InitArguments),
     /// Run one node.
     Serve(Box<serve_arguments::ServeArguments>),
-    /// Run a whole cluster on this machine, to try things out.
+    /// Run a whole cluster on this machine. With --demo, watch it survive kill -9.
     Dev(dev::DevArguments),
     /// Send commands to a cluster, from a prompt, a pipe or the arguments.
     Cli(Box<cli::CliArguments>),
@@ -96,15 +100,15 @@ enum Command {
     RemoveNode(members::TakeArguments),
     /// Replace a lost node with a new one.
     ReplaceNode(members::ReplaceArguments),
-    /// Turn a learner into a voter.
+    /// Give a learner a vote. The leader stays the same.
     Promote(members::NodeArguments),
     /// Turn a voter into a learner, which still receives the log.
     Demote(members::TakeArguments),
-    /// Transfer leadership to a node.
+    /// Make another voter the leader, like Redis's FAILOVER. No write is lost.
     Transfer(members::NodeArguments),
-    /// Move all votes to the standby region, without a loss.
+    /// Move all votes to the standby region while both regions run. No write is lost.
     Switchover(regions::SwitchoverArguments),
-    /// Let the standby region go on alone, after the other is lost.
+    /// Let the standby region replace a lost region. This LOSES the latest writes.
     Failover(regions::FailoverArguments),
     /// Take back nodes that a failover has superseded.
     Rejoin(regions::RejoinArguments),
@@ -153,7 +157,7 @@ fn main() -> ExitCode {
     let words = Vec::from_iter(std::env::args_os());
     let arguments = match parse(&words) {
         Ok(arguments) => arguments,
-        Err(error) => return refuse(&error),
+        Err(error) => return usage::refuse(&error, &words),
     };
     let outcome = match arguments.command {
         Command::Serve(arguments) => {
@@ -161,6 +165,7 @@ fn main() -> ExitCode {
             serve::run(&arguments)
         }
         Command::Dev(arguments) => dev::run(&arguments),
+        Command::Init(arguments) => init::run(&arguments),
         Command::Cli(arguments) => cli::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Health(arguments) => health::run(&arguments),
@@ -197,17 +202,20 @@ fn main() -> ExitCode {
 }
 
 fn parse(words: &[OsString]) -> Result<Arguments, clap::Error> {
-    let is_lone = help::is_lone_letter(words, Arguments::command);
-    match program(is_lone).try_get_matches_from(words) {
+    let is_help = help::is_help_letter(words, Arguments::command);
+    match program(is_help).try_get_matches_from(words) {
         Err(error)
             if error.kind() == ErrorKind::DisplayHelp
-                && !is_lone
+                && !is_help
                 && help::has_only_letter(words) =>
         {
-            Err(clap::Error::raw(
-                ErrorKind::ArgumentConflict,
-                "-h names no host here, and prints help only without other arguments; nothing was done",
-            ))
+            let reason = match words.last().is_some_and(|it| it == "-h") {
+                true => "-h prints help only without other arguments; nothing was done",
+                false => {
+                    "-h names no host here, and prints help only without other arguments; nothing was done"
+                }
+            };
+            Err(clap::Error::raw(ErrorKind::ArgumentConflict, reason))
         }
         matches => Arguments::from_arg_matches(&matches?),
     }
@@ -229,63 +237,6 @@ fn end_at_first_panic() {
             std::process::abort();
         }
     }));
-}
-
-/// Prints help or version as clap does, and reduces a usage error to one line.
-fn refuse(error: &clap::Error) -> ExitCode {
-    let is_asked_for = matches!(
-        error.kind(),
-        ErrorKind::DisplayHelp
-            | ErrorKind::DisplayVersion
-            | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
-    );
-    if is_asked_for {
-        error.exit();
-    }
-    let text = error.to_string();
-    let reason = text.lines().take_while(|line| !line.trim().is_empty());
-    let reason = reason.map(str::trim).collect::<Vec<_>>().join(" ");
-    let reason = reason.strip_prefix("error: ").unwrap_or(&reason);
-    let advice = match (redis_advice(error), suggestion(error)) {
-        (Some(advice), Some(meant)) => format!("{advice}; did you mean '{meant}'?"),
-        (Some(advice), _) => advice,
-        (None, Some(meant)) => format!("did you mean '{meant}'?"),
-        (None, None) => "see 'quorate help' or add --help after the subcommand".to_owned(),
-    };
-    failure::Failure::usage(format!("{reason}; {advice}")).report()
-}
-
-/// Returns advice for a command line that was meant for redis-server.
-fn redis_advice(error: &clap::Error) -> Option<String> {
-    let usage = error.get(ContextKind::Usage)?.to_string();
-    let argument = match error.kind() {
-        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?,
-        ErrorKind::UnknownArgument if usage.contains(" serve") || usage.contains("<COMMAND>") => {
-            error.get(ContextKind::InvalidArg)?
-        }
-        _ => return None,
-    };
-    convert_config::advice::for_argument(&argument.to_string())
-}
-
-/// Returns the subcommand, flag or value that a wrong command line probably meant.
-fn suggestion(error: &clap::Error) -> Option<&str> {
-    let context = |kind| match error.get(kind)? {
-        ContextValue::String(text) => Some(text.as_str()),
-        // The best match comes last.
-        ContextValue::Strings(texts) => texts.last().map(String::as_str),
-        _ => None,
-    };
-    let usage = error.get(ContextKind::Usage);
-    let is_serve = usage.is_some_and(|usage| usage.to_string().contains(" serve"));
-    match context(ContextKind::InvalidArg) {
-        // Flags of redis-server, whose spelling is nothing like ours.
-        Some("--port" | "-p") if is_serve => Some("--bind HOST:PORT"),
-        Some("--dir") if is_serve => Some("--data-dir"),
-        _ => context(ContextKind::SuggestedSubcommand)
-            .or_else(|| context(ContextKind::SuggestedArg))
-            .or_else(|| context(ContextKind::SuggestedValue)),
-    }
 }
 
 #[cfg(test)]
@@ -334,7 +285,8 @@ mod tests {
                 let line = format!("{name} {words}");
                 assert_eq!(refusal(&line), Some(ErrorKind::DisplayHelp), "{line}");
             }
-            for words in ["-h -p 1 x", "-h --json", "--json -h", "-h -h"] {
+            let lines = ["-h -p 1 x", "-h --json", "--json -h", "-h -h"].into_iter();
+            for words in lines.filter(|it| name != "quorate dev" || !it.ends_with("-h")) {
                 let line = format!("{name} {words}");
                 assert!(
                     refusal(&line).is_some_and(|it| it != ErrorKind::DisplayHelp),
@@ -360,6 +312,11 @@ mod tests {
             ("quorate health -hdb1", Some(ErrorKind::ArgumentConflict)),
             ("quorate -h status", Some(ErrorKind::ArgumentConflict)),
             ("quorate status --json --help", Some(ErrorKind::DisplayHelp)),
+            ("quorate dev --nodes 5 -h", Some(ErrorKind::DisplayHelp)),
+            (
+                "quorate serve --check -h",
+                Some(ErrorKind::ArgumentConflict),
+            ),
             ("quorate help status", Some(ErrorKind::DisplayHelp)),
         ] {
             assert_eq!(refusal(line), kind, "{line}");
@@ -367,16 +324,32 @@ mod tests {
     }
 
     #[test]
-    fn near_misses_get_a_suggestion() {
-        for (line, meant) in [
-            ("quorate sreve", Some("serve")),
-            ("quorate serve --port 7000", Some("--bind HOST:PORT")),
-            ("quorate status --wacth", Some("--watch")),
-            ("quorate status --wait redy", Some("ready")),
-            ("quorate status --xyz", None),
-        ] {
-            let error = Arguments::try_parse_from(line.split(' ')).expect_err(line);
-            assert_eq!(suggestion(&error), meant, "{line}");
+    fn every_subcommand_stands_under_one_heading() {
+        let help = parse(&["quorate", "--help"].map(OsString::from)).expect_err("help");
+        let help = help.to_string();
+        let mut program = Arguments::command();
+        program.build();
+        for name in program.get_subcommands().map(clap::Command::get_name) {
+            let count = help.matches(&format!("\n  {name} ")).count();
+            assert_eq!(count, 1, "list {name} once in help::GROUPS:\n{help}");
+        }
+        assert!(help.contains("\nGetting started:\n  dev "), "{help}");
+    }
+
+    #[test]
+    fn the_settings_stand_under_headings() {
+        for name in ["serve", "restore"] {
+            let help = parse(&["quorate", name, "--help"].map(OsString::from)).expect_err("help");
+            let help = help.to_string();
+            for heading in server::Config::settings()
+                .iter()
+                .filter_map(|it| it.heading())
+            {
+                assert!(
+                    help.contains(&format!("\n{heading}:\n")),
+                    "{name}: {heading}"
+                );
+            }
         }
     }
 }

@@ -40,7 +40,8 @@ pub(crate) struct FailoverArguments {
     /// Accept the loss of the writes that have not reached the region.
     #[arg(long)]
     yes: bool,
-    /// With shards, also accept that each keeps another moment, which can tear a write across shards.
+    /// With shards, also accept that each shard loses its own last writes. The shards then resume from
+    /// different points in time, which can tear a write across shards.
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]

@@ -162,11 +162,17 @@ fn flag(setting: &'static Setting) -> Arg {
         "" => String::new(),
         value => format!(" [default: {value}]"),
     };
+    let remark = match setting.key {
+        "cluster" => {
+            " The --cluster of tools such as `quorate status` takes client addresses instead."
+        }
+        _ => "",
+    };
     Arg::new(setting.key)
         .long(setting.key)
         .value_name(setting.value_name)
         .hide(setting.is_hidden)
-        .help(format!("{}{default}", setting.help()))
+        .help(format!("{}{remark}{default}", setting.help()))
 }
 
 impl FromArgMatches for ServeArguments {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, builder::NonEmptyStringValueParser};
-use server::config::Address;
+use server::config::{Address, Members};
 
 use crate::{
     failure::Failure,
@@ -23,7 +23,8 @@ const COMMA_ADVICE: &str = "a comma in a password or an option as %2C";
 /// The flags that name a cluster and log in to it.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArguments {
-    /// Nodes to try, as HOST:PORT or as URLs. The others are discovered [default:
+    /// Client addresses of nodes, as HOST:PORT or as URLs. The other nodes are discovered. This is not
+    /// the list of ids and peer addresses that `serve --cluster` takes [default:
     /// QUORATE_CLUSTER_ADDRESSES, else the node of --config, else 127.0.0.1:6379]
     // The values are parsed later, because clap's error would repeat a password.
     #[arg(long, value_name = "NODE,...", value_delimiter = ',')]
@@ -205,6 +206,11 @@ fn parse_nodes(texts: &[&str]) -> Result<(Vec<Address>, Vec<RedisUrl>), String> 
             addresses.push(url.address.clone());
             addresses.extend_from_slice(&url.other_addresses);
             urls.push(url);
+        } else if !may_be_cut && text.parse::<Members>().is_ok_and(|it| !it.is_empty()) {
+            return Err(format!(
+                "{text} is an id with a peer address, as `quorate serve` takes it: give this tool the \
+                 node's client address (its `bind`) without an id, such as 127.0.0.1:6379"
+            ));
         } else {
             addresses.push(text.parse().map_err(hide)?);
         }
@@ -236,6 +242,15 @@ mod tests {
         assert_eq!(shown, ["a:1", "b:2", "c:6379", "d:4"]);
         let url = urls.remove(0);
         assert_eq!((url.is_tls, url.password), (true, Some(b"p,w".to_vec())));
+    }
+
+    #[test]
+    fn the_members_of_serve_are_told_from_client_addresses() {
+        let error = parse_nodes(&["1=a:7379", "2=b:7379"]).expect_err("members");
+        assert!(
+            error.starts_with("1=a:7379 is an id with a peer address"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Hints and completions for the prompt, from the command table.
 
-use super::line::PLAIN_WORDS;
+use super::{line::PLAIN_WORDS, text::served};
 
 /// Returns the syntax of the missing arguments, which is shown dimmed after the cursor.
 pub(super) fn hint(line: &str) -> Option<String> {
@@ -85,8 +85,7 @@ pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     let word = &line[start..];
     let before = words_after_count(&line[..start]);
     let names: Vec<&str> = match before.as_slice() {
-        [] => replica::COMMANDS
-            .all()
+        [] => served(replica::COMMANDS.all())
             .map(|spec| spec.name)
             .chain(PLAIN_WORDS.iter().map(|word| word.name))
             .collect(),
@@ -94,7 +93,7 @@ pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
             replica::COMMANDS.all().map(|spec| spec.name).collect()
         }
         [container] | [_, container] => match replica::COMMANDS.lookup(container.as_bytes()) {
-            Some(spec) => spec.subcommands.iter().map(|spec| spec.name).collect(),
+            Some(spec) => served(spec.subcommands).map(|spec| spec.name).collect(),
             None => Vec::new(),
         },
         _ => Vec::new(),
@@ -153,6 +152,7 @@ mod tests {
         assert!(complete("ge").1.contains(&"get".to_owned()));
         assert!(complete("GE").1.contains(&"GET".to_owned()));
         assert!(complete("de").1.contains(&"delete".to_owned()));
+        assert!(complete("ft.sug").1.is_empty());
         assert_eq!(complete("get k"), (4, Vec::new()));
         let (start, names) = complete("config s");
         assert_eq!(start, 7);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kv::CommandSpec;
 
 use super::line::PLAIN_WORDS;
+use crate::help::wrapped;
 
 /// The width of the list of commands, unless the terminal is narrower.
 const HELP_WIDTH: usize = 96;
@@ -77,16 +78,20 @@ pub(super) fn help(words: &[String], colours: Colours, width: usize) -> String {
     }
     let group = first.trim_start_matches('@').to_ascii_lowercase();
     let mut text = String::new();
-    for spec in replica::COMMANDS
-        .all()
-        .filter(|spec| spec.group.redis_name() == group)
-    {
+    for spec in served(replica::COMMANDS.all()).filter(|spec| spec.group.redis_name() == group) {
         text.push_str(&short_line(spec, colours));
     }
     if text.is_empty() {
         text = format!("No command or group is called {first:?}. `help` lists the groups.\n");
     }
     text
+}
+
+/// Leaves out the commands that the server always refuses. `help COMMAND` still gives the reason for those.
+pub(super) fn served<'a>(
+    specs: impl IntoIterator<Item = &'a CommandSpec>,
+) -> impl Iterator<Item = &'a CommandSpec> {
+    specs.into_iter().filter(|spec| spec.refusal.is_none())
 }
 
 fn overview(colours: Colours, width: usize) -> String {
@@ -98,7 +103,7 @@ fn overview(colours: Colours, width: usize) -> String {
     }
     text.push_str("\nA number before a command repeats it: 5 INCR visits\n");
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for spec in replica::COMMANDS.all() {
+    for spec in served(replica::COMMANDS.all()) {
         groups
             .entry(spec.group.redis_name())
             .or_default()
@@ -106,27 +111,11 @@ fn overview(colours: Colours, width: usize) -> String {
     }
     for (group, names) in groups {
         text.push_str(&format!("\n{}\n", colours.strong(group)));
-        text.push_str(&wrapped(&names, width));
+        for line in wrapped(&names.join(" "), width.saturating_sub(2)) {
+            text.push_str(&format!("  {line}\n"));
+        }
     }
     text.push_str("\n`help COMMAND` explains a command, `help GROUP` lists a group.\n");
-    text
-}
-
-/// Names in lines of at most `width` characters, indented by two.
-fn wrapped(names: &[String], width: usize) -> String {
-    let mut text = String::new();
-    let mut line = String::from(" ");
-    for name in names {
-        if line.len() + 1 + name.len() > width {
-            text.push_str(&line);
-            text.push('\n');
-            line = String::from(" ");
-        }
-        line.push(' ');
-        line.push_str(name);
-    }
-    text.push_str(&line);
-    text.push('\n');
     text
 }
 
@@ -145,7 +134,7 @@ fn describe(spec: &CommandSpec, colours: Colours) -> String {
     if let Some(instead) = spec.refusal {
         text.push_str(&format!("  not here: {instead}\n"));
     }
-    for subcommand in spec.subcommands {
+    for subcommand in served(spec.subcommands) {
         text.push_str(&short_line(subcommand, colours));
     }
     text
@@ -178,6 +167,20 @@ mod tests {
         assert!(help(&["put".into()], PLAIN, 80).starts_with("put key value\n"));
         assert!(help(&[], PLAIN, 80).contains("\nstring\n"));
         assert!(help(&["nonsense".into()], PLAIN, 80).contains("`help` lists the groups"));
+    }
+
+    #[test]
+    fn lists_omit_refused_commands() {
+        for (topic, served, refused) in [
+            (None, "FT.SEARCH", "FT.SUGADD"),
+            (None, "FLUSHALL", "FAILOVER"),
+            (Some("search"), "FT.SEARCH", "FT.SUGADD"),
+            (Some("cluster"), "CLUSTER NODES", "CLUSTER MEET"),
+        ] {
+            let text = help(&Vec::from_iter(topic.map(String::from)), PLAIN, 80);
+            assert!(text.contains(served) && !text.contains(refused), "{text}");
+        }
+        assert!(help(&["failover".into()], PLAIN, 80).contains("not here: "));
     }
 
     #[test]

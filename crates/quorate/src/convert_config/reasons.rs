@@ -326,9 +326,14 @@ const LOST: &[(&str, &[&str], &str)] = &[
     ),
     ("rdma-port", &["0"], "Quorate has no RDMA."),
     (
+        "search-timeout",
+        &[],
+        "Only CONFIG SET changes it: run `quorate cli config set search-timeout MILLISECONDS`.",
+    ),
+    (
         "loadmodule search-* search.* ts-* bf-* cf-* bf.* json.* vset-*",
         &[],
-        "Quorate has no modules. JSON is built in; the commands of other modules are missing.",
+        "Quorate has no modules. JSON, search and Bloom filters are built in; the commands of other modules are missing.",
     ),
 ];
 
