@@ -17,7 +17,10 @@ use std::{collections::BTreeMap, io::Write, path::PathBuf, process::ExitCode};
 use clap::Args;
 use raft::NodeId;
 use serde_json::json;
-use server::{config::Config, inspect::time_text};
+use server::{
+    config::{Config, Origin},
+    inspect::time_text,
+};
 use snapshot::Meta;
 
 use self::directory::Unfinished;
@@ -83,6 +86,7 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         // Reading the state may have taken hours.
         directory::check(&config)?;
         Unfinished::begin(&config)?.finish(state.blocks, &meta)?;
+        note_unstored_flags(&config);
     }
     describe(
         &config,
@@ -90,6 +94,18 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         (state.from_archive, &state.shard, state.shard_keys),
         arguments,
     )
+}
+
+/// Names the flags that set a setting of the cluster. The restored state keeps the old cluster's values,
+/// because it must be the same on all nodes, whatever their flags are.
+fn note_unstored_flags(config: &Config) {
+    for setting in kv::SETTINGS {
+        if let Origin::Flag { key } = config.origin(setting.name) {
+            eprintln!(
+                "quorate: note: a restore does not store --{key}: give it to `quorate serve` too"
+            );
+        }
+    }
 }
 
 /// Returns the state's description as the new cluster has it.

@@ -65,6 +65,8 @@ fn tools_find_the_local_node_and_print_json() {
     let restored = result(here, "restore copy --data-dir restored");
     assert_eq!(restored["index"], backup["index"]);
     assert_ne!(restored["cluster"], backup["cluster"]);
+    let noted = run(here, "restore copy --data-dir spilling --spill yes").stderr;
+    assert!(noted.contains("does not store --spill"), "{noted}");
     assert_eq!(result(here, "wal verify quorate-data")["intact"], true);
     assert!(result(here, "wal dump quorate-data")["text"].is_string());
     let recover = "recover --force-new-cluster --data-dir quorate-data --to new --yes";
