@@ -1,10 +1,13 @@
 //! The events of the audit log, on their way to the shell. Flushes and changes of users also go to the node's log.
 //!
 //! The client's node writes an event when it has the outcome. An audited request runs alone, so the next reply of its
-//! connection is that outcome, on whichever path it comes. Only a script's commands are noted where they run.
+//! connection is that outcome, on whichever path it comes. A script's commands are noted where they run, and so are
+//! the effects of a file on the users.
 //! Without an audit log, a flush stays in its pipeline. Behind other requests, it is logged at once and without an outcome.
 
 use std::collections::VecDeque;
+
+pub use kv::facts::AuditKind;
 
 use crate::client::ClientId;
 
@@ -37,17 +40,6 @@ pub struct AuditEvent {
     /// As in ACL LOG: `toplevel`, `multi` or `lua`.
     pub context: &'static str,
     pub outcome: Outcome,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AuditKind {
-    Login,
-    Refusal,
-    Users,
-    Settings,
-    Members,
-    Flush,
-    Copy,
 }
 
 /// The client that has caused an event.
@@ -172,24 +164,6 @@ impl AuditEvent {
     /// Returns true for logins and refusals. They get only half of any queue, so their flood hides no change.
     pub fn is_routine(&self) -> bool {
         self.kind == AuditKind::Login || self.outcome == Outcome::Denied
-    }
-}
-
-impl AuditKind {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Login => "login",
-            Self::Refusal => "refusal",
-            Self::Users => "users",
-            Self::Settings => "settings",
-            Self::Members => "members",
-            Self::Flush => "flush",
-            Self::Copy => "copy",
-        }
-    }
-
-    pub(crate) fn is_always_logged(self) -> bool {
-        matches!(self, Self::Flush | Self::Users)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Gives the events of the [audit log](crate::audit) their clients and outcomes.
 
-use kv::users::{Context, DEFAULT_NAME, Denial, Reason};
+use kv::users::{Context, DEFAULT_NAME, Denial, Reason, UserChange};
 use kv::{Bound, CommandId, Store};
 use resp::{ReplyParser, Value};
 
-use crate::audit::{Actor, AuditEvent, AuditKind, Outcome, Shape, text};
+use crate::audit::{Actor, AuditEvent, AuditKind, Outcome, RULES_MAX, Shape, shortened, text};
 use crate::client::ClientId;
 use crate::node::Gateway;
 
@@ -90,6 +90,17 @@ impl Gateway {
             .unwrap_or_default()
     }
 
+    /// Records the login of a certificate. It can come late, while a request waits, which then runs as its user.
+    pub(crate) fn audit_certificate(&mut self, client: ClientId) {
+        self.audit_login(client, "certificate");
+        if let Some(mut unanswered) = self.session(client).audited.take() {
+            for (_, event) in &mut unanswered.events {
+                event.actor = Some(self.actor(client));
+            }
+            self.session(client).audited = Some(unanswered);
+        }
+    }
+
     /// Records a login that has succeeded.
     pub(crate) fn audit_login(&mut self, client: ClientId, command: &str) {
         if self.audit.is_on {
@@ -114,7 +125,10 @@ impl Gateway {
             .sessions
             .find(client)
             .and_then(|it| it.audited.as_ref());
-        if !self.audit.is_on || unanswered.is_some_and(|it| it.shape == Shape::Single) {
+        // The line of an audited request has its refusal, but not the failed login of a certificate before it.
+        let is_login = denial.reason == Reason::Login && user.is_some();
+        let has_line = !is_login && unanswered.is_some_and(|it| it.shape == Shape::Single);
+        if !self.audit.is_on || has_line {
             return;
         }
         let (reason, object) = (denial.reason_name().to_owned(), text(&denial.object));
@@ -147,6 +161,24 @@ impl Gateway {
         self.audit.record(AuditEvent {
             args,
             ..self.audit_event(kind, None, file, Outcome::Unknown)
+        });
+    }
+
+    /// Records the effect of a file on one user, as the log has applied it.
+    pub(crate) fn audit_user(&mut self, change: &UserChange) {
+        let before = change.before.as_deref();
+        let (effect, user, rules) = match (before, change.after.as_deref()) {
+            (None, Some(user)) => ("user-created", user, user.audited_rules(None)),
+            (Some(_), Some(user)) => ("user-changed", user, user.audited_rules(before)),
+            (Some(user), None) => ("user-deleted", user, Vec::new()),
+            (None, None) => return,
+        };
+        let name = text(user.name());
+        tracing::info!(effect, user = name, "a file has changed a user");
+        let words = std::iter::once(name).chain(rules.iter().map(|it| text(it)));
+        self.audit.record(AuditEvent {
+            args: shortened(words, RULES_MAX),
+            ..self.audit_event(AuditKind::Users, None, effect, Outcome::Ok)
         });
     }
 

@@ -34,6 +34,8 @@ impl Node<'_> {
             ClientPort::Data | ClientPort::Direct | ClientPort::Relayed => {
                 if !self.log_in_by_certificate(client) {
                     self.log_in(client, &self.default_user(), None);
+                    let login = &mut self.session(client).login;
+                    login.is_certificate_pending |= !login.certified_names.is_empty();
                 }
             }
             ClientPort::Sentinel => self.session(client).log_in_to_sentinel(is_open),
@@ -50,6 +52,7 @@ impl Node<'_> {
             .filter(|it| !excludes_users(it))
         {
             session.login.certified_names = names;
+            self.gateway.access.has_certificate_logins = true;
             self.session(client).login.is_certificate_pending = !self.log_in_by_certificate(client);
         }
     }
@@ -70,8 +73,7 @@ impl Node<'_> {
             return false;
         };
         self.log_in(client, &user, proof);
-        self.gateway.access.has_certificate_logins = true;
-        self.gateway.audit_login(client, "certificate");
+        self.gateway.audit_certificate(client);
         true
     }
 
@@ -101,7 +103,12 @@ impl Node<'_> {
         );
         for (client, verdict) in verdicts {
             match verdict {
-                Verdict::Stays => {}
+                Verdict::Stays => {
+                    let users = self.group.store().users();
+                    let login = &mut self.gateway.session(client).login;
+                    let user = users.by_id(login.user()).unwrap_or(&default);
+                    login.hidden_databases = user.hidden_databases();
+                }
                 Verdict::StartsOver => self.log_in(client, &default, None),
                 Verdict::Closes => self.gateway.force_disconnect(client),
             }

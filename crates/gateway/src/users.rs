@@ -24,7 +24,7 @@ pub(crate) struct Access {
     pub(crate) clear_password: Option<Bytes>,
     /// The passwords that `requirepass-file` has replaced, until the default user has followed.
     pub(crate) replaced_passwords: Vec<kv::users::Sha256>,
-    /// True once a certificate has named a user.
+    /// True once a client has presented a certificate as its login, even one that names no user.
     pub(crate) has_certificate_logins: bool,
     /// The users have changed since the last tick.
     pub(crate) has_changed: bool,

@@ -164,6 +164,14 @@ pub mod following {
     pub use crate::system::{Link, Phase, Progress, Slots, Source, StreamPosition};
 }
 
+/// The facts that a row states for the guards.
+#[doc(hidden)]
+pub mod facts {
+    pub use crate::runtime::facts::{
+        Audit, AuditKind, AuditedWords, Facts, ServedEarly, UNAUDITED, USUAL, audited, audited_by,
+    };
+}
+
 /// A compile-time builder for rows of the command table.
 pub mod row {
     pub use crate::commands::data_row;

@@ -312,3 +312,7 @@ pub const PIPELINE_RETURNS: u32 = 9;
 /// Shards take turns with a key for which their operations compete.
 #[doc(hidden)]
 pub const KEY_TURNS: u32 = 9;
+
+/// In scripts and transactions too, the keys of a slot omit the databases that the user's rules forbid.
+#[doc(hidden)]
+pub const HIDDEN_DATABASES: u32 = 9;

@@ -1,5 +1,6 @@
 //! The names that a file of rows and handlers needs.
 
+pub(super) use kv::facts::{AuditKind, AuditedWords, UNAUDITED, audited, audited_by};
 pub(super) use kv::row::flag::*;
 pub(super) use kv::row::{
     Equivalent, GeneratedHelp, category, command, data_row, help_row, subcommand,

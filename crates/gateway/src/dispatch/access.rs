@@ -11,6 +11,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::Command;
+use kv::facts::ServedEarly;
 use kv::users::{CHANGE, Context, DEFAULT_NAME, NodeChange, Sha256, hide_passwords};
 use kv::{CommandFlags, CommandSpec, Handler};
 use resp::{Encoder, Protocol};
@@ -54,7 +55,12 @@ impl Node<'_> {
             && !spec
                 .flags
                 .intersects(CommandFlags::BLOCKING.union(CommandFlags::ADMIN));
-        if is_plain && self.group.store().users().is_empty() && !self.awaits_acl_file() {
+        // A certificate without a user is reported even if the log has no users.
+        if is_plain
+            && self.group.store().users().is_empty()
+            && !self.awaits_acl_file()
+            && !self.gateway.access.has_certificate_logins
+        {
             return Continue(None);
         }
         let outcome = self.examine(client, run, spec, args);
@@ -150,11 +156,19 @@ impl Node<'_> {
             self.await_users(client, run, spec, args)?;
             if !self.log_in_by_certificate(client) {
                 let delay = self.session(client).login.delay;
+                let is_certain =
+                    delay.is_some_and(|it| self.gateway.access.rounds.is_confirmed(it.round));
+                // A client that goes on as the default user is reported even without a quorum.
+                let session = self.session(client);
+                if (is_certain || session.is_authenticated())
+                    && !std::mem::replace(&mut session.login.is_certificate_logged, true)
+                {
+                    commands::log_certificate(self.gateway, client);
+                }
                 // Without a quorum, the user may only be unknown here. The next request looks again.
-                if !delay.is_some_and(|it| self.gateway.access.rounds.is_confirmed(it.round)) {
+                if !is_certain {
                     return Continue(());
                 }
-                commands::log_certificate(self.gateway, client);
             }
         }
         self.session(client).login.is_certificate_pending = false;
@@ -210,7 +224,9 @@ impl Node<'_> {
 
     /// A node that was superseded before its first commit has no data, and gets users only by rejoining.
     fn is_step_of_stranded_node(&self, spec: &CommandSpec) -> bool {
-        spec.name == "region" && self.group.is_superseded() && self.group.consensus().commit.0 == 0
+        spec.stated_facts().served_early == ServedEarly::AfterFailover
+            && self.group.is_superseded()
+            && self.group.consensus().commit.0 == 0
     }
 
     fn await_own_runs(&mut self, client: ClientId, run: &Run) -> ControlFlow<Taken> {

@@ -3,8 +3,9 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::Reader;
+use kv::facts::AuditedWords;
 use kv::users::{Context, hide_passwords};
-use kv::{CommandFlags, CommandSpec, ShardRule};
+use kv::{CommandFlags, CommandSpec};
 
 use super::multi::leaves_queue;
 use super::{Run, Taken, Target};
@@ -13,7 +14,7 @@ use crate::audit::{
     shortened, text,
 };
 use crate::client::{ClientId, ClientPort};
-use crate::commands::kinds::kind;
+use crate::commands::kinds::{Kind, kind};
 use crate::commands::{COMMANDS, parameter_name};
 use crate::node::Node;
 use crate::stats::slowlog::secret_arguments;
@@ -49,9 +50,10 @@ impl Node<'_> {
     ) -> ControlFlow<Taken, Audited> {
         let is_on = self.gateway.audit.is_on;
         let is_wanted = |it: &AuditKind| is_on || it.is_always_logged();
-        let own_kind = kind_of(spec, args).filter(is_wanted);
+        let own_kind = spec.audit_kind(args).filter(is_wanted);
         let session = self.session(client);
-        let is_exec = spec.name == "exec" && session.multi().is_some_and(|it| it.has_audited);
+        let is_exec =
+            matches!(kind(spec.id), Kind::Exec) && session.multi().is_some_and(|it| it.has_audited);
         if (own_kind.is_none() && !is_exec) || session.info.port == ClientPort::Relayed {
             return Continue(Audited::No);
         }
@@ -88,7 +90,12 @@ impl Node<'_> {
             .enumerate()
             .filter_map(|(place, it)| {
                 let spec = COMMANDS.lookup_request(&it.args)?;
-                Some((place, kind_of(spec, &it.args).filter(is_wanted)?, spec, it))
+                Some((
+                    place,
+                    spec.audit_kind(&it.args).filter(is_wanted)?,
+                    spec,
+                    it,
+                ))
             });
         events.extend(
             queued
@@ -163,47 +170,6 @@ impl Node<'_> {
     }
 }
 
-/// Returns the kind of a request's event, if it has one.
-fn kind_of(spec: &CommandSpec, args: &[&[u8]]) -> Option<AuditKind> {
-    let has_form = |word: &str| {
-        args.get(2)
-            .is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
-    };
-    let sets_password = || {
-        args.iter()
-            .step_by(2)
-            .any(|it| it.eq_ignore_ascii_case(b"requirepass"))
-    };
-    Some(match (spec.container, spec.name) {
-        ("", "flushall" | "flushdb" | "swapdb") | ("function", "flush") => AuditKind::Flush,
-        ("function", "restore")
-            if args
-                .get(3)
-                .is_some_and(|it| it.eq_ignore_ascii_case(b"flush")) =>
-        {
-            AuditKind::Flush
-        }
-        ("acl", "setuser" | "deluser" | "load") => AuditKind::Users,
-        ("config", "set") if sets_password() => AuditKind::Users,
-        ("acl", "log") if has_form("reset") => AuditKind::Settings,
-        ("config" | "quorate", "set") => AuditKind::Settings,
-        ("", "sync" | "psync" | "monitor" | "migrate") => AuditKind::Copy,
-        ("quorate", "backup") if has_form("begin") => AuditKind::Copy,
-        ("quorate", "feed") if has_form("create") => AuditKind::Copy,
-        ("quorate", "region" | "shard") if !has_form("state") && !has_form("status") => {
-            AuditKind::Members
-        }
-        (
-            "quorate",
-            "add-node" | "join" | "promote" | "demote" | "remove-node" | "replace" | "transfer"
-            | "follow",
-        )
-        | ("", "replicaof" | "slaveof" | "shutdown")
-        | (_, "failover") => AuditKind::Members,
-        _ => return None,
-    })
-}
-
 /// Returns the arguments without passwords and values. A malformed request may have a password in any place.
 fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<String> {
     let own = &args[1 + usize::from(!spec.container.is_empty())..];
@@ -225,42 +191,80 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
             .map(|it| unless(it.contains(&b'@'), it))
             .collect()
     };
-    let shown: Vec<String> = match spec.name {
-        _ if spec.shard_rule() == ShardRule::FlushDatabase => vec![database.to_string()],
-        "setuser" if hide_passwords(&COMMANDS, u32::MAX, args).is_err() => Vec::new(),
-        "setuser" | "deluser" => return shortened(own.iter().map(rule), RULES_MAX),
-        "set" => own
+    let shown: Vec<String> = match spec.stated_facts().audited_words {
+        AuditedWords::First(count) => first(count.min(ARGUMENTS_MAX + 1)),
+        AuditedWords::Database => vec![database.to_string()],
+        AuditedWords::Rules if hide_passwords(&COMMANDS, u32::MAX, args).is_err() => Vec::new(),
+        AuditedWords::Rules | AuditedWords::Users => {
+            return shortened(own.iter().map(rule), RULES_MAX);
+        }
+        AuditedWords::Parameters => own
             .iter()
             .step_by(2)
             .take(ARGUMENTS_MAX + 1)
             .map(|it| parameter_name(it).unwrap_or(REDACTED).into())
             .collect(),
-        "migrate" if secret_arguments(args).contains(&1) => Vec::new(),
-        "restore" => Vec::new(),
-        "feed" => first(ARGUMENTS_MAX + 1),
-        _ => first(2),
+        AuditedWords::Target if secret_arguments(args).contains(&1) => Vec::new(),
+        AuditedWords::Target => first(2),
+        AuditedWords::Library => {
+            let code = own.last().filter(|it| it.starts_with(b"#!"));
+            let heading = code.and_then(|it| it.split(|byte| *byte == b'\n').next());
+            Vec::from_iter(heading.map(text))
+        }
     };
     shortened(shown, ARGUMENTS_MAX)
 }
 
 #[cfg(test)]
 mod tests {
+    use kv::facts::Audit;
+    use kv::{AclCategories, Handler, ShardRule};
+
     use super::*;
+
+    /// Returns the rows that a client can send, without the containers that only hold others.
+    fn rows() -> impl Iterator<Item = &'static CommandSpec> {
+        let all = (COMMANDS.all()).flat_map(|it| it.subcommands.iter().chain([it]));
+        all.filter(|it| it.subcommands.is_empty() || it.session.is_some())
+    }
+
+    fn has_lines(spec: &CommandSpec) -> bool {
+        !matches!(spec.stated_facts().audit, None | Some(Audit::Never))
+    }
+
+    #[test]
+    fn each_administrative_command_and_each_write_without_keys_states_its_audit_kind() {
+        let must_state = |it: &CommandSpec| {
+            let writes = it.is_write() || it.flags.contains(CommandFlags::WRITE);
+            it.acl.contains(AclCategories::ADMIN) || (writes && it.key_specs.is_empty())
+        };
+        let silent = rows()
+            .filter(|it| it.refusal.is_none() && must_state(it))
+            .filter(|it| it.stated_facts().audit.is_none());
+        let names = Vec::from_iter(silent.map(CommandSpec::full_name));
+        assert!(
+            names.is_empty(),
+            "{names:?} need .facts(&audited(AuditKind::...)) or .facts(&UNAUDITED)"
+        );
+    }
 
     #[test]
     fn the_quick_check_passes_every_audited_row() {
-        for spec in COMMANDS
-            .all()
-            .flat_map(|it| it.subcommands.iter().chain([it]))
-        {
-            let is_audited = [&b"begin"[..], b"create"]
-                .iter()
-                .any(|it| kind_of(spec, &[b"", b"", it]).is_some());
-            assert!(
-                may_be_audited(spec) || !(is_audited || spec.name == "exec"),
-                "{}",
-                spec.full_name()
+        for spec in rows().filter(|it| has_lines(it) || matches!(kind(it.id), Kind::Exec)) {
+            assert!(may_be_audited(spec), "{}", spec.full_name());
+        }
+    }
+
+    /// The store notes only the flushes of a script.
+    #[test]
+    fn a_script_can_call_no_other_audited_row() {
+        for spec in rows().filter(|it| has_lines(it) && !matches!(it.handler, Handler::Session)) {
+            let is_noted = matches!(
+                spec.shard_rule(),
+                ShardRule::FlushDatabase | ShardRule::FlushAll | ShardRule::SwapDatabases
             );
+            let is_refused = spec.flags.contains(CommandFlags::NOSCRIPT);
+            assert!(is_noted || is_refused, "{}", spec.full_name());
         }
     }
 }

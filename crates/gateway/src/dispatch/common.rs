@@ -1,6 +1,7 @@
 //! Passes changes of the [common state](shards::common) to the first shard, and guards a shard that lacks it.
 
 use group::entry::command::encoded_length;
+use kv::facts::ServedEarly;
 use kv::users::CHANGE;
 use kv::{CommandFlags, CommandSpec, Handler, ShardRule};
 use shards::Standing;
@@ -165,7 +166,7 @@ fn is_harmless(spec: &CommandSpec, args: &[&[u8]]) -> bool {
         ShardRule::Status => args.len() == 2 || args[2].eq_ignore_ascii_case(b"status"),
         // Standbys join before slots arrive. A member gets data only through the peer port.
         // They must also fail over if they have missed the shard's enrolment.
-        _ if ["join", "region"].contains(&spec.name) => true,
+        _ if spec.stated_facts().served_early != ServedEarly::Never => true,
         _ => matches!(spec.handler, Handler::Session) && !spec.flags.intersects(flags),
     }
 }

@@ -4,6 +4,7 @@
 //! is then committed, so it precedes the request in the log of every later leader.
 
 use group::entry::features::{self, MemberLevel};
+use kv::facts::ServedEarly;
 use kv::{CommandSpec, error_text};
 
 use crate::node::Node;
@@ -22,7 +23,8 @@ impl Node<'_> {
     /// A failover proves the level of regions. It may have left this node behind before that has applied anything.
     #[cold]
     fn is_step_after_failover(&self, spec: &CommandSpec) -> bool {
-        spec.name == "region" && self.group.raft().term().era() > 0
+        spec.stated_facts().served_early == ServedEarly::AfterFailover
+            && self.group.raft().term().era() > 0
     }
 
     /// Returns the refusal of such a request. It says what the cluster waits for.

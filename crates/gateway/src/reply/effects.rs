@@ -76,6 +76,11 @@ impl Observer for Gateway {
         }
         node.users_changed();
         self.access.has_changed = true;
+        // Every replica finds these effects, and finds them again at each start. Only the batch's sender records them.
+        let changes = group.store().take_user_changes();
+        if self.audit.is_own_batch {
+            changes.iter().for_each(|it| self.audit_user(it));
+        }
     }
 
     #[inline]
@@ -171,7 +176,13 @@ impl Effects for Delivery<'_> {
         ));
         if self.watchers.tracking.is_in_use() {
             let tracking = &mut self.watchers.tracking;
-            tracking.note_event(event, key);
+            let sessions = &*self.sessions;
+            let may_learn = |client| {
+                sessions
+                    .find(client)
+                    .is_some_and(|it| it.may_learn_of(database))
+            };
+            tracking.note_event(event, key, may_learn);
             tracking.limit_queues(self.sessions.account.short_bytes());
         }
         if self.notifications.selects(event) {
@@ -220,7 +231,9 @@ impl Effects for Delivery<'_> {
         self.blocked.streams.note_changes();
         if !slots.is_empty() {
             // This node sees no further change of their keys.
-            self.watchers.tracking.note_event(KeyEvent::Databases, b"");
+            self.watchers
+                .tracking
+                .note_event(KeyEvent::Databases, b"", |_| true);
             self.watchers
                 .pubsub
                 .end_shard_channels(self.sessions, slots);

@@ -1,7 +1,7 @@
 //! The user of one connection.
 
 use bytes::Bytes;
-use kv::users::{Caller, Proof, Sha256, User, UserId};
+use kv::users::{Caller, HiddenDatabases, Proof, Sha256, User, UserId};
 use kv::{CommandFlags, CommandSpec, CommandTable};
 
 use super::Session;
@@ -12,6 +12,8 @@ pub(crate) struct Login {
     user: UserId,
     /// The user's name; `None` for the default user.
     name: Option<Bytes>,
+    /// A copy from the user, which each change of users renews.
+    pub(crate) hidden_databases: HiddenDatabases,
     /// The password that the client gave.
     password: Option<Sha256>,
     /// The login is provisional until this round is confirmed.
@@ -24,6 +26,8 @@ pub(crate) struct Login {
     pub(crate) certified_names: Vec<String>,
     /// True if the applied users had none of those names. The first request then waits for current ones.
     pub(crate) is_certificate_pending: bool,
+    /// True once the logs have that certificate.
+    pub(crate) is_certificate_logged: bool,
     /// The last request that may wait for a key. A change of rights checks it again.
     blocking_request: Vec<Vec<u8>>,
     /// The memory of that request.
@@ -49,6 +53,7 @@ impl Session {
         login.is_sentinel_client = false;
         login.user = user.id();
         login.name = (user.id() != UserId::DEFAULT).then(|| Bytes::copy_from_slice(user.name()));
+        login.hidden_databases = user.hidden_databases();
         login.password = password;
         login.round = round.unwrap_or_default();
     }
@@ -73,6 +78,11 @@ impl Session {
     #[inline]
     pub(crate) fn is_authenticated(&self) -> bool {
         self.authenticated
+    }
+
+    /// Returns true if keyspace events and invalidations may tell the client the names in a database.
+    pub(crate) fn may_learn_of(&self, database: u8) -> bool {
+        !self.login.hidden_databases.contains(database)
     }
 
     /// Returns true if the client is sent data without another request.

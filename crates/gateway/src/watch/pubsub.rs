@@ -147,7 +147,7 @@ impl PubSub {
         channel: &[u8],
         message: &[u8],
     ) {
-        let is_event = channel.starts_with(b"__keyspace@") || channel.starts_with(b"__keyevent@");
+        let is_event = after_event_prefix(channel).is_some();
         self.publish_to(sessions, sharded, (channel, message), !sharded && !is_event);
     }
 
@@ -168,13 +168,18 @@ impl PubSub {
         };
         // The body is the same in both protocols and for all patterns, so all subscribers can share it.
         let mut body = None;
+        let database = event_database(channel);
+        let receives = |session: &Session| {
+            (reaches_direct || !session.is_direct())
+                && database.is_none_or(|it| session.may_learn_of(it))
+        };
         let mut deliver = |clients, head: &[&[u8]]| {
             let body = body.get_or_insert_with(|| {
                 let mut bytes = Vec::new();
                 Encoder::new(&mut bytes, Protocol::Resp2).bulk(message);
                 Message::new(bytes)
             });
-            deliver(sessions, clients, head, body, reaches_direct)
+            deliver(sessions, clients, head, body, receives)
         };
         let mut delivered = 0;
         if let Some(clients) = listeners.get(channel) {
@@ -265,6 +270,20 @@ impl PubSub {
     }
 }
 
+/// Returns the rest of a channel of keyspace events, from the number of its database on.
+fn after_event_prefix(channel: &[u8]) -> Option<&[u8]> {
+    (channel.strip_prefix(b"__keyspace@")).or_else(|| channel.strip_prefix(b"__keyevent@"))
+}
+
+/// Returns the database whose keyspace events a channel carries. Other shards send their events as plain messages, so
+/// only the channel tells it.
+fn event_database(channel: &[u8]) -> Option<u8> {
+    let number = after_event_prefix(channel)?
+        .split(|byte| *byte == b'_')
+        .next()?;
+    str::from_utf8(number).ok()?.parse().ok()
+}
+
 fn is_ordinary_shard(topic: Topic, session: &Session) -> bool {
     topic == Topic::ShardChannel && !session.is_direct() && !session.is_sentinel_client()
 }
@@ -301,7 +320,7 @@ fn deliver(
     clients: &BTreeSet<ClientId>,
     head: &[&[u8]],
     body: &mut Message,
-    reaches_direct: bool,
+    receives: impl Fn(&Session) -> bool,
 ) -> i64 {
     let (mut resp2, mut resp3) = (None, None);
     let mut delivered = 0;
@@ -309,7 +328,7 @@ fn deliver(
         let Some(session) = sessions.find_mut(client) else {
             continue;
         };
-        if session.is_closing() || (!reaches_direct && session.is_direct()) {
+        if session.is_closing() || !receives(session) {
             continue;
         }
         let encoded = match session.protocol {

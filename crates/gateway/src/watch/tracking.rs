@@ -110,8 +110,14 @@ impl Tracking {
         self.reader_count += readers.len();
     }
 
-    /// Queues the invalidations for a change.
-    pub(crate) fn note_event(&mut self, event: KeyEvent, key: &[u8]) {
+    /// Queues the invalidations for a change. A client with prefixes gets the key's name only if it `may_learn` it.
+    /// A reader knows that name already.
+    pub(crate) fn note_event(
+        &mut self,
+        event: KeyEvent,
+        key: &[u8],
+        may_learn: impl Fn(ClientId) -> bool,
+    ) {
         let quiet = match event {
             KeyEvent::Databases => {
                 self.forget_readers();
@@ -125,7 +131,10 @@ impl Tracking {
         for (prefix, clients) in &self.prefixes {
             if key.starts_with(prefix) {
                 let key = Bytes::copy_from_slice(key);
-                for client in clients.iter().filter(|client| Some(**client) != quiet) {
+                for client in clients
+                    .iter()
+                    .filter(|it| Some(**it) != quiet && may_learn(**it))
+                {
                     let queued = self.queued.entry(*client).or_default();
                     let keys = queued.by_prefix.entry(prefix.clone()).or_default();
                     if keys.insert(key.clone()) {

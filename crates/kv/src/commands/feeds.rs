@@ -4,6 +4,7 @@ use resp::Encoder;
 use shards::feeds::Entry;
 
 use crate::data::{Expiry, KeyEvent, Stream, Value, key_slot};
+use crate::runtime::facts::AuditKind;
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
 use crate::runtime::{Bound, CommandSpec, FEEDS_MAX, Feed, ShardRule, State, WriteContext, feeds};
@@ -63,7 +64,11 @@ pub(crate) fn feed(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         [name, options @ ..] if is("create") => create(context, name, options, out),
         [name] if is("delete") => out.integer(delete(context, name).into()),
         [] if is("list") => {
-            let feeds = || state.feeds.all().iter().filter(|it| it.has_stream());
+            // The name of a feed is a key of its database.
+            let hidden = state.hidden_databases();
+            let is_shown =
+                |it: &&Feed| it.has_stream() && !hidden.contains(it.definition().database);
+            let feeds = || state.feeds.all().iter().filter(is_shown);
             out.array(feeds().count());
             feeds().for_each(|feed| describe(state, feed, out));
         }
@@ -72,6 +77,15 @@ pub(crate) fn feed(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
             HELP.iter().for_each(|line| out.simple(line));
         }
         _ => out.error(UNKNOWN),
+    }
+}
+
+/// A new feed copies data to its readers. LIST and HELP get no line in the audit log.
+pub(super) fn audit_kind(args: &[&[u8]]) -> Option<AuditKind> {
+    match args.get(2)? {
+        verb if verb.eq_ignore_ascii_case(b"create") => Some(AuditKind::Copy),
+        verb if verb.eq_ignore_ascii_case(b"delete") => Some(AuditKind::Definitions),
+        _ => None,
     }
 }
 

@@ -57,6 +57,9 @@ mod slots;
 mod sort;
 mod sources;
 
+#[cfg(test)]
+mod tests;
+
 use crate::runtime::{CommandId, CommandSpec, CommandTable, WriteHandler};
 use crate::types::{bitmap, bloom, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 

@@ -2,7 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `command` | the type of a row, its builder, and the index of rows |
+//! | `command` | the type of a row, its facts, its builder, and the index of rows |
 //! | `context`, `tables` | a handler's access to keys and to system tables |
 //! | `state` | the databases, and the caches of system tables |
 //! | `local` | this node's search workers and statistics, which no write can read |
@@ -62,7 +62,7 @@ pub use self::command::{
     Deprecation, Footprint, Group, Handler, KeysError, Propagation, ReadHandler, ShardRule,
     WriteHandler, command_keys, command_keys_and_flags, error_text,
 };
-pub(crate) use self::command::{possible_keys, row};
+pub(crate) use self::command::{facts, possible_keys, row};
 pub(crate) use self::context::Remainder;
 pub use self::context::{Effects, ReadContext, ReadEnv, ReadOutcome, WriteContext, WriteOutcome};
 pub(crate) use self::context::{Replied, typed};

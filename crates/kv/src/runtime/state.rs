@@ -18,7 +18,7 @@ use super::memory::MemoryLimit;
 use super::scripts::PausedScript;
 use super::trace::Trace;
 use super::unit::Unit;
-use super::users::{Acting, Users};
+use super::users::{Acting, HiddenDatabases, Users};
 use super::waits::Waits;
 use crate::data::{
     Allocator, Database, DefragPass, Expiries, Garbage, Key, KeyEvent, Keyspace, Mover, Placement,
@@ -447,24 +447,28 @@ impl State {
         catalogue
     }
 
-    pub(crate) fn count_keys_in_slot(&self, slot: u16) -> usize {
+    pub(crate) fn count_keys_in_slot(&self, slot: u16, hidden: HiddenDatabases) -> usize {
         let Some(first) = Position::of_slot(slot) else {
             return 0;
         };
         let end = Position::of_slot(slot + 1);
-        self.slotted()
-            .iter()
+        self.slotted(hidden)
             .map(|database| database.keys().count_between(first, end))
             .sum()
     }
 
-    pub(crate) fn keys_in_slot(&self, slot: u16, count_max: usize) -> Vec<Key> {
+    pub(crate) fn keys_in_slot(
+        &self,
+        slot: u16,
+        count_max: usize,
+        hidden: HiddenDatabases,
+    ) -> Vec<Key> {
         let Some(first) = Position::of_slot(slot) else {
             return Vec::new();
         };
         let end = Position::of_slot(slot + 1);
         let in_slot = |position: Position| end.is_none_or(|end| position < end);
-        let keys = self.slotted().iter().flat_map(|database| {
+        let keys = self.slotted(hidden).flat_map(|database| {
             let entries = database.keys().entries_from(first);
             entries.take_while(move |(position, _)| in_slot(*position))
         });
@@ -473,12 +477,14 @@ impl State {
             .collect()
     }
 
-    /// Returns the databases whose keys belong to slots.
-    fn slotted(&self) -> &[Database] {
-        match self.shards().is_sharded() {
+    /// Returns the databases whose keys belong to slots, except the hidden ones.
+    fn slotted(&self, hidden: HiddenDatabases) -> impl Iterator<Item = &Database> {
+        let databases = match self.shards().is_sharded() {
             true => &self.databases[..1],
             false => self.numbered(),
-        }
+        };
+        let numbered = databases.iter().zip(0..);
+        numbered.filter_map(move |(it, number)| (!hidden.contains(number)).then_some(it))
     }
 
     pub(crate) fn commands(&self) -> &'static CommandTable {

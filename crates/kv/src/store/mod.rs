@@ -47,6 +47,7 @@ use self::unit::Ending;
 use self::waits::WaitIndex;
 use crate::commands::DATA_COMMANDS;
 use crate::data::{Allocator, Database, DefragPass, Key, KeyEvent, rolling, state_hash};
+use crate::runtime::users::HiddenDatabases;
 use crate::runtime::{CommandTable, Local, State, empty_databases};
 use crate::spill::Spill;
 use crate::system::{SPILL, TRANSIT_DATABASE};
@@ -312,12 +313,14 @@ impl Store {
 
     /// The number of keys of a slot, in all databases: CLUSTER COUNTKEYSINSLOT.
     pub fn count_keys_in_slot(&self, slot: u16) -> usize {
-        self.state.count_keys_in_slot(slot)
+        self.state
+            .count_keys_in_slot(slot, HiddenDatabases::default())
     }
 
     /// Returns up to `count_max` keys of a slot, in database order, for CLUSTER GETKEYSINSLOT.
     pub fn keys_in_slot(&self, slot: u16, count_max: usize) -> Vec<Key> {
-        self.state.keys_in_slot(slot, count_max)
+        self.state
+            .keys_in_slot(slot, count_max, HiddenDatabases::default())
     }
 
     /// Returns the counters of the keyspace.

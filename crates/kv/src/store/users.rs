@@ -2,7 +2,7 @@
 
 use super::Store;
 use crate::runtime::CommandSpec;
-use crate::runtime::users::{Denial, ScriptFlushes, User, UserId, Users};
+use crate::runtime::users::{Denial, ScriptFlushes, User, UserChange, UserId, Users};
 
 impl Store {
     /// The users at this position of the log.
@@ -104,6 +104,11 @@ impl Store {
         args: &[&[u8]],
     ) -> Result<(), Denial> {
         self.state.check_user(user, spec, database, args)
+    }
+
+    /// Takes the effects of the last change of users, if it has come from a file.
+    pub fn take_user_changes(&self) -> Vec<UserChange> {
+        self.state.take_user_changes()
     }
 
     /// Returns the user that was authorized last, and the flushes of its script.

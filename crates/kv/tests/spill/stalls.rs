@@ -132,6 +132,23 @@ fn many_cold_documents_cause_no_stall() {
 }
 
 #[test]
+fn the_fields_of_an_entry_are_no_options_for_the_gate() {
+    let mut pair = Pair::new(END_BYTES);
+    for number in 1..=ENTRY_COUNT {
+        pair.run(&numbered("XADD k # f @", number, ENTRY_BYTES));
+    }
+    let mut counts = |line: &str| {
+        pair.cold.cool();
+        pair.cold.disk.take_counts();
+        pair.run(&line.replace('#', &(ENTRY_COUNT / 2).to_string()));
+        pair.cold.disk.take_counts()
+    };
+    assert_eq!(counts("XADD k * maxlen # delref yes"), (0, 0));
+    let (read_count, stall_count) = counts("XADD k MAXLEN # * f v");
+    assert!(read_count > 0 && stall_count == 0);
+}
+
+#[test]
 fn many_far_ids_cause_no_stall() {
     let mut pair = Pair::new(END_BYTES);
     for number in 1..=ENTRY_COUNT {

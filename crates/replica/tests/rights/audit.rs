@@ -1,6 +1,7 @@
 //! The audit log names the client and the outcome on every path of a request.
 
 use replica::internal::AuditEvent;
+use replica::{UserNews, UsersFile};
 
 use super::subjects::{Node, Subject, Who};
 use crate::common::World;
@@ -89,6 +90,27 @@ fn each_request_has_one_line_without_secrets() {
         (
             "QUORATE PROMOTE 9;QUORATE FEED CREATE own-feed MATCH own*",
             "members quorate|promote 9 failed;copy quorate|feed CREATE own-feed MATCH own* ok",
+        ),
+        (
+            "QUORATE FEED LIST;QUORATE FEED DELETE own-feed",
+            "definitions quorate|feed DELETE own-feed ok",
+        ),
+        (
+            "FT.CREATE i PREFIX 1 own SCHEMA t TAG;FT.ALIASADD a i;FT._LIST;FT.DROPINDEX i DD",
+            "definitions ft.create i ok;definitions ft.aliasadd a i ok;flush ft.dropindex i DD ok",
+        ),
+        (
+            "FT.CREATE j PREFIX 1 own SCHEMA t TAG;FT.DROP j KEEPDOCS",
+            "definitions ft.create j ok;definitions ft.drop j KEEPDOCS ok",
+        ),
+        (
+            "FUNCTION LOAD #!lua\nsecret;FUNCTION LOAD secret;FUNCTION DELETE lib;SCRIPT FLUSH",
+            "definitions function|load #!lua failed;definitions function|load failed;\
+             definitions function|delete lib failed;definitions script|flush ok",
+        ),
+        (
+            "CLIENT KILL USER app ID 999;CLIENT UNBLOCK 999;SLOWLOG RESET",
+            "clients client|kill USER app ID 999 ok;clients client|unblock 999 ok;settings slowlog|reset ok",
         ),
         (
             "AUTH secret secret;AUTH app secret",
@@ -213,4 +235,124 @@ fn without_an_audit_log_a_pipeline_of_flushes_takes_one_entry() {
     let pair: [&[&str]; 2] = [&["FLUSHDB"], &["SET", "k", "v"]];
     world.pipeline(client, &pair.repeat(10));
     assert_eq!(world.replica(1).raft().commit(), before.next());
+}
+
+/// Takes the lines about users and logins of a node, without their clients.
+fn take_effects(world: &mut World, id: u64) -> Vec<String> {
+    let events = world.replica(id).audit_events().0.drain(..);
+    let done = events.filter(|it| it.outcome.name() != "unknown");
+    let line = |it: AuditEvent| [vec![it.command], it.args].concat().join(" ");
+    done.map(line).collect()
+}
+
+#[test]
+fn each_effect_of_a_file_on_a_user_has_one_line_without_a_password() {
+    let mut world = World::ready(3);
+    let id = world.follower();
+    (1..=3).for_each(|it| world.replica(it).start_audit());
+    let file = |text: &str, request| UserNews::File {
+        file: Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file")),
+        request,
+    };
+    let reset = UserNews::Reset {
+        token: [7; 16],
+        password: "secret".into(),
+    };
+    let cases: [(_, &[&str]); 5] = [
+        (
+            UserNews::Requirepass("first".into()),
+            &["user-changed default on #(new) ~* &* +@all"],
+        ),
+        (reset, &["user-changed default on #(new) ~* &* +@all"]),
+        (
+            file("user ann on >secret +ping\nuser bob\nuser cid", 0),
+            &[
+                "user-created ann on #(new) resetchannels -@all +ping",
+                "user-created bob off resetchannels -@all",
+                "user-created cid off resetchannels -@all",
+            ],
+        ),
+        (
+            file("user ann on >secret ~* +@all\nuser cid", 0),
+            &[
+                "user-changed ann on #(kept) ~* resetchannels +@all",
+                "user-deleted bob",
+            ],
+        ),
+        (
+            file("user ann on >other ~* +@all\nuser cid", 0),
+            &["user-changed ann on #(new) ~* resetchannels +@all"],
+        ),
+    ];
+    for (news, expected) in cases {
+        world.replica(id).user_news(news);
+        world.run_ms(500);
+        let lines = (1..=3).flat_map(|it| take_effects(&mut world, it));
+        assert_eq!(Vec::from_iter(lines), expected);
+    }
+
+    let client = world.client(id);
+    world.call(client, &["AUTH", "default", "secret"]);
+    world.call(client, &["ACL", "DELUSER", "cid"]);
+    world.send(client, &[&["ACL", "LOAD"]]);
+    world.run_ms(100);
+    let request = world.replica(id).acl_file_request();
+    let same = file("user ann on >other ~* +@all\nuser cid", request);
+    world.replica(id).user_news(same);
+    world.run_ms(500);
+    let mut lines = take_effects(&mut world, id);
+    lines.sort();
+    let created = "user-created cid off resetchannels -@all";
+    assert_eq!(lines, ["acl|deluser cid", "acl|load", "auth", created]);
+
+    // A start applies the log again.
+    world.kill(id);
+    world.start(id);
+    world.replica(id).start_audit();
+    world.run_ms(2_000);
+    assert_eq!(take_effects(&mut world, id), [""; 0]);
+}
+
+#[test]
+fn a_certificate_without_a_user_is_named_and_warned_of_even_if_no_user_exists() {
+    for (request, has_quorum) in [("DBSIZE", true), ("DBSIZE", false), ("FLUSHALL", true)] {
+        let mut world = World::ready(3);
+        let id = world.follower();
+        world.replica(id).start_audit();
+        if !has_quorum {
+            world.isolate(id);
+        }
+        let (client, now) = (world.client(id), world.local_now(id));
+        let names = vec!["shop".to_owned()];
+        world.replica(id).client_certified(now, client.id, names);
+        world.send(client, &[&[request], &["SET", "k", "v"]]);
+        world.run_ms(2_000);
+        let mut lines = take(&mut world, id);
+        lines.retain(|it| it != "default/ flush flushall ok");
+        assert_eq!(
+            lines,
+            ["shop/ login certificate denied"],
+            "{request}, {has_quorum}"
+        );
+        let status = world.replica(id).status_report();
+        assert!(status.contains("certificate_fallback_open"));
+    }
+}
+
+#[test]
+fn a_request_has_the_user_of_its_certificate_at_a_node_that_lags() {
+    let mut world = World::ready(3);
+    let (leader, id) = (world.leader(), world.follower());
+    world.replica(id).start_audit();
+    world.isolate(id);
+    let admin = world.client(leader);
+    world.call(admin, &["ACL", "SETUSER", "shop", "on", "+@all"]);
+    let (client, now) = (world.client(id), world.local_now(id));
+    let names = vec!["shop".to_owned()];
+    world.replica(id).client_certified(now, client.id, names);
+    world.send(client, &[&["FLUSHALL"]]);
+    world.heal();
+    world.pipeline_rest(client, 1);
+    let expected = ["shop/ login certificate ok", "shop/ flush flushall ok"];
+    assert_eq!(take(&mut world, id), expected);
 }

@@ -103,6 +103,71 @@ fn a_user_works_in_its_own_databases_and_in_no_other() {
 }
 
 #[test]
+fn a_user_learns_no_name_of_another_database() {
+    for mut node in [
+        Node::unsharded(),
+        Node::of(Shards::resting(2, 1), 1),
+        Node::of(Shards::resting(2, 1), 2),
+    ] {
+        node.grant("+@all ~* &*");
+        node.ask(Who::Admin, "CONFIG SET notify-keyspace-events KEA");
+        for request in ["HELLO 3", "CLIENT TRACKING ON BCAST", "PSUBSCRIBE *"] {
+            node.ask(Who::App, request);
+        }
+        // The limit also applies to the subscriptions that exist.
+        for (rules, own, other) in [("db=0", 0, 1), ("resetdbs db=1", 1, 0)] {
+            node.ask(Who::Admin, &format!("ACL SETUSER app {rules}"));
+            for (database, name) in [(own, "mine"), (other, "theirs")] {
+                let writes = format!("SET {{a}}{name} v;SET {{b}}{name} v");
+                let requests = format!("SELECT {database};{writes}");
+                assert_eq!(node.ask(Who::Admin, &requests), "OK;OK;OK");
+            }
+            node.shards.run_ms(500);
+            let pushes = node.ask(Who::App, "PING");
+            for part in ["[invalidate [{", "__:{a}mine set]", "__:set {b}mine]"] {
+                assert!(pushes.contains(part), "{rules}: {pushes}");
+            }
+            assert!(!pushes.contains("theirs"), "{rules}: {pushes}");
+        }
+        let create = "QUORATE FEED CREATE theirs;SELECT 1;QUORATE FEED CREATE mine";
+        assert_eq!(node.ask(Who::Admin, create), "OK;OK;OK");
+        node.shards.run_ms(500);
+        node.ask(Who::App, "RESET");
+        node.ask(Who::App, "AUTH app any");
+        let feeds = node.ask(Who::App, "QUORATE FEED LIST");
+        assert!(
+            feeds.contains("mine") && !feeds.contains("theirs"),
+            "{feeds}"
+        );
+    }
+}
+
+#[test]
+fn the_keys_of_a_slot_are_those_of_the_users_databases() {
+    let slot = kv::key_slot(b"t");
+    let script = format!("EVAL return(redis.call('cluster','countkeysinslot',{slot})) 0");
+    let requests =
+        format!("CLUSTER GETKEYSINSLOT {slot} 9;CLUSTER COUNTKEYSINSLOT {slot};{script}");
+    let at_level_8 = Node::of(Shards::new(1, |it| it.feature_level_max = 8), 1);
+    // At level 8, a script must get the same reply as in release 0.6.0.
+    for (mut node, in_script) in [(Node::unsharded(), 2), (at_level_8, 3)] {
+        node.ask(
+            Who::Admin,
+            "SET {t}0 v;SELECT 1;SET {t}1 v;SELECT 2;SET {t}2 v",
+        );
+        let limited = format!("[{{t}}0 {{t}}2];2;{in_script}");
+        for (rules, expected) in [
+            ("+@all ~* db=0,2", &limited[..]),
+            ("(+@all ~* db=0,2)", &limited[..]),
+            ("+@all ~*", "[{t}0 {t}1 {t}2];3;3"),
+        ] {
+            node.grant(rules);
+            assert_eq!(node.ask(Who::App, &requests), expected, "{rules}");
+        }
+    }
+}
+
+#[test]
 fn the_rules_wait_for_feature_level_8() {
     let mut node = Node::of(Shards::new(1, |it| it.feature_level_max = 7), 1);
     for rule in ["db=1", "RESETDBS", "(db=1)"] {

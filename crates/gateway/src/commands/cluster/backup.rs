@@ -6,6 +6,7 @@
 //! of a mark. `MARK` answers with its name, `RELEASE` with the last entry of its snapshot, and `WRITE` as SAVE does.
 
 use group::{MarkProgress, MarkStep};
+use kv::facts::AuditKind;
 use raft::LogIndex;
 use resp::Encoder;
 
@@ -38,6 +39,12 @@ pub(super) fn begin(node: &mut Node, deferred: Deferred) {
         }
         Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
     }
+}
+
+/// A backup gets one line in the audit log, when it selects its file.
+pub(super) fn audit_kind(args: &[&[u8]]) -> Option<AuditKind> {
+    let begins = args.get(2)?.eq_ignore_ascii_case(b"begin");
+    begins.then_some(AuditKind::Copy)
 }
 
 /// Answers null in an unsharded cluster. Otherwise the reply has 1 if this node can set a mark now, the

@@ -3,6 +3,7 @@
 use group::entry::features::FeatureLevels;
 use group::entry::roster::{ADDRESS_BYTES_MAX, is_address};
 use group::{Member, MemberChange};
+use kv::facts::ServedEarly;
 use raft::NodeId;
 
 use crate::commands::node::status::{MemberReport, RaftReport};
@@ -25,7 +26,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "peer-address [ID id] [LEARNER]",
         )
-        .session(&deferred(change_members)),
+        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
     deferred_row(770, "backup", -3, "7.0.0")
         .like(Equivalent::Sync)
         .docs(
@@ -33,7 +34,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of bytes",
             "BEGIN | READ offset count | SHARD | MARK milliseconds | RELEASE mark | WRITE mark",
         )
-        .session(&deferred(super::backup::begin)),
+        .facts(&audited_by(super::backup::audit_kind).session(&deferred(super::backup::begin))),
     deferred_row(752, "demote", -3, "7.0.0")
         .like(Equivalent::ChangeNode)
         .docs(
@@ -41,7 +42,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id [FORCE]",
         )
-        .session(&deferred(change_members)),
+        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
     replicas::DRAIN,
     data_row("quorate", "feed"),
     data_row("quorate", "follow"),
@@ -61,7 +62,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "peer-address token [REPLACE id] [LEARNER] [LEVELS least newest]",
         )
-        .session(&deferred(change_members)),
+        .facts(
+            &audited(AuditKind::Members)
+                .served(ServedEarly::WithoutUsers)
+                .session(&deferred(change_members)),
+        ),
     subcommand(755, "quorate", "members", 2)
         .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
@@ -72,7 +77,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .like(Equivalent::Role)
         .shards(kv::ShardRule::Status)
-        .session(&in_place(members)),
+        .facts(&UNAUDITED.session(&in_place(members))),
     deferred_row(756, "promote", 3, "7.0.0")
         .like(Equivalent::ChangeNode)
         .docs(
@@ -80,7 +85,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id",
         )
-        .session(&deferred(change_members)),
+        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
     super::region::REGION,
     deferred_row(757, "remove-node", -3, "7.0.0")
         .like(Equivalent::ChangeNode)
@@ -89,7 +94,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id [FORCE]",
         )
-        .session(&deferred(change_members)),
+        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
     deferred_row(758, "replace", -4, "7.0.0")
         .like(Equivalent::AddNode)
         .docs(
@@ -97,7 +102,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id peer-address",
         )
-        .session(&deferred(change_members)),
+        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
     data_row("quorate", "set"),
     super::shard::SHARD,
     data_row("quorate", "sources"),
@@ -108,9 +113,15 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id",
         )
-        .session(&deferred(change_members)),
+        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
     data_row("quorate", "upload"),
 ])];
+
+/// Gives each step of QUORATE REGION and QUORATE SHARD a line in the audit log, unless it only reports.
+pub(super) fn kind_of_step(args: &[&[u8]]) -> Option<AuditKind> {
+    let step = args.get(2)?;
+    (!is(step, "state") && !is(step, "status")).then_some(AuditKind::Members)
+}
 
 /// QUORATE ADD-NODE and the other commands that change the members.
 fn change_members(node: &mut Node, deferred: Deferred) {

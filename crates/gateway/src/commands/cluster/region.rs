@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use group::entry::roster::is_address;
 use group::internal::{ChangeRefusal, RegionRole, StandbyLag};
+use kv::facts::ServedEarly;
 use raft::{EntryId, NodeId};
 
 use crate::commands::prelude::*;
@@ -24,7 +25,7 @@ pub(super) const REGION: CommandSpec = subcommand(761, "quorate", "region", -3)
     )
     .shards(kv::ShardRule::Local)
     .like(Equivalent::ChangeNode)
-    .session(&deferred(begin));
+    .facts(&audited_by(super::quorate::kind_of_step).served(ServedEarly::AfterFailover).session(&deferred(begin)));
 
 record! {
     /// A node's region, and all that a failover must know of its log.

@@ -71,7 +71,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     concat!("ip:port | ", filters!()),
                 )
                 .shards(kv::ShardRule::Clients)
-                .session(&alone(client_kill::kill).deferring(client_kill::begin)),
+                .facts(&audited(AuditKind::Clients).showing(AuditedWords::First(usize::MAX)).session(&alone(client_kill::kill).deferring(client_kill::begin))),
             client_row(314, "list", -2, "2.4.0").flags(&[ADMIN])
                 .tips(&["nondeterministic_output"])
                 .docs(
@@ -80,7 +80,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     concat!("[LOCAL] ", filters!()),
                 )
                 .shards(kv::ShardRule::Clients)
-                .session(&in_place(client_list::list).deferring(client_list::begin)),
+                .facts(&UNAUDITED.session(&in_place(client_list::list).deferring(client_list::begin))),
             client_row(327, "maint_notifications", -3, "8.8.0")
                 .level(levels::DRAIN)
                 .docs(
@@ -96,7 +96,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "<ON | OFF>",
                 )
-                .session(&in_place(no_evict)),
+                .facts(&UNAUDITED.session(&in_place(no_evict))),
             client_row(316, "no-touch", 3, "7.2.0")
                 .docs(
                     "Keeps this connection's reads from counting as use of the keys.",
@@ -110,7 +110,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "timeout [WRITE | ALL]",
                 )
-                .session(&alone(pause)),
+                .facts(&audited(AuditKind::Clients).session(&alone(pause))),
             client_row(318, "reply", 3, "3.2.0")
                 .docs("Turns replies off and on.", "O(1)", "<ON | OFF | SKIP>")
                 .session(&alone(reply)),
@@ -139,14 +139,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "client-id [TIMEOUT | ERROR]",
                 )
-                .session(&in_place(unblock)),
+                .facts(&audited(AuditKind::Clients).session(&in_place(unblock))),
             client_row(322, "unpause", 2, "6.2.0").flags(&[ADMIN])
                 .docs(
                     "Ends CLIENT PAUSE.",
                     "O(N), N being the number of held connections",
                     "",
                 )
-                .session(&in_place(unpause)),
+                .facts(&audited(AuditKind::Clients).session(&in_place(unpause))),
         ]),
 ];
 

@@ -26,14 +26,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "O(N), N being the number of settings",
                 "parameter [parameter ...]",
             )
-            .session(&in_place(get)),
+            .facts(&UNAUDITED.session(&in_place(get))),
         help_row(411, "config", Group::Server, "5.0.0"),
         subcommand(412, "config", "resetstat", 2)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .in_group(Group::Server, "2.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .docs("Sets the counters of INFO back to zero.", "O(1)", "")
-            .session(&in_place(resetstat)),
+            .facts(&audited(AuditKind::Settings).session(&in_place(resetstat))),
         subcommand(413, "config", "rewrite", 2)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .in_group(Group::Server, "2.8.0")
@@ -43,7 +43,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "O(1)",
                 "",
             )
-            .session(&in_place(rewrite)),
+            .facts(&UNAUDITED.session(&in_place(rewrite))),
         subcommand(414, "config", "set", -4)
             .in_group(Group::Server, "2.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
@@ -53,7 +53,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "O(N), N being the number of settings given",
                 "parameter value [parameter value ...]",
             )
-            .session(&in_place(set)),
+            .facts(
+                &audited_by(kind_of_set)
+                    .showing(AuditedWords::Parameters)
+                    .session(&in_place(set)),
+            ),
     ])];
 
 /// `CONFIG GET pattern [pattern ...]`. A literal name is echoed as typed, and unknown names are
@@ -78,6 +82,14 @@ fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     for (name, value) in shown {
         out.bulk(name);
         out.bulk(&value);
+    }
+}
+
+/// A CONFIG SET of `requirepass` changes the default user.
+fn kind_of_set(args: &[&[u8]]) -> Option<AuditKind> {
+    match args.iter().step_by(2).any(|it| is(it, "requirepass")) {
+        true => Some(AuditKind::Users),
+        false => Some(AuditKind::Settings),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Keys of every type: existence, names, iteration, expiry.
 
 use crate::commands::{dump, expire, keys, scan, server_data, sort};
+use crate::runtime::facts::{Growth, Opens, USUAL};
 use crate::runtime::row::flag::{ASKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
     Equivalent, access, category, command, container, help_row, key, keys, noted, subcommand,
@@ -65,10 +66,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...]",
         )
         .shards(ShardRule::SplitSum)
+        .facts(&USUAL.opens(Opens::Never))
         .reads(keys::exists),
     row(203, "type", 2, "1.0.0")
         .flags(&[FAST])
         .docs("Returns the type of the value at a key.", "O(1)", "key")
+        .facts(&USUAL.opens(Opens::Never))
         .inspects_key(keys::type_),
     row(204, "rename", 3, "1.0.0")
         .flags(&[WRITE])
@@ -83,6 +86,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .facts(&USUAL.grows(Growth::Name))
         .writes(keys::rename),
     row(205, "renamenx", 3, "1.0.0")
         .flags(&[WRITE, FAST])
@@ -94,6 +98,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .facts(&USUAL.grows(Growth::Name))
         .writes(keys::renamenx),
     row(206, "copy", -3, "6.2.0")
         .flags(&[WRITE, DENYOOM])
@@ -128,6 +133,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [key ...]",
         )
         .shards(ShardRule::SplitSum)
+        .facts(&USUAL.opens(Opens::Never))
         .reads(keys::touch),
     command(209, "keys", 2)
         .in_group(Group::Generic, "1.0.0")
@@ -165,6 +171,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key seconds [NX | XX | GT | LT]",
         )
+        .facts(&USUAL.opens(Opens::Never).grows(Growth::Expiry))
         .writes_key_bounded(key::ALTER, Propagation::Results, expire::expire),
     row(213, "pexpire", -3, "2.6.0")
         .flags(&[FAST])
@@ -173,6 +180,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key milliseconds [NX | XX | GT | LT]",
         )
+        .facts(&USUAL.opens(Opens::Never).grows(Growth::Expiry))
         .writes_key_bounded(key::ALTER, Propagation::Results, expire::pexpire),
     row(214, "expireat", -3, "1.2.0")
         .flags(&[FAST])
@@ -181,6 +189,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key unix-time-seconds [NX | XX | GT | LT]",
         )
+        .facts(&USUAL.opens(Opens::Never).grows(Growth::Expiry))
         .writes_key_bounded(key::ALTER, Propagation::Results, expire::expireat),
     row(215, "pexpireat", -3, "2.6.0")
         .flags(&[FAST])
@@ -189,11 +198,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key unix-time-milliseconds [NX | XX | GT | LT]",
         )
+        .facts(&USUAL.opens(Opens::Never).grows(Growth::Expiry))
         .writes_key_bounded(key::ALTER, Propagation::Results, expire::pexpireat),
     row(216, "ttl", 2, "1.0.0")
         .flags(&[FAST])
         .tips(&["nondeterministic_output"])
         .docs("Returns how many seconds a key has left.", "O(1)", "key")
+        .facts(&USUAL.opens(Opens::Never))
         .reads_key(expire::ttl),
     row(217, "pttl", 2, "2.6.0")
         .flags(&[FAST])
@@ -203,6 +214,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key",
         )
+        .facts(&USUAL.opens(Opens::Never))
         .reads_key(expire::pttl),
     row(218, "expiretime", 2, "7.0.0")
         .flags(&[FAST])
@@ -211,6 +223,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key",
         )
+        .facts(&USUAL.opens(Opens::Never))
         .reads_key(expire::expiretime),
     row(219, "pexpiretime", 2, "7.0.0")
         .flags(&[FAST])
@@ -219,10 +232,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "key",
         )
+        .facts(&USUAL.opens(Opens::Never))
         .reads_key(expire::pexpiretime),
     row(220, "persist", 2, "2.2.0")
         .flags(&[FAST])
         .docs("Takes the expiry off a key.", "O(1)", "key")
+        .facts(&USUAL.opens(Opens::Never))
         .writes_key_bounded(key::ALTER, Propagation::Results, expire::persist),
     container(221, "object", "Inspects the representation of a value.")
         .in_group(Group::Generic, "2.2.3")
@@ -240,6 +255,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "key",
                 )
+                .facts(&USUAL.opens(Opens::Never))
                 .reads(server_data::object_freq),
             help_row(224, "object", Group::Generic, "6.2.0").categories(&[category::KEYSPACE]),
             object_row(225, "idletime", 3, "2.2.3")
@@ -248,6 +264,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "key",
                 )
+                .facts(&USUAL.opens(Opens::Never))
                 .reads(server_data::object_idletime),
             object_row(226, "refcount", 3, "2.2.3")
                 .docs(

@@ -1,6 +1,7 @@
 //! Commands that publish messages.
 
 use crate::commands::server_data;
+use crate::runtime::facts::UNAUDITED;
 use crate::runtime::row::flag::{FAST, LOADING, PUBSUB, STALE};
 use crate::runtime::row::{access, command, keys};
 use crate::runtime::{Bound, CommandSpec, Group, ShardRule};
@@ -17,6 +18,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .shards(ShardRule::Broadcast)
+        .facts(&UNAUDITED)
         .writes(server_data::publish),
     command(507, "spublish", 3)
         .in_group(Group::PubSub, "7.0.0")

@@ -1,6 +1,7 @@
 //! The subcommands of QUORATE that go through the log.
 
 use crate::commands::{dump, feeds, settings};
+use crate::runtime::facts::{AuditKind, AuditedWords, audited, audited_by};
 use crate::runtime::row::flag::{
     ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, SKIP_MONITOR, STALE, WRITE,
 };
@@ -39,6 +40,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", SUMMARY)
             .bound(Bound::Exempt)
             .like(Equivalent::ConfigSet)
             .shards(ShardRule::CommonSettings)
+            .facts(&audited(AuditKind::Settings).showing(AuditedWords::Parameters))
             .writes(settings::set),
         subcommand(771, "quorate", "upload", 5)
             .level(2)
@@ -67,6 +69,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", SUMMARY)
             )
             .bound(Bound::Exempt)
             .shards(ShardRule::Feeds)
+            .facts(&audited_by(feeds::audit_kind).showing(AuditedWords::First(usize::MAX)))
             .writes(feeds::feed),
         super::sources::FOLLOW,
         super::sources::SOURCES,

@@ -1,6 +1,7 @@
 //! Scripts and functions.
 
 use crate::commands::{functions, scripts};
+use crate::runtime::facts::{AuditKind, AuditedWords, UNAUDITED, audited, audited_by};
 use crate::runtime::row::flag::{
     DENYOOM, MOVABLEKEYS, NO_MANDATORY_KEYS, NOSCRIPT, READONLY, SKIP_MONITOR, STALE, WRITE,
 };
@@ -47,6 +48,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .counted_from(2)
                 .shards(ShardRule::Common)
+                .facts(&audited(AuditKind::Flush))
                 .writes(functions::flush),
             function_row(803, "list", -2, "7.0.0")
                 .flags(&[NOSCRIPT])
@@ -67,6 +69,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .shards(ShardRule::Common)
+                .facts(&audited(AuditKind::Definitions).showing(AuditedWords::Library))
                 .writes(functions::load),
             function_row(818, "delete", 3, "7.0.0")
                 .flags(&[WRITE, NOSCRIPT])
@@ -78,6 +81,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .shards(ShardRule::CommonRemoval)
+                .facts(&audited(AuditKind::Definitions))
                 .writes(functions::delete),
             function_row(820, "dump", 2, "7.0.0")
                 .flags(&[NOSCRIPT])
@@ -99,6 +103,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .level(2)
                 .propagates(Propagation::Stated)
                 .shards(ShardRule::Common)
+                .facts(&audited_by(kind_of_restore).showing(AuditedWords::First(0)))
                 .writes(functions::restore),
         ]),
     container(805, "script", "Manages stored scripts.")
@@ -133,6 +138,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .counted_from(2)
                 .shards(ShardRule::FlushScripts)
+                .facts(&audited(AuditKind::Definitions))
                 .writes(scripts::flush),
             script_row(813, "load", 3, "2.6.0")
                 .flags(&[NOSCRIPT, STALE])
@@ -144,6 +150,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .level(2)
                 .shards(ShardRule::LoadScript)
+                .facts(&UNAUDITED)
                 .writes(scripts::load),
         ]),
     row(809, "eval", -3, "2.6.0")
@@ -202,6 +209,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .reads(functions::call_read_only),
 ];
+
+/// FUNCTION RESTORE with FLUSH first deletes all libraries.
+fn kind_of_restore(args: &[&[u8]]) -> Option<AuditKind> {
+    Some(match args.get(3) {
+        Some(policy) if policy.eq_ignore_ascii_case(b"flush") => AuditKind::Flush,
+        _ => AuditKind::Definitions,
+    })
+}
 
 const COMPLEXITY: &str = "Depends on the script";
 const ANY_WRITE: &str =

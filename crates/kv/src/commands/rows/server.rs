@@ -1,6 +1,7 @@
 //! Server commands that read or change data.
 
 use crate::commands::server_data;
+use crate::runtime::facts::{AuditKind, AuditedWords, Opens, UNAUDITED, USUAL, audited};
 use crate::runtime::row::flag::{ADMIN, FAST, LOADING, NOSCRIPT, READONLY, STALE, WRITE};
 use crate::runtime::row::{access, category, command, container, keys, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
@@ -27,6 +28,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .shards(ShardRule::FlushDatabase)
+        .facts(&audited(AuditKind::Flush).showing(AuditedWords::Database))
         .writes(server_data::flushdb),
     command(417, "flushall", -1)
         .in_group(Group::Server, "1.0.0")
@@ -41,6 +43,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
         .shards(ShardRule::FlushAll)
+        .facts(&audited(AuditKind::Flush))
         .writes(server_data::flushall),
     container(421, "memory", "Inspects the use of memory.")
         .in_group(Group::Server, "4.0.0")
@@ -53,6 +56,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of elements sampled",
                 "key [SAMPLES count]",
             )
+            .facts(&USUAL.opens(Opens::Never))
             .reads(server_data::memory_usage)]),
     command(447, "debug", -2)
         .in_group(Group::Server, "1.0.0")
@@ -73,6 +77,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "",
                 )
                 .shards(ShardRule::Direct)
+                .facts(&UNAUDITED)
                 .reads(server_data::debug_digest),
             subcommand(449, "debug", "digest-value", -2)
                 .in_group(Group::Server, "5.0.0")
@@ -83,12 +88,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the size of the values",
                     "key [key ...]",
                 )
+                .facts(&UNAUDITED)
                 .reads(server_data::debug_digest_value),
             subcommand(451, "debug", "object", 3)
                 .in_group(Group::Server, "1.0.0")
                 .flags(&[ADMIN, NOSCRIPT])
                 .keys(&[keys(2, 0, 1, access::INSPECT)])
                 .docs("Describes the representation of a value.", "O(1)", "key")
+                .facts(&UNAUDITED)
                 .reads(server_data::debug_object),
         ]),
     command(471, "swapdb", 3)
@@ -101,5 +108,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "index1 index2",
         )
         .shards(ShardRule::SwapDatabases)
+        .facts(&audited(AuditKind::Flush))
         .writes(server_data::swapdb),
 ];

@@ -1,6 +1,7 @@
 //! The rows of the commands that make the cluster follow other servers.
 
 use crate::commands::sources;
+use crate::runtime::facts::{AuditKind, Facts, UNAUDITED, audited};
 use crate::runtime::row::flag::{ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, WRITE};
 use crate::runtime::row::{Equivalent, command, subcommand};
 use crate::runtime::{Bound, CommandSpec, Group, ShardRule};
@@ -23,6 +24,7 @@ pub(super) const FOLLOW: CommandSpec = subcommand(781, "quorate", "follow", -3)
     .bound(Bound::Exempt)
     .like(Equivalent::ReplicaOf)
     .shards(ShardRule::Follow)
+    .facts(&audited(AuditKind::Members))
     .writes(sources::follow);
 
 pub(super) const SOURCES: CommandSpec = subcommand(782, "quorate", "sources", 2)
@@ -35,6 +37,7 @@ pub(super) const SOURCES: CommandSpec = subcommand(782, "quorate", "sources", 2)
     )
     .level(levels::FOLLOWING)
     .like(Equivalent::Role)
+    .facts(&UNAUDITED)
     .reads(sources::list);
 
 /// The first command of a step, and the commands of a full copy that Redis lacks. No client can
@@ -59,6 +62,7 @@ pub static REPORT: CommandSpec = subcommand(784, "source", "report", 5)
     .writes(sources::report);
 
 const fn replicaof(id: u16, name: &'static str, since: &'static str) -> CommandSpec {
+    const FACTS: Facts = audited(AuditKind::Members);
     command(id, name, 3)
         .in_group(Group::Server, since)
         .flags(&[ADMIN, NOSCRIPT, STALE, NO_ASYNC_LOADING])
@@ -70,5 +74,6 @@ const fn replicaof(id: u16, name: &'static str, since: &'static str) -> CommandS
         .level(levels::FOLLOWING)
         .bound(Bound::Exempt)
         .shards(ShardRule::ReplicaOf)
+        .facts(&FACTS)
         .writes(sources::replicaof)
 }

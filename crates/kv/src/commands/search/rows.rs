@@ -1,6 +1,8 @@
 //! The rows of the command table for search.
 
 use super::{define, query};
+use crate::runtime::facts::{AuditKind, AuditedWords, audited, audited_by};
+use crate::runtime::routing::parse_index_removal;
 use crate::runtime::row::flag::{DENYOOM, NOSCRIPT, READONLY, WRITE};
 use crate::runtime::row::{category, command};
 use crate::runtime::{CommandSpec, Group, ShardRule};
@@ -25,6 +27,14 @@ const fn refused(id: u16, name: &'static str, reason: &'static str) -> CommandSp
     )
 }
 
+/// The removal of an index is a flush if it also deletes the documents.
+fn kind_of_removal(args: &[&[u8]]) -> Option<AuditKind> {
+    Some(match parse_index_removal(args) {
+        Some(true) => AuditKind::Flush,
+        _ => AuditKind::Definitions,
+    })
+}
+
 const SUGGESTIONS: &str =
     "there are no suggestions; search a TEXT field for a prefix, such as `hel*`";
 const SPELLING: &str = "there is no spelling correction; search for a fuzzy word, such as `%helo%`";
@@ -44,6 +54,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              [STOPWORDS numwords word [word ...]] SCHEMA field [AS attribute] field-type [field field-type ...]",
         )
         .newer_arguments(define::create_level)
+        .facts(&audited(AuditKind::Definitions).showing(AuditedWords::First(1)))
         .writes(define::create),
     row(1901, "ft.alter", -5)
         .flags(&[WRITE, DENYOOM])
@@ -52,6 +63,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(F), F being the number of fields; each node then builds the index",
             "index SCHEMA ADD field [AS attribute] field-type [field field-type ...]",
         )
+        .facts(&audited(AuditKind::Definitions).showing(AuditedWords::First(1)))
         .writes(define::alter),
     row(1902, "ft.dropindex", -2)
         .flags(&[WRITE])
@@ -61,6 +73,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1), or with DD O(N), N being the number of keys in the database",
             "index [DD]",
         )
+        .facts(&audited_by(kind_of_removal))
         .writes(define::drop_index),
     row(1903, "ft._list", 1)
         .flags(&[READONLY])
@@ -114,14 +127,17 @@ pub(crate) static ROWS: &[CommandSpec] = &[
     row(1908, "ft.aliasadd", 3)
         .flags(&[WRITE, DENYOOM])
         .docs("Gives a search index another name.", "O(1)", "alias index")
+        .facts(&audited(AuditKind::Definitions))
         .writes(define::add_alias),
     row(1909, "ft.aliasupdate", 3)
         .flags(&[WRITE, DENYOOM])
         .docs("Points an alias at a search index.", "O(1)", "alias index")
+        .facts(&audited(AuditKind::Definitions))
         .writes(define::update_alias),
     row(1910, "ft.aliasdel", 2)
         .flags(&[WRITE])
         .docs("Deletes an alias of a search index.", "O(1)", "alias")
+        .facts(&audited(AuditKind::Definitions))
         .writes(define::delete_alias),
     row(1911, "ft.drop", -2)
         .flags(&[WRITE])
@@ -132,6 +148,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of keys in the database, or with KEEPDOCS O(1)",
             "index [KEEPDOCS]",
         )
+        .facts(&audited_by(kind_of_removal))
         .writes(define::drop_index),
     row(1942, "ft.hybrid", -7)
         .flags(&[READONLY])

@@ -2,6 +2,7 @@
 
 mod equivalent;
 pub mod error_text;
+pub(crate) mod facts;
 mod footprint;
 mod request_keys;
 pub(crate) mod row;

@@ -6,11 +6,11 @@
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt;
-use std::ops::RangeInclusive;
 
 use bitflags::bitflags;
 use resp::Encoder;
 
+use super::facts::Growth;
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{KeySpec, names_of_bits, waits_for_entries};
 
@@ -325,6 +325,7 @@ pub struct CommandSpec {
     pub bound: Bound,
     pub propagation: Propagation,
     /// The schedule and handler of a session command. Only the session layer knows their type.
+    /// Any row can also keep further facts here.
     pub session: Option<&'static (dyn Any + Send + Sync)>,
     /// The least feature level of a cluster that serves the command.
     pub feature_level: u32,
@@ -407,17 +408,16 @@ impl CommandSpec {
 
     /// Returns true if a full store refuses the command at a feature level.
     pub fn needs_memory(&self, feature_level: u32) -> bool {
-        /// HEXPIRE, HPEXPIRE, HEXPIREAT and HPEXPIREAT had the flag in release 0.2.0.
-        const FIELD_EXPIRIES: RangeInclusive<u16> = 1017..=1020;
         match self.flags.contains(CommandFlags::DENYOOM) {
             true => feature_level < levels::MOVES || !self.is_move(),
-            false => feature_level < levels::NEWER_OPTIONS && FIELD_EXPIRIES.contains(&self.id.0),
+            // These commands had the flag in release 0.2.0.
+            false => feature_level < levels::NEWER_OPTIONS && self.growth() == Growth::FieldExpiry,
         }
     }
 
     /// Returns true if the command moves one element from its first list to its second.
     pub(crate) fn is_move(&self) -> bool {
-        matches!(self.name, "lmove" | "blmove" | "rpoplpush" | "brpoplpush")
+        self.group == Group::List && self.growth() == Growth::Move
     }
 
     /// Returns true if this request waits for data when there is none.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::{Call, opens_value, visit_keys};
 use crate::data::tree::BACKLOG_BYTES_MIN;
 use crate::data::{Value, ValueRef, rolling};
+use crate::runtime::facts::Reach;
 use crate::runtime::{Budget, CommandSpec, Group, State};
 use crate::spill::{READ_BYTES_PER_STEP, READ_STEPS};
 use crate::system::{SCRIPT_STEPS_MAX, SPILL};
@@ -38,7 +39,8 @@ impl DiskCharges {
             let key = args[at];
             match state.database(database).raw(key).map(|it| it.value) {
                 Some(ValueRef::Whole(value @ (Value::List(_) | Value::Stream(_)))) => {
-                    let reads = seeks(spec) && value.data_bytes() > BACKLOG_BYTES_MIN;
+                    let reads =
+                        spec.reach() == Reach::Anywhere && value.data_bytes() > BACKLOG_BYTES_MIN;
                     self.steps += u64::from(reads) * READ_STEPS;
                 }
                 Some(value) if value.is_eligible() && opens_value(spec, flags, args) => {
@@ -90,10 +92,4 @@ pub(crate) fn charge_unnamed(state: &State, value: &Value) {
     if state.setting(&SPILL) != 0 && value.is_eligible() {
         meter::charge(READ_STEPS as usize);
     }
-}
-
-/// Returns true if a command's arguments can name any place of a backlog.
-fn seeks(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "lindex" | "lset" | "lrange")
-        || (spec.group == Group::Stream && !matches!(spec.name, "xadd" | "xlen" | "xack" | "xtrim"))
 }

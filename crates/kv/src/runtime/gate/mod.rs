@@ -10,10 +10,12 @@ mod uses;
 use std::cell::RefCell;
 use std::sync::Arc;
 
+pub(crate) use self::backlogs::{Needs, Prefetch};
 pub(crate) use self::charges::charge_unnamed;
 pub(super) use self::charges::{DiskCharges, charge_opening};
 use self::uses::Uses;
 use super::command::{CommandSpec, Group, actual_flags};
+use super::facts::Opens;
 use super::state::State;
 use crate::data::{Database, ValueRef};
 use crate::spill::{Bale, Fetch};
@@ -168,15 +170,12 @@ fn visit_keys(spec: &CommandSpec, args: &[&[u8]], mut visit: impl FnMut(usize, K
 
 /// Returns false if a command needs no more of a value than its cold form has.
 fn opens_value(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> bool {
-    match spec.name {
-        "exists" | "type" | "touch" | "persist" | "usage" | "idletime" | "freq" => false,
-        "ttl" | "pttl" | "expiretime" | "pexpiretime" => false,
-        "expire" | "pexpire" | "expireat" | "pexpireat" => false,
-        "delifeq" => true,
-        _ if matches!(spec.group, Group::Generic | Group::String) => {
+    match spec.stated_facts().opens {
+        Opens::Never => false,
+        Opens::ByAccess if matches!(spec.group, Group::Generic | Group::String) => {
             let flags = actual_flags(spec, flags, args);
             flags.contains(KeyFlags::ACCESS) || !flags.intersects(KeyFlags::OW | KeyFlags::RM)
         }
-        _ => true,
+        Opens::ByAccess | Opens::Always => true,
     }
 }

@@ -3,6 +3,7 @@
 use crate::data::Database;
 use crate::data::values::stream::StreamId;
 use crate::runtime::CommandSpec;
+use crate::runtime::facts::Growth;
 use crate::syntax::StreamRequest;
 
 /// Returns true if a command can create a consumer or a pending entry.
@@ -22,21 +23,23 @@ pub(super) fn enlarges_group(
                 .is_none(),
         )
     };
-    match (spec.name, args) {
-        ("xclaim" | "xautoclaim", [_, key, group, consumer, options @ ..]) => {
+    match (spec.growth(), args) {
+        (Growth::Claim, [_, key, group, consumer, options @ ..]) => {
             let is_forced = options.iter().any(|it| it.eq_ignore_ascii_case(b"force"));
             is_new(key, group, consumer).is_some_and(|is_new| is_new || is_forced)
         }
-        ("xnack", [_, _, _, options @ ..]) => {
+        (Growth::Release, [_, _, _, options @ ..]) => {
             options.iter().any(|it| it.eq_ignore_ascii_case(b"force"))
         }
-        ("xreadgroup", _) => StreamRequest::parse_of_group(args).is_ok_and(|(request, member)| {
-            request.keys.iter().zip(request.ids).any(|(key, id)| {
-                let asks_new = *id == b">" || StreamId::parse(id, 0) == Ok(StreamId::MAX);
-                is_new(key, member.group, member.consumer)
-                    .is_some_and(|is_new| is_new || (asks_new && member.acknowledges))
+        (Growth::Delivery, _) => {
+            StreamRequest::parse_of_group(args).is_ok_and(|(request, member)| {
+                request.keys.iter().zip(request.ids).any(|(key, id)| {
+                    let asks_new = *id == b">" || StreamId::parse(id, 0) == Ok(StreamId::MAX);
+                    is_new(key, member.group, member.consumer)
+                        .is_some_and(|is_new| is_new || (asks_new && member.acknowledges))
+                })
             })
-        }),
+        }
         _ => false,
     }
 }

@@ -5,6 +5,7 @@
 //! A full shard lets its lent lists take jobs in the same way, and tells their borrowers when the allowance is spent.
 
 use crate::data::values::StringValue;
+use crate::runtime::facts::Growth;
 use crate::runtime::{CommandSpec, State};
 use crate::system::tables;
 use crate::work::meter;
@@ -59,7 +60,7 @@ impl State {
         number: u8,
         args: &[&[u8]],
     ) -> bool {
-        let ("set", [_, key, value, _, _, ..]) = (spec.name, args) else {
+        let (Growth::Lock, [_, key, value, _, _, ..]) = (spec.growth(), args) else {
             return false;
         };
         let entry = self.database(number).live(key, self.time_ms());

@@ -4,7 +4,8 @@ use std::cell::{Cell, RefCell};
 
 use smallvec::SmallVec;
 
-use super::change::CHANGE;
+use super::change::{CHANGE, UserChange};
+use super::databases::HiddenDatabases;
 use super::denial::{Context, Denial, Reason};
 use super::password::Sha256;
 use super::{User, UserId, Users};
@@ -119,6 +120,8 @@ pub(crate) struct Acting {
     /// The database of the last command that was checked by a user's rules.
     database: Cell<u8>,
     script_flushes: Cell<ScriptFlushes>,
+    /// The effects of the last change of users that has come from a file.
+    pub(super) user_changes: RefCell<Vec<UserChange>>,
 }
 
 impl State {
@@ -325,6 +328,12 @@ impl State {
             self.check_acting(it, database, &[b"select", number.as_bytes()])
                 .is_ok()
         })
+    }
+
+    /// Returns the databases whose names that user must not learn.
+    pub(crate) fn hidden_databases(&self) -> HiddenDatabases {
+        let user = self.users.by_id(self.acting.user.get());
+        user.map(|it| it.hidden_databases()).unwrap_or_default()
     }
 
     /// Returns false if that user's rules for databases forbid what a feed would show of one.

@@ -11,6 +11,9 @@
 //! | `node file previous-digest file…` | a node |
 //! | `node reset token digest` | a node |
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use resp::Encoder;
 
 use super::file::UsersFile;
@@ -48,6 +51,16 @@ pub enum NodeChange<'a> {
         /// The new password.
         password: Sha256,
     },
+}
+
+/// The effect of a file on one user. Invariant: the two sides differ.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct UserChange {
+    /// `None` for a new user.
+    pub before: Option<Arc<User>>,
+    /// `None` for a deleted user.
+    pub after: Option<Arc<User>>,
 }
 
 impl NodeChange<'_> {
@@ -95,6 +108,31 @@ impl Users {
     pub fn takes_file(&self, digest: Sha256, previous: Option<Sha256>) -> bool {
         !self.files.contains(&digest) || self.files.last() == previous.as_ref()
     }
+
+    /// Returns all users by name, with the default user even if nothing has changed it.
+    fn with_default(&self) -> BTreeMap<Vec<u8>, Arc<User>> {
+        let mut users = self.by_name.clone();
+        let initial = || Arc::new(User::initial(self.requirepass));
+        users.entry(DEFAULT_NAME.into()).or_insert_with(initial);
+        users
+    }
+
+    /// Compares the users with an earlier result of [`Users::with_default`].
+    fn changes_since(&self, mut old: BTreeMap<Vec<u8>, Arc<User>>) -> Vec<UserChange> {
+        let mut changes = Vec::new();
+        for (name, user) in self.with_default() {
+            let before = old.remove(&name);
+            if (before.as_ref()).is_none_or(|it| it.describe() != user.describe()) {
+                let after = Some(user);
+                changes.push(UserChange { before, after });
+            }
+        }
+        changes.extend(old.into_values().map(|it| UserChange {
+            before: Some(it),
+            after: None,
+        }));
+        changes
+    }
 }
 
 impl State {
@@ -117,6 +155,10 @@ impl State {
             self.set_record(&tables::USERS, user.name(), Some(&record[..]));
             self.users.insert(table, user.name(), &record);
         }
+    }
+
+    pub(crate) fn take_user_changes(&self) -> Vec<UserChange> {
+        self.acting.user_changes.take()
     }
 
     /// See [`Store::remove_users`](crate::Store::remove_users).
@@ -196,7 +238,20 @@ fn modifier_reply(rule: &[u8], reason: impl std::fmt::Display) -> Vec<u8> {
     .concat()
 }
 
+/// Applies a change. If it comes from a file, its arguments do not show its effects, so this notes them for the audit log.
 fn apply(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
+    let is_from_file = args[0] == b"node" || args[1].eq_ignore_ascii_case(b"load");
+    let before = is_from_file.then(|| context.state().users().with_default());
+    edit(context, args, out);
+    let state = context.state();
+    let changes = before.map(|it| state.users().changes_since(it));
+    state
+        .acting
+        .user_changes
+        .replace(changes.unwrap_or_default());
+}
+
+fn edit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     let table = context.state().commands();
     let mut editor = Editor(context);
     match (&args[1].to_ascii_lowercase()[..], &args[2..]) {
@@ -279,7 +334,7 @@ impl Editor<'_, '_> {
     /// Replaces the users that a file names, and deletes those that only the file before named.
     fn load(&mut self, digest: &[u8], users: &[&[u8]]) {
         let names: Vec<&[u8]> = users.iter().step_by(2).copied().collect();
-        let kept = std::collections::BTreeSet::from_iter(&names);
+        let kept = BTreeSet::from_iter(&names);
         for name in self
             .value(&tables::USER_FILE_NAMES)
             .unwrap_or_default()

@@ -73,6 +73,23 @@ impl Databases {
     }
 }
 
+/// The databases whose names a user must not learn from a report about all databases.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HiddenDatabases(u16);
+
+impl HiddenDatabases {
+    pub(super) fn all_but(is_shown: impl Fn(u8) -> bool) -> Self {
+        let hidden = (0..DATABASE_COUNT).filter(|it| !is_shown(*it));
+        HiddenDatabases(hidden.fold(0, |bits, number| bits | (1 << number)))
+    }
+
+    #[inline]
+    pub fn contains(self, database: u8) -> bool {
+        database < DATABASE_COUNT && self.0 & (1 << database) != 0
+    }
+}
+
 /// Returns true for a rule that limits the databases.
 pub(super) fn is_limit(rule: &[u8]) -> bool {
     matches!(

@@ -32,7 +32,11 @@ pub(crate) use caller::Acting;
 #[doc(hidden)]
 pub use caller::ScriptFlushes;
 pub use caller::{Caller, Proof};
+#[doc(hidden)]
+pub use change::UserChange;
 pub use change::{CHANGE, NodeChange, hide_passwords};
+#[doc(hidden)]
+pub use databases::HiddenDatabases;
 pub use denial::{Context, Denial, Reason};
 pub use file::{FileError, UsersFile};
 pub(crate) use later_names::is_later as is_later_name;

@@ -149,6 +149,10 @@ impl Selector {
             })
     }
 
+    pub(super) fn has_keys(&self) -> bool {
+        self.has_all_keys || !self.keys.is_empty()
+    }
+
     pub(super) fn reads_all_keys(&self) -> bool {
         let mut patterns = self.keys.iter();
         self.has_all_keys

@@ -3,6 +3,7 @@
 use resp::Encoder;
 use thiserror::Error;
 
+use super::databases::HiddenDatabases;
 use super::denial::{Denial, Reason};
 use super::password::Sha256;
 use super::selector::Selector;
@@ -374,6 +375,36 @@ impl User {
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.selectors()
             .any(|selector| selector.allows_channel(channel, is_pattern))
+    }
+
+    /// Returns the databases that no rule `db=` names, if the user has such rules. A selector with keys and without
+    /// that rule reaches all databases.
+    #[doc(hidden)]
+    pub fn hidden_databases(&self) -> HiddenDatabases {
+        if !self.limits_databases() {
+            return HiddenDatabases::default();
+        }
+        let counts = |it: &Selector| it.databases.is_some() || it.has_keys();
+        HiddenDatabases::all_but(|number| self.selectors_in(number).any(counts))
+    }
+
+    /// Returns the rules of ACL LIST, without the digests of passwords. It marks those that `before` lacks.
+    #[doc(hidden)]
+    pub fn audited_rules(&self, before: Option<&User>) -> Vec<Vec<u8>> {
+        let mut rules = Vec::from_iter(self.flags().map(Vec::from));
+        rules.extend(self.passwords.iter().map(|password| {
+            match before.is_some_and(|it| it.passwords.contains(password)) {
+                true => b"#(kept)".to_vec(),
+                false => b"#(new)".to_vec(),
+            }
+        }));
+        let mut selectors = vec![self.root.describe()];
+        selectors.extend((self.others.iter()).map(|it| [b"(", &it.describe()[..], b")"].concat()));
+        let words = selectors
+            .iter()
+            .flat_map(|it| it.split(|byte| *byte == b' '));
+        rules.extend(words.map(Vec::from));
+        rules
     }
 
     /// The user's line in ACL LIST.

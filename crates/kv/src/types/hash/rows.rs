@@ -1,6 +1,7 @@
 //! The rows of the command table for hashes.
 
 use super::{commands, counters, expire, get_set_expire, random};
+use crate::runtime::facts::{Growth, USUAL};
 use crate::runtime::row::flag::{DENYOOM, FAST, WRITE};
 use crate::runtime::row::{access, category, command, key, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
@@ -136,6 +137,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
+        .facts(&USUAL.grows(Growth::FieldExpiry))
         .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hexpire),
     row(1018, "hpexpire", -6, "7.4.0")
         .flags(&[FAST])
@@ -144,6 +146,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
+        .facts(&USUAL.grows(Growth::FieldExpiry))
         .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hpexpire),
     row(1019, "hexpireat", -6, "7.4.0")
         .flags(&[FAST])
@@ -152,6 +155,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
+        .facts(&USUAL.grows(Growth::FieldExpiry))
         .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hexpireat),
     row(1020, "hpexpireat", -6, "7.4.0")
         .flags(&[FAST])
@@ -160,6 +164,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N) for each field",
             "key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]",
         )
+        .facts(&USUAL.grows(Growth::FieldExpiry))
         .writes_key_bounded(key::ALTER, Propagation::Stated, expire::hpexpireat),
     row(1021, "httl", -5, "7.4.0")
         .flags(&[FAST])
@@ -213,6 +218,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
+        .facts(&USUAL.grows(Growth::FieldExpiryOption))
         .writes(get_set_expire::hgetex),
     row(1027, "hsetex", -6, "8.0.0")
         .flags(&[DENYOOM, FAST])

@@ -1,6 +1,7 @@
 //! The rows of the command table for HyperLogLogs.
 
 use super::{commands, debug};
+use crate::runtime::facts::UNAUDITED;
 use crate::runtime::row::flag::{ADMIN, DENYOOM, FAST, READONLY, WRITE};
 use crate::runtime::row::{access, category, key, keys, noted};
 use crate::runtime::{CommandSpec, Group, Propagation};
@@ -55,6 +56,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the length of the string",
             "<GETREG | DECODE | ENCODING | TODENSE> key",
         )
+        .facts(&UNAUDITED)
         .writes(debug::pfdebug),
     command(1504, "pfselftest", 1)
         .flags(&[ADMIN])
@@ -63,5 +65,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1), some milliseconds",
             "",
         )
+        .facts(&UNAUDITED)
         .reads(debug::pfselftest),
 ];

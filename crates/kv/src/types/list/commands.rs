@@ -75,14 +75,11 @@ fn pop(
     command: &str,
     out: &mut Encoder<'_>,
 ) {
-    let count = match args
-        .get(2)
-        .map(|count| parse_integer(count).map(usize::try_from))
-    {
+    let count = match args.get(2).map(|count| parse_pop_count(count)) {
         _ if args.len() > 3 => return out.error(errors::wrong_number_of_arguments(command)),
         None => None,
-        Some(Some(Ok(count))) => Some(count),
-        Some(_) => return out.error(NOT_POSITIVE),
+        Some(Some(count)) => Some(count),
+        Some(None) => return out.error(NOT_POSITIVE),
     };
     match (context.lookup::<List>(args[1], out), count) {
         (Err(Replied), _) => {}
@@ -104,6 +101,10 @@ fn pop(
             }
         }
     }
+}
+
+pub(super) fn parse_pop_count(text: &[u8]) -> Option<usize> {
+    parse_integer(text)?.try_into().ok()
 }
 
 /// The indexes of at most `count` elements at an end.

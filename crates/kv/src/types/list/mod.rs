@@ -4,6 +4,7 @@ mod blocking;
 mod commands;
 mod moved;
 mod moves;
+mod prefetch;
 mod rows;
 mod search;
 

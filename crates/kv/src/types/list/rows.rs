@@ -1,6 +1,7 @@
 //! The rows of the command table for lists.
 
-use super::{blocking, commands, moves, search};
+use super::{blocking, commands, moves, prefetch, search};
+use crate::runtime::facts::{Growth, Reach, USUAL};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, key, keys};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
@@ -55,6 +56,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
+        .facts(&USUAL.prefetches(prefetch::lpop))
         .writes_key(key::TAKE, Propagation::Request, commands::lpop),
     row(905, "rpop", -2, "1.0.0")
         .flags(&[FAST])
@@ -64,13 +66,16 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "key [count]",
         )
         .bound(Bound::Count)
+        .facts(&USUAL.prefetches(prefetch::rpop))
         .writes_key(key::TAKE, Propagation::Request, commands::rpop),
     row(906, "llen", 2, "1.0.0")
         .flags(&[FAST])
         .docs("Replies the length of a list.", "O(1)", "key")
+        .facts(&USUAL.reaches(Reach::Nothing))
         .inspects_key(commands::llen),
     row(907, "lindex", 3, "1.0.0")
         .docs("Replies the element at an index.", "O(log N)", "key index")
+        .facts(&USUAL.prefetches(prefetch::element).reaches(Reach::Anywhere))
         .reads_key(commands::lindex),
     row(908, "lset", 4, "1.0.0")
         .flags(&[DENYOOM])
@@ -79,6 +84,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key index element",
         )
+        .facts(&USUAL.prefetches(prefetch::element).reaches(Reach::Anywhere))
         .writes_key_bounded(key::ALTER, Propagation::Request, commands::lset),
     row(909, "lrange", 4, "1.0.0")
         .docs(
@@ -86,6 +92,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N + M), M being the number of elements replied",
             "key start stop",
         )
+        .facts(&USUAL.prefetches(prefetch::lrange).reaches(Reach::Anywhere))
         .reads_key(commands::lrange),
     row(910, "ltrim", 4, "1.0.0")
         .docs(
@@ -93,6 +100,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key start stop",
         )
+        .facts(&USUAL.prefetches(prefetch::ltrim))
         .writes_key_bounded(key::CUT, Propagation::Request, commands::ltrim),
     row(911, "lrem", 4, "1.0.0")
         .docs(
@@ -128,6 +136,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .propagates(Propagation::Request)
+        .facts(&USUAL.grows(Growth::Move))
         .writes(moves::lmove),
     row(915, "rpoplpush", 3, "1.2.0")
         .flags(&[WRITE, DENYOOM])
@@ -140,6 +149,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .propagates(Propagation::Request)
+        .facts(&USUAL.grows(Growth::Move))
         .writes(moves::rpoplpush),
     row(916, "lmpop", -4, "7.0.0")
         .flags(&[WRITE, MOVABLEKEYS])
@@ -151,6 +161,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .propagates(Propagation::Request)
+        .facts(&USUAL.prefetches(prefetch::lmpop))
         .writes(moves::lmpop),
     row(917, "blpop", -3, "2.0.0")
         .flags(&[WRITE, BLOCKING])
@@ -184,6 +195,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
+        .facts(&USUAL.grows(Growth::Move))
         .writes(blocking::blmove),
     row(920, "brpoplpush", 4, "2.2.0")
         .flags(&[WRITE, DENYOOM, BLOCKING])
@@ -196,6 +208,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
+        .facts(&USUAL.grows(Growth::Move))
         .writes(blocking::brpoplpush),
     row(921, "blmpop", -5, "7.0.0")
         .flags(&[WRITE, BLOCKING, MOVABLEKEYS])
@@ -208,5 +221,6 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
         .shards(ShardRule::TimeoutFirst)
+        .facts(&USUAL.prefetches(prefetch::blmpop))
         .writes(blocking::blmpop),
 ];

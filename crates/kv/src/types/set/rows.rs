@@ -1,6 +1,7 @@
 //! The rows of the command table for sets.
 
 use super::{algebra, commands, random};
+use crate::runtime::facts::{Growth, USUAL};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{access, category, command, counted_keys, key, keys};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation};
@@ -49,6 +50,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .propagates(Propagation::Request)
+        .facts(&USUAL.grows(Growth::Destination))
         .writes(commands::smove),
     row(1103, "scard", 2, "1.0.0")
         .flags(&[FAST])

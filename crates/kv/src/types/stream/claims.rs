@@ -295,7 +295,7 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
     let now_ms = context.now_ms();
     let (mut task, (mut ids, mut claimed, mut gone)) =
         context.task::<(Vec<StreamId>, Vec<StreamId>, Vec<StreamId>)>();
-    task.once(|| ids.extend(args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok())));
+    task.once(|| ids.extend(claimed_ids(args)));
     let mut claim = Claim::new(idle_ms_min, context);
     or_reply!(
         out,
@@ -335,6 +335,11 @@ pub(super) fn xclaim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut E
             changes::group_position(it, args[1], args[2]);
         }
     });
+}
+
+/// Returns the ids of an XCLAIM. Its options begin at the first word that is no id.
+pub(super) fn claimed_ids(args: &[&[u8]]) -> impl Iterator<Item = StreamId> {
+    args[5..].iter().map_while(|id| StreamId::parse(id, 0).ok())
 }
 
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`

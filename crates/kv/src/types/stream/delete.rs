@@ -16,13 +16,13 @@ const DELETED: i64 = 1;
 const AWAITED: i64 = 2;
 
 /// The options of both commands.
-struct Request<'a> {
+pub(super) struct Request<'a> {
     references: References,
-    ids: &'a [&'a [u8]],
+    pub(super) ids: &'a [&'a [u8]],
 }
 
 impl<'a> Request<'a> {
-    fn parse(mut options: &'a [&'a [u8]]) -> Result<Self, &'static str> {
+    pub(super) fn parse(mut options: &'a [&'a [u8]]) -> Result<Self, &'static str> {
         let (mut references, mut ids) = (None, None);
         while let [option, rest @ ..] = options {
             options = match (References::named(option), rest) {

@@ -112,7 +112,7 @@ fn reply_producers(
 }
 
 /// The number of entries that FULL shows; `None` without FULL.
-fn parse_full(args: &[&[u8]]) -> Result<Option<usize>, Vec<u8>> {
+pub(super) fn parse_full(args: &[&[u8]]) -> Result<Option<usize>, Vec<u8>> {
     let is_named = |place: usize, name: &[u8]| args[place].eq_ignore_ascii_case(name);
     match args.len() {
         3 => Ok(None),

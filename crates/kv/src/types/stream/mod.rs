@@ -9,6 +9,7 @@ mod idempotence;
 mod idle;
 mod info;
 mod pending;
+mod prefetch;
 mod ranges;
 mod read;
 mod read_group;

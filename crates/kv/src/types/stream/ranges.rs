@@ -73,7 +73,7 @@ pub(super) fn reply_in_parts(
 }
 
 /// The first id, the last one, and the greatest number of entries.
-fn parse(
+pub(super) fn parse(
     [start, end]: [&[u8]; 2],
     options: &[&[u8]],
 ) -> Result<(StreamId, StreamId, usize), &'static str> {

@@ -22,15 +22,15 @@ enum Count {
     Set(u64),
 }
 
-struct Request<'a> {
+pub(super) struct Request<'a> {
     count: Count,
     /// FORCE: also releases entries that are not pending.
     is_forced: bool,
-    ids: &'a [&'a [u8]],
+    pub(super) ids: &'a [&'a [u8]],
 }
 
 impl<'a> Request<'a> {
-    fn parse(mode: &[u8], mut options: &'a [&'a [u8]]) -> Result<Self, Vec<u8>> {
+    pub(super) fn parse(mode: &[u8], mut options: &'a [&'a [u8]]) -> Result<Self, Vec<u8>> {
         let count = match () {
             () if mode.eq_ignore_ascii_case(b"silent") => Count::Lowered,
             () if mode.eq_ignore_ascii_case(b"fail") => Count::Kept,

@@ -1,10 +1,11 @@
 //! The rows of the command table for streams.
 
 use super::{
-    claims, commands, delete, idempotence, info, pending, ranges, read, read_group, release, trim,
-    xgroup,
+    claims, commands, delete, idempotence, info, pending, prefetch, ranges, read, read_group,
+    release, trim, xgroup,
 };
 use crate::data::values::stream::REDIS_8_LEVEL;
+use crate::runtime::facts::{Growth, Reach, USUAL};
 use crate::runtime::row::flag::{BLOCKING, DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{
     access, category, command, container, help_row, key, keys, keys_after, noted, subcommand,
@@ -56,10 +57,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .newer_arguments(trim::level)
         .bound(Bound::ArgumentsIf(trim::is_bounded))
         .propagates(Propagation::Stated)
+        .facts(&USUAL.prefetches(prefetch::xadd).reaches(Reach::Ends))
         .writes(commands::xadd),
     row(1301, "xlen", 2, "5.0.0")
         .flags(&[FAST])
         .docs("Replies the number of entries in a stream.", "O(1)", "key")
+        .facts(&USUAL.reaches(Reach::Nothing))
         .inspects_key(ranges::xlen),
     row(1302, "xrange", -4, "5.0.0")
         .docs(
@@ -67,6 +70,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N + M), M being the number of entries replied",
             "key start end [COUNT count]",
         )
+        .facts(&USUAL.prefetches(prefetch::xrange))
         .reads_key(ranges::xrange),
     row(1303, "xrevrange", -4, "5.0.0")
         .docs(
@@ -74,6 +78,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(log N + M), M being the number of entries replied",
             "key end start [COUNT count]",
         )
+        .facts(&USUAL.prefetches(prefetch::xrevrange))
         .reads_key(ranges::xrevrange),
     row(1304, "xdel", -3, "5.0.0")
         .flags(&[FAST])
@@ -82,6 +87,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key id [id ...]",
         )
+        .facts(&USUAL.prefetches(prefetch::xdel))
         .writes_key_bounded(key::CUT, Propagation::Request, commands::xdel),
     row(1305, "xtrim", -4, "5.0.0")
         .tips(&["nondeterministic_output"])
@@ -92,6 +98,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .newer_arguments(trim::level)
         .bound(Bound::ArgumentsIf(trim::is_bounded))
+        .facts(&USUAL.prefetches(prefetch::xtrim).reaches(Reach::Ends))
         .writes_key(key::CUT, Propagation::Stated, commands::xtrim),
     row(1306, "xsetid", -3, "5.0.0")
         .flags(&[DENYOOM, FAST])
@@ -111,6 +118,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .newer_arguments(read_level)
         .shards(ShardRule::StreamRead)
+        .facts(&USUAL.prefetches(prefetch::xread))
         .reads(read::xread),
     container(1308, "xgroup", "Manages consumer groups.")
         .level(2)
@@ -176,6 +184,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .bound(Bound::Values)
         .propagates(Propagation::Stated)
         .shards(ShardRule::GroupRead)
+        .facts(&USUAL.prefetches(prefetch::xreadgroup).grows(Growth::Delivery))
         .writes(read_group::xreadgroup),
     row(1316, "xack", -4, "5.0.0")
         .flags(&[FAST])
@@ -184,6 +193,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key group id [id ...]",
         )
+        .facts(&USUAL.reaches(Reach::Nothing))
         .writes_key_bounded(key::ALTER, Propagation::Request, pending::xack),
     row(1317, "xpending", -3, "5.0.0")
         .tips(&["nondeterministic_output"])
@@ -201,6 +211,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
         )
+        .facts(&USUAL.prefetches(prefetch::xclaim).grows(Growth::Claim))
         .writes_key(key::ALTER, Propagation::Stated, claims::xclaim),
     row(1319, "xautoclaim", -6, "6.2.0")
         .flags(&[FAST])
@@ -210,6 +221,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of entries looked at, ten times COUNT at most",
             "key group consumer min-idle-time start [COUNT count] [JUSTID]",
         )
+        .facts(&USUAL.prefetches(prefetch::xautoclaim).grows(Growth::Claim))
         .writes_key(key::CUT, Propagation::Stated, claims::xautoclaim),
     container(1320, "xinfo", "Describes streams and their consumer groups.")
         .level(2)
@@ -237,6 +249,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(log N), with FULL O(M log N), M being the number of entries, groups and consumers replied",
                     "key [FULL [COUNT count]]",
                 )
+                .facts(&USUAL.prefetches(prefetch::xinfo_stream))
                 .reads(info::stream),
         ]),
 ];
@@ -252,6 +265,7 @@ pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
             "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
         )
         .bound(Bound::ArgumentsIf(delete::is_bounded))
+        .facts(&USUAL.prefetches(prefetch::xdelex))
         .writes_key(key::CUT, Propagation::Stated, delete::xdelex),
     row(1851, "xackdel", -6, "8.2.0")
         .level(REDIS_8_LEVEL)
@@ -264,6 +278,7 @@ pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::ArgumentsIf(delete::is_bounded))
         .propagates(Propagation::Stated)
+        .facts(&USUAL.prefetches(prefetch::xackdel))
         .writes(delete::xackdel),
     row(1852, "xnack", -7, "8.8.0")
         .level(REDIS_8_LEVEL)
@@ -273,6 +288,7 @@ pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
             "O(M log N), M being the number of ids",
             "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]",
         )
+        .facts(&USUAL.prefetches(prefetch::xnack).grows(Growth::Release))
         .writes_key(key::ALTER, Propagation::Stated, release::xnack),
     row(1853, "xcfgset", -2, "8.6.0")
         .level(REDIS_8_LEVEL)
@@ -291,6 +307,7 @@ pub(crate) static REDIS_8_ROWS: &[CommandSpec] = &[
             "O(log N)",
             "key pid iid stream-id",
         )
+        .facts(&USUAL.prefetches(prefetch::xidmprecord))
         .writes_key(key::ALTER, Propagation::Stated, idempotence::xidmprecord),
 ];
 

@@ -50,15 +50,15 @@ pub(super) enum NewId {
 
 #[derive(Debug)]
 pub(super) struct Trim {
-    kept: Kept,
+    pub(super) kept: Kept,
     /// `~`
-    is_approximate: bool,
-    limit: usize,
+    pub(super) is_approximate: bool,
+    pub(super) limit: usize,
 }
 
 /// The entries that stay.
 #[derive(Debug)]
-enum Kept {
+pub(super) enum Kept {
     /// MAXLEN
     Last(usize),
     /// MINID

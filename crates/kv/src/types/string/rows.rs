@@ -1,6 +1,7 @@
 //! The rows of the command table for strings.
 
 use super::{commands, counters, digest, increx, lcs, ranges};
+use crate::runtime::facts::{Growth, Opens, USUAL};
 use crate::runtime::row::flag::{DENYOOM, FAST, MOVABLEKEYS, READONLY, WRITE};
 use crate::runtime::row::{Equivalent, access, category, command, counted_keys, key, keys, noted};
 use crate::runtime::{Bound, CommandSpec, Group, Propagation, ShardRule};
@@ -34,6 +35,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .newer_arguments(commands::set_level)
         .bound(Bound::Arguments)
+        .facts(&USUAL.grows(Growth::Lock))
         .writes(commands::set),
     row(102, "setnx", 3, "1.0.0")
         .flags(&[WRITE, DENYOOM, FAST])
@@ -91,6 +93,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
              unix-time-milliseconds | PERSIST]",
         )
         .bound(Bound::Values)
+        .facts(&USUAL.grows(Growth::ExpiryOption))
         .writes(commands::getex),
     row(108, "mget", -2, "1.0.0")
         .flags(&[READONLY, FAST])
@@ -220,6 +223,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         )
         .bound(Bound::Arguments)
         .like(Equivalent::Delex)
+        .facts(&USUAL.opens(Opens::Always))
         .writes(commands::delifeq),
     row(123, "msetex", -4, "8.4.0")
         .level(2)
