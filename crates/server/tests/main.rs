@@ -1,6 +1,7 @@
 //! The crate's integration tests. They form one program, because each program costs a link.
 
 mod access;
+mod admin;
 mod archive;
 mod audit;
 mod cluster;

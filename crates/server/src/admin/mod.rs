@@ -8,9 +8,13 @@
 //! Replies come from the reactor's last published state. Requests therefore cannot slow the
 //! reactor, and a stuck reactor shows as a 503. The port is read-only and has no authentication, so
 //! bind it where only monitoring can reach it.
+//!
+//! No client may keep a probe out, because a failed probe ends the node. So each reply closes its connection, and a
+//! client that is silent or does not read gives way to a new one.
 
 pub(crate) mod metrics;
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::net::TcpListener as StdListener;
@@ -31,9 +35,10 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Builder;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, warn};
 
@@ -48,8 +53,11 @@ const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
                       img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// Requests served at a time; more wait in the listener's backlog.
+/// Connections served at a time; more wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 64;
+
+/// The time for which a connection keeps its place while another waits.
+const GRACE: Duration = Duration::from_millis(500);
 
 /// A client that does not finish its request's head within this time is disconnected.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -125,11 +133,8 @@ impl Drop for Admin {
 }
 
 async fn accept_all(listener: TcpListener, sources: Arc<Sources>) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut open = VecDeque::new();
     loop {
-        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
-            return;
-        };
         let socket = match listener.accept().await {
             Ok((socket, _)) if !crate::os::descriptors::admits_client(&socket) => continue,
             Ok((socket, _)) => socket,
@@ -139,24 +144,39 @@ async fn accept_all(listener: TcpListener, sources: Arc<Sources>) {
                 continue;
             }
         };
-        let sources = Arc::clone(&sources);
-        tokio::spawn(async move {
-            let _permit = permit;
-            let Some(tls) = sources
-                .tls
-                .as_ref()
-                .map(|it| TlsAcceptor::from(it.borrow().clone()))
-            else {
-                return serve(socket, sources).await;
-            };
-            match tokio::time::timeout(HEADER_TIMEOUT, tls.accept(socket))
-                .await
-                .unwrap_or_else(|it| Err(it.into()))
-            {
-                Ok(stream) => serve(stream, sources).await,
-                Err(error) => debug!(%error, "an admin connection failed its handshake"),
-            }
-        });
+        make_room(&mut open).await;
+        let task = tokio::spawn(greet(socket, Arc::clone(&sources)));
+        open.push_back((Instant::now(), task));
+    }
+}
+
+/// Ends the oldest connection if no place is free. `open` has the start and the task of each, oldest first.
+async fn make_room(open: &mut VecDeque<(Instant, tokio::task::JoinHandle<()>)>) {
+    open.retain(|(_, task)| !task.is_finished());
+    if open.len() >= CONNECTIONS_MAX
+        && let Some((started, mut task)) = open.pop_front()
+        && timeout_at(started + GRACE, &mut task).await.is_err()
+    {
+        task.abort();
+        // The socket is closed when the task has ended.
+        let _ = task.await;
+    }
+}
+
+async fn greet(socket: TcpStream, sources: Arc<Sources>) {
+    let Some(tls) = sources
+        .tls
+        .as_ref()
+        .map(|it| TlsAcceptor::from(it.borrow().clone()))
+    else {
+        return serve(socket, sources).await;
+    };
+    match tokio::time::timeout(HEADER_TIMEOUT, tls.accept(socket))
+        .await
+        .unwrap_or_else(|it| Err(it.into()))
+    {
+        Ok(stream) => serve(stream, sources).await,
+        Err(error) => debug!(%error, "an admin connection failed its handshake"),
     }
 }
 
@@ -167,6 +187,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, sources: Arc<Sources
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
+        .keep_alive(false)
         .header_read_timeout(HEADER_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = connection.await {
