@@ -184,25 +184,28 @@ groups:
           summary: The memory of node {{ $labels.node }} of {{ $labels.cluster }} is nearly used up.
           first_command: quorate largest
 
+      # A node derives both times from the lifetime of each certificate. Nodes before 0.7.0 report only the expiry.
       - alert: QuorateCertificateExpires
         expr: |
-          (quorate_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400)
+          (time() > (quorate_tls_certificate_warning_timestamp_seconds
+            or quorate_tls_certificate_expiry_timestamp_seconds - 21 * 86400))
           * on (job, instance) group_left (cluster, node) quorate_node_info
-        for: 1h
+        for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A certificate of node {{ $labels.node }} of {{ $labels.cluster }} expires within 21 days.
-          first_command: quorate cert --help
+          summary: A certificate of node {{ $labels.node }} of {{ $labels.cluster }}, or its authority, is due for renewal.
+          first_command: quorate status
 
       - alert: QuorateCertificateExpires
         expr: |
-          (quorate_tls_certificate_expiry_timestamp_seconds - time() < 3 * 86400)
+          (time() > (quorate_tls_certificate_alarm_timestamp_seconds
+            or quorate_tls_certificate_expiry_timestamp_seconds - 3 * 86400))
           * on (job, instance) group_left (cluster, node) quorate_node_info
-        for: 1h
+        for: 1m
         labels: {severity: critical}
         annotations:
-          summary: A certificate of node {{ $labels.node }} of {{ $labels.cluster }} expires within 3 days.
-          first_command: quorate cert --help
+          summary: A certificate of node {{ $labels.node }} of {{ $labels.cluster }}, or its authority, is about to expire or has expired.
+          first_command: quorate status
 
       - alert: QuorateVersionsDiffer
         expr: |
@@ -224,7 +227,7 @@ groups:
           summary: The upgrade of {{ $labels.cluster }} has been held for a week, so its new features are off.
           first_command: quorate status
 
-      # A node forgets the time of its last backup when it restarts, so this looks back a week.
+      # A restart resets this metric, so this looks back a week.
       - alert: QuorateBackupOld
         expr: |
           time() - max by (cluster) ((max_over_time(quorate_last_backup_timestamp_seconds[7d]) > 0)

@@ -7,6 +7,8 @@ from support import DOCS, PACKAGING, Case, run
 ALERTS = PACKAGING / "monitoring/alerts.yaml"
 SYNCS = "wal_sync_duration_seconds_bucket"
 EXPIRY = "tls_certificate_expiry_timestamp_seconds"
+WARNING = "tls_certificate_warning_timestamp_seconds"
+ALARM = "tls_certificate_alarm_timestamp_seconds"
 BACKUP = "last_backup_timestamp_seconds"
 LAG = "archive_lag_seconds"
 GAP = "archive_last_gap_timestamp_seconds"
@@ -57,8 +59,13 @@ CASES = [
     ("near maxmemory", 11, 3, {"max_memory_bytes": "100*"}, ["MemoryHigh warning"]),
     ("a full cache", 11, 3, {"max_memory_bytes": "100*", "evicted_keys_total": "0+9*"}, []),
     ("near the cgroup's limit", 11, 1, {"memory_limit_bytes": "105*"}, ["MemoryHigh warning"]),
-    ("ten days left", 61, 1, {EXPIRY: "864000*"}, ["CertificateExpires warning"]),
-    ("one day left", 61, 1, {EXPIRY: "86400*"}, ["CertificateExpires warning", "CertificateExpires critical"]),
+    ("a new certificate for a day", 61, 1, {EXPIRY: "86400*", WARNING: "64800*", ALARM: "77760*"}, []),
+    ("an hour's certificate that was not renewed", 48, 1, {EXPIRY: "3600*", WARNING: "2700*", ALARM: "3240*"},
+     ["CertificateExpires warning"]),
+    ("its last minutes", 57, 1, {EXPIRY: "3600*", WARNING: "2700*", ALARM: "3240*"},
+     ["CertificateExpires warning", "CertificateExpires critical"]),
+    ("ten days left at an older node", 61, 1, {EXPIRY: "864000*"}, ["CertificateExpires warning"]),
+    ("one day left at an older node", 61, 1, {EXPIRY: "86400*"}, ["CertificateExpires warning", "CertificateExpires critical"]),
     ("half an upgrade", 245, 1, {'build_info version="1"': "_", 'build_info version="2"': "1*"}, ["VersionsDiffer warning"]),
     ("another commit", 245, 1, {'build_info version="1"': "_", 'build_info version="1" commit="a"': "1*"}, ["VersionsDiffer warning"]),
     ("an upgrade held for six days", 11, 3, {"feature_level_held_seconds": "518400+60*"}, []),

@@ -38,6 +38,10 @@ pub(crate) struct StatusArguments {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    /// In a terminal, print everything instead of one screen: memory, latency, clients, and more events. A pipe always
+    /// gets everything.
+    #[arg(long)]
+    all: bool,
     /// Print the status every second. With --json, print one line each time.
     #[arg(long, conflicts_with = "wait")]
     watch: bool,
@@ -57,11 +61,11 @@ enum Condition {
     CaughtUp,
     /// Every standby answers and has caught up. The other conditions ignore standbys.
     Standby,
-    /// All shards are active, and no slot can move any more.
+    /// The shards have finished moving slots, even if their sizes still differ. Use this after add-shard.
     Resting,
-    /// The same as `resting`: the shards are as balanced as their keys allow.
+    /// An older name for `resting`. It does not wait for equal sizes either.
     Balanced,
-    /// The slots rest, and the shards have about the same size.
+    /// Like `resting`, but the shards must also have about the same size. A few large keys can prevent that for good.
     Even,
 }
 
@@ -91,7 +95,7 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
         Status::new(rows)
     };
     if arguments.watch {
-        return watch(look, arguments.json);
+        return watch(look, arguments);
     }
     let (status, is_late) = match arguments.wait {
         Some(condition) => wait(look, condition, arguments.timeout, &login),
@@ -99,7 +103,7 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     };
     let text = match arguments.json {
         true => format!("{:#}\n", status.to_json()),
-        false => text_of(&status),
+        false => text_of(&status, arguments.all),
     };
     stdout().write_all(text.as_bytes())?;
     if is_late {
@@ -112,17 +116,24 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(u8::from(!is_good)))
 }
 
-/// A terminal gets the columns that fit, and a pipe gets all.
-fn text_of(status: &Status) -> String {
-    status.to_text_within(terminal_width(stdout()).unwrap_or(usize::MAX))
+/// A terminal gets one screen, or else the columns that fit. A pipe gets all.
+fn text_of(status: &Status, shows_all: bool) -> String {
+    let width = terminal_width(stdout()).unwrap_or(usize::MAX);
+    match stdout().is_terminal() && !shows_all {
+        true => status.to_screen(width),
+        false => status.to_text_within(width),
+    }
 }
 
-fn watch(mut look: impl FnMut() -> Status, is_json: bool) -> Result<ExitCode, Failure> {
+fn watch(
+    mut look: impl FnMut() -> Status,
+    arguments: &StatusArguments,
+) -> Result<ExitCode, Failure> {
     loop {
         let status = look();
-        let text = match (is_json, stdout().is_terminal()) {
+        let text = match (arguments.json, stdout().is_terminal()) {
             (true, _) => status.to_json().to_string(),
-            (false, true) => format!("{CLEAR_SCREEN}{}", text_of(&status)),
+            (false, true) => format!("{CLEAR_SCREEN}{}", text_of(&status, arguments.all)),
             (false, false) => status.to_text(),
         };
         writeln!(stdout(), "{text}")?;

@@ -1,9 +1,14 @@
 //! The status document of running nodes. `tests/status-page` looks at the page in a browser.
 
+use std::fs;
+use std::time::{Duration, UNIX_EPOCH};
+
+use rcgen::{CertificateParams, KeyPair};
 use serde_json::Value as Json;
 
 use crate::common::{Node, config, http_get, ok, options, wait_until};
 use crate::links::Single;
+use crate::tls::text;
 
 const ADMIN: (&str, &str) = ("admin-bind", "127.0.0.1:0");
 
@@ -93,4 +98,102 @@ fn a_shard_shows_the_page_the_pause_and_the_events_of_another() {
     call(&second.node, "CLIENT PAUSE 3600000 WRITE");
     await_summary(&first.node, "Writes are paused on node 1 in shard 2");
     await_event(&first.node, "in shard 2, node 1 paused its clients");
+}
+
+#[test]
+fn an_added_shard_waits_no_more_and_is_named_for_its_missing_audit_log() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("audit.log");
+    let first = Single::start("127.0.0.1", &[ADMIN, ("audit-log", text(&log))]);
+    let second = Single::start("127.0.0.1", &[("shard-of", &first.address)]);
+    let advice = "waits to be added";
+    await_status(&first.node, advice, |it| {
+        it["problems"].to_string().contains(advice)
+    });
+    call(
+        &first.node,
+        &format!("QUORATE SHARD ADD {}", second.address),
+    );
+    await_status(&first.node, "the weaker setting", |it| {
+        let problems = it["problems"].to_string();
+        assert!(
+            it["sharding"]["shards"][1].is_null() || !problems.contains(advice),
+            "{problems}"
+        );
+        problems.contains("shard 2 does not have the setting audit-log")
+    });
+}
+
+#[test]
+fn a_lone_node_remembers_the_last_backup_over_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = config(dir.path(), &[ADMIN]);
+    let node = Node::start(&config, options());
+    await_summary(&node, "Serving");
+    let mut client = node.client();
+    assert_eq!(client.call(&["SET", "k", "v"]), ok());
+    assert_eq!(client.call(&["SAVE"]), ok());
+    client.call(&["QUORATE", "BACKUP", "BEGIN"]);
+    let piece = client.call(&["QUORATE", "BACKUP", "READ", "0", "65536"]);
+    assert!(matches!(piece, resp::Value::Bulk(_)), "{piece:?}");
+    let knows_it = |it: &Json| it["totals"]["last_backup_timestamp_seconds"].is_u64();
+    await_status(&node, "the backup", knows_it);
+    wait_until("its record", || {
+        fs::read(dir.path().join("LAST-BACKUP")).is_ok_and(|it| !it.is_empty())
+    });
+    node.stop().expect("an orderly stop");
+    await_status(
+        &Node::start(&config, options()),
+        "the same backup",
+        knows_it,
+    );
+}
+
+#[test]
+fn a_short_certificate_is_no_problem_but_an_expired_authority_is_one() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let now = UNIX_EPOCH.elapsed().expect("a clock");
+    // Writes a certificate for 24 hours.
+    let write = |name: &str, age_hours: u64| {
+        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("parameters");
+        params.not_before =
+            rcgen::date_time_ymd(1970, 1, 1) + now - Duration::from_secs(age_hours * 3_600);
+        params.not_after = params.not_before + Duration::from_secs(24 * 3_600);
+        let key = KeyPair::generate().expect("a key");
+        let paths = ["crt", "key"].map(|it| dir.path().join(name).with_extension(it));
+        fs::write(
+            &paths[0],
+            params.self_signed(&key).expect("a certificate").pem(),
+        )
+        .expect("a file");
+        fs::write(&paths[1], key.serialize_pem()).expect("a file");
+        paths
+    };
+    let ([cert, key], [old, _]) = (write("node", 1), write("old", 48));
+    let settings = [
+        ADMIN,
+        ("tls-cert", text(&cert)),
+        ("tls-key", text(&key)),
+        ("tls-ca", text(&old)),
+        ("tls-client-auth", "optional"),
+    ];
+    let node = Node::start(&config(&dir.path().join("data"), &settings), options());
+    let warning = "node 1 still trusts an expired authority in tls-ca";
+    await_status(&node, warning, |it| {
+        let problems = it["problems"].to_string();
+        assert!(!problems.contains("a certificate of node"), "{problems}");
+        problems.contains(warning)
+    });
+    let (_, metrics) = http_get(node.admin_addr.expect("an admin port"), "/metrics");
+    let end = now.as_secs() + 23 * 3_600;
+    for (name, seconds) in [
+        ("expiry", end),
+        ("warning", end - 6 * 3_600),
+        ("alarm", end - 8_640),
+    ] {
+        let line = format!(
+            "quorate_tls_certificate_{name}_timestamp_seconds{{port=\"clients\"}} {seconds}"
+        );
+        assert!(metrics.contains(&line), "{line} is not in {metrics}");
+    }
 }

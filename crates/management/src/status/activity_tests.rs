@@ -30,18 +30,23 @@ fn every_face_shows_a_building_and_an_unloaded_index() {
 #[test]
 fn every_face_shows_the_accounts_of_the_nodes_that_report_them() {
     let status = three(
-        "memory_accounts:mem_data=3072,mem_waste=7,mem_pressure=evict",
+        "memory_accounts:mem_data=3072,mem_waste=7,mem_pressure=evict\nnode_max_memory_bytes:1048576",
         "",
     );
     let [text, _, page] = faces(&status);
     let table = "Memory:
-  NODE  DATA    INDEXES  LOG  CLIENTS  SCRIPTS  OTHER  WASTE  LIMIT  PRESSURE
-  1     3.0KiB  0B       0B   0B       0B       0B     7B     -      evict\n";
+  NODE  KEYSPACE  INDEXES  LOG  CLIENTS  SCRIPTS  OTHER  OVERHEAD  RAM  PRESSURE
+  1     3.0KiB    0B       0B   0B       0B       0B     7B        -    evict\n";
     assert!(
         text.contains(table) && status.memory_rows().len() == 1,
         "{text}"
     );
-    assert!(page.contains("<td data-label=\"Waste\">7B</td>"), "{page}");
+    assert!(
+        page.contains("<td data-label=\"Overhead\">7B</td>"),
+        "{page}"
+    );
+    let limit = "maxmemory limits the data to 1.0MiB";
+    assert!(text.contains(limit) && page.contains(limit), "{text}");
     let nodes = &status.to_json()["nodes"];
     assert_eq!(nodes[0]["memory"]["data_bytes"], 3072);
     assert!(nodes[1]["memory"].is_null());
@@ -236,6 +241,26 @@ fn a_slow_command_leads_the_list_for_five_minutes() {
             _ => assert_eq!(list, [("keys", 1, 1 << 20), ("get", number, 32)]),
         }
     }
+}
+
+#[test]
+fn the_commands_of_the_tools_are_not_among_the_slowest() {
+    let names = [
+        "info",
+        "quorate|backup",
+        "cluster|nodes",
+        "config|get",
+        "cluster|countkeysinslot",
+        "get",
+    ];
+    let lines = (0..)
+        .zip(names)
+        .map(|(at, name)| format!("slow_{at}:name={name},calls=1\n"));
+    let slowest = three(&String::from_iter(lines), "").slowest();
+    assert_eq!(
+        Vec::from_iter(slowest.iter().map(|it| it.name.as_str())),
+        names[4..]
+    );
 }
 
 #[test]

@@ -180,7 +180,7 @@ impl Status {
                 })),
                 "data_bytes": node.shell.data_bytes,
                 "max_memory_bytes": node.shell.memory_limit(),
-                "certificate_expiry_timestamp_seconds": node.shell.certificate_expiry_seconds,
+                "certificate_expiry_timestamp_seconds": node.certificate_expiry_seconds(),
                 "last_backup_timestamp_seconds": node.shell.last_backup_seconds,
             }),
             Err(Absence::Unreachable(reason)) => {

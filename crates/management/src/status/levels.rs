@@ -9,6 +9,9 @@ use super::problems::{Problem, Severity};
 use super::text::counted;
 use super::{Absence, NodeInfo, Status, node_list};
 
+/// This limit equals that of the alert in packaging/monitoring.
+const HELD_SECONDS_MAX: u64 = 7 * 86_400;
+
 impl NodeInfo {
     /// Returns the highest feature level that its program knows.
     #[doc(hidden)]
@@ -42,15 +45,18 @@ impl Status {
         (self.level() > 0).then(|| self.highest_level() < known)
     }
 
+    /// Describes the way back while an upgrade is unfinished. A new or fully upgraded cluster needs no such line.
     pub(super) fn rollback_line(&self) -> Option<String> {
         let level = self.highest_level();
-        Some(match self.can_roll_back()? {
-            true => match FeatureLevels::release(level) {
-                Some(release) => format!("a rollback is possible, to release {release}"),
-                None => format!("a rollback is possible, to the release of level {level}"),
-            },
-            false => "no rollback is possible: the features of this release are on".to_owned(),
-        })
+        match (self.can_roll_back()?, FeatureLevels::release(level)) {
+            (true, Some(release)) => Some(format!("a rollback is possible, to release {release}")),
+            (true, None) => Some(format!(
+                "a rollback is possible, to the release of level {level}"
+            )),
+            (false, _) => (self.level() < level).then(|| {
+                "no rollback is possible: another shard has the features of this release".to_owned()
+            }),
+        }
     }
 
     /// Explains why the feature level stays, if some node knows a higher one.
@@ -98,7 +104,7 @@ impl Status {
         ))
     }
 
-    /// Names each setting that waits for a level, and the nodes that would end a hold by surprise.
+    /// Names each setting that waits for a level, the nodes that would end a hold by surprise, and a long hold.
     pub(super) fn level_problems(&self) -> Vec<Problem> {
         let mut waiting: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for node in self.nodes() {
@@ -113,7 +119,23 @@ impl Status {
                 "quorate finish-upgrade",
             ))
         });
-        waiting.chain(self.partial_hold()).collect()
+        let holds = [self.partial_hold(), self.long_hold()];
+        waiting.chain(holds.into_iter().flatten()).collect()
+    }
+
+    fn long_hold(&self) -> Option<Problem> {
+        let enrolled = self.nodes().filter(|it| !it.awaits_enrolment());
+        let seconds = enrolled.map(|it| it.raft.held_seconds).max()?;
+        (seconds > HELD_SECONDS_MAX).then(|| {
+            Severity::Warning.problem(
+                format!(
+                    "the upgrade has been unfinished for {}, so its features and some of its fixes are off",
+                    counted(seconds / 86_400, "day")
+                ),
+                "If all nodes run the new release and you trust it, end the way back to the last one",
+                "quorate finish-upgrade",
+            )
+        })
     }
 
     fn partial_hold(&self) -> Option<Problem> {

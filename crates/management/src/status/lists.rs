@@ -18,12 +18,6 @@ pub(super) struct List {
 impl Status {
     /// Returns the tables that have rows.
     pub(super) fn lists(&self) -> Vec<List> {
-        let list = |title: &str, columns, rows| List {
-            title: title.to_owned(),
-            columns,
-            rows,
-            note: None,
-        };
         let slowest = self.slowest().into_iter().map(|it| {
             let [mean, longest] = [it.mean_us(), it.longest_us].map(latency_text);
             vec![
@@ -33,28 +27,8 @@ impl Status {
                 format!("under {longest}"),
             ]
         });
-        let sources = self
-            .authority()
-            .into_iter()
-            .flat_map(|it| it.status.sources.values());
         let outbox_count = self.totals().outbox_count;
         let mut lists = vec![
-            list(
-                "Followed Redis servers",
-                &["Server", "Link", "State", "Last progress"][..],
-                sources.map(|it| self.source_cells(it)).collect(),
-            ),
-            list(
-                "Attached Redis replicas",
-                &[
-                    "Replica",
-                    "Attached to",
-                    "State",
-                    "Unconfirmed",
-                    "Last answer",
-                ],
-                self.attached().map(attached_cells).collect(),
-            ),
             List {
                 note: (outbox_count > 0).then(|| {
                     format!(
@@ -68,17 +42,20 @@ impl Status {
                     self.feeds().into_iter().map(feed_cells).collect(),
                 )
             },
-            list(
-                &match self.other_shards().next() {
-                    Some(_) => format!(
-                        "Memory{}, and of each other shard's fullest node",
-                        self.of_shard()
-                    ),
-                    None => "Memory".to_owned(),
-                },
-                &memory::COLUMNS,
-                self.memory_rows(),
-            ),
+            List {
+                note: Some(self.memory_note()),
+                ..list(
+                    &match self.other_shards().next() {
+                        Some(_) => format!(
+                            "Memory{}, and of each other shard's fullest node",
+                            self.of_shard()
+                        ),
+                        None => "Memory".to_owned(),
+                    },
+                    &memory::COLUMNS,
+                    self.memory_rows(),
+                )
+            },
             list("Spilled data", &super::spill::COLUMNS, self.spill_rows()),
             self.splits_list(),
             list(
@@ -99,9 +76,38 @@ impl Status {
                 self.nodes().filter_map(client_cells).collect(),
             ),
         ];
-        lists.splice(..0, self.loan_lists());
+        lists.splice(
+            ..0,
+            self.loan_lists().into_iter().chain(self.server_lists()),
+        );
         lists.retain(|list| !list.rows.is_empty());
         lists
+    }
+
+    /// Returns the tables of the Redis servers that the cluster follows and feeds.
+    pub(super) fn server_lists(&self) -> [List; 2] {
+        let sources = self
+            .authority()
+            .into_iter()
+            .flat_map(|it| it.status.sources.values());
+        [
+            list(
+                "Followed Redis servers",
+                &["Server", "Link", "State", "Last progress"][..],
+                sources.map(|it| self.source_cells(it)).collect(),
+            ),
+            list(
+                "Attached Redis replicas",
+                &[
+                    "Replica",
+                    "Attached to",
+                    "State",
+                    "Unconfirmed",
+                    "Last answer",
+                ],
+                self.attached().map(attached_cells).collect(),
+            ),
+        ]
     }
 
     fn source_cells(&self, source: &SourceReport) -> Vec<String> {
@@ -117,6 +123,15 @@ impl Status {
             state,
             age + " ago",
         ]
+    }
+}
+
+fn list(title: &str, columns: &'static [&'static str], rows: Vec<Vec<String>>) -> List {
+    List {
+        title: title.to_owned(),
+        columns,
+        rows,
+        note: None,
     }
 }
 

@@ -8,16 +8,18 @@ pub(super) const SAMPLE_SECONDS: u64 = 5;
 pub(super) const SAMPLES_MAX: usize = 60;
 
 record! {
-    /// Three series of samples, newest first.
+    /// Three series of samples, newest first, and two counts that cover all samples.
     #[derive(Default)]
     pub(super) struct Load;
-    fn of(samples: &VecDeque<[u64; 3]>);
+    fn of(samples: &VecDeque<[u64; 5]>);
     /// Commands per second, rounded up.
     "load_commands" pub(super) commands: Vec<u64> = samples.iter().map(|it| it[0]).collect();
     /// Error replies per second, rounded up.
     "load_errors" pub(super) errors: Vec<u64> = samples.iter().map(|it| it[1]).collect();
     /// Upper bound of the 99th percentile of reads and writes; 0 if there were none.
     "load_p99_us" pub(super) p99_us: Vec<u64> = samples.iter().map(|it| it[2]).collect();
+    "load_reads" pub(super) read_count: u64 = samples.iter().map(|it| it[3]).sum();
+    "load_writes" pub(super) write_count: u64 = samples.iter().map(|it| it[4]).sum();
 }
 
 impl Load {
@@ -28,6 +30,8 @@ impl Load {
             merge(&mut sum.commands, &load.commands, u64::saturating_add);
             merge(&mut sum.errors, &load.errors, u64::saturating_add);
             merge(&mut sum.p99_us, &load.p99_us, u64::max);
+            sum.read_count = sum.read_count.saturating_add(load.read_count);
+            sum.write_count = sum.write_count.saturating_add(load.write_count);
         }
         sum
     }
@@ -43,8 +47,8 @@ fn merge(sum: &mut Vec<u64>, samples: &[u64], combine: fn(u64, u64) -> u64) {
 /// Turns this node's counters into a [`Load`].
 #[derive(Debug, Default)]
 pub(super) struct Sampler {
-    /// The commands, errors and latency of each sample, newest first.
-    samples: VecDeque<[u64; 3]>,
+    /// The commands, errors, latency, reads and writes of each sample, newest first.
+    samples: VecDeque<[u64; 5]>,
     /// The time and the counters of the previous sample.
     previous: Option<(u64, Traffic)>,
     /// Samples keep to a fixed schedule, so that their number tells the time.
@@ -71,7 +75,10 @@ impl Sampler {
         };
         let commands = rate(|it| it.commands.iter().map(|(_, calls, _)| calls).sum());
         let errors = rate(|it| it.errors.iter().map(|(_, count)| count).sum());
-        let sample = [commands, errors, p99_us(before, traffic)];
+        let added = |count: fn(&Traffic) -> u64| count(traffic).saturating_sub(count(before));
+        let reads = added(|it| it.reads.counts.iter().sum());
+        let writes = added(|it| it.writes.counts.iter().sum());
+        let sample = [commands, errors, p99_us(before, traffic), reads, writes];
         self.samples.push_front(sample);
         self.samples.truncate(SAMPLES_MAX);
         self.previous = Some((now_us, traffic.clone()));

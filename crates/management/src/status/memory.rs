@@ -6,8 +6,11 @@ use serde_json::{Value, json};
 use super::Status;
 use super::text::size_text;
 
+/// Three columns have clearer names than their accounts `data`, `waste` and `limit`. The status has another figure
+/// for the data, and another limit, and the "waste" of an empty node is the program itself.
 pub(super) const COLUMNS: [&str; 10] = [
-    "Node", "Data", "Indexes", "Log", "Clients", "Scripts", "Other", "Waste", "Limit", "Pressure",
+    "Node", "Keyspace", "Indexes", "Log", "Clients", "Scripts", "Other", "Overhead", "RAM",
+    "Pressure",
 ];
 
 impl Status {
@@ -15,6 +18,19 @@ impl Status {
     pub(super) fn fullest_memory(&self) -> Option<&MemoryReport> {
         let reports = self.nodes().filter_map(|it| it.status.memory.as_ref());
         reports.max_by_key(|it| (it.pressure_step, it.total_bytes()))
+    }
+
+    /// Explains the columns, and names the limit of the data.
+    pub(super) fn memory_note(&self) -> String {
+        let limit = self.authority().and_then(|it| it.shell.memory_limit());
+        format!(
+            "Keyspace is the memory that holds the data. Overhead is the program itself and its free pages. RAM is the \
+             memory of the machine or container. maxmemory {}.",
+            limit.map_or("is not set".to_owned(), |it| format!(
+                "limits the data to {}",
+                size_text(it)
+            ))
+        )
     }
 
     pub(super) fn memory_rows(&self) -> Vec<Vec<String>> {

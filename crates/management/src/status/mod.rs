@@ -12,12 +12,13 @@
 //! | `observer`, `readings` | build this node's description in the reactor |
 //! | `load`, `slowest`, `history` | sample counters that exist anyway, so a command costs no more |
 //! | `events`, `journal` | find and keep the events |
-//! | `writes`, `health`, `problems`, `totals` | judge the rows, and add them up |
-//! | `text`, `json`, `page`, `lists`, `memory`, `spill` | show them |
+//! | `writes`, `health`, `problems`, `certificates`, `safeguards`, `totals` | judge the rows, and add them up |
+//! | `text`, `screen`, `json`, `page`, `lists`, `memory`, `spill` | show them |
 //! | `shards` | does all that for the other shards |
 
 mod archive_info;
 mod archive_report;
+mod certificates;
 mod events;
 mod fit;
 mod health;
@@ -36,6 +37,8 @@ mod placement;
 mod problems;
 mod readings;
 mod regions;
+mod safeguards;
+mod screen;
 mod shards;
 mod slowest;
 mod spill;
@@ -49,6 +52,7 @@ use std::time::UNIX_EPOCH;
 
 use replica::internal::RegionRole;
 
+pub use self::certificates::{CertificateReport, Validity};
 pub use self::health::time_text;
 use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};
@@ -354,25 +358,15 @@ impl Status {
 
     /// Returns the lines that follow the sentence: zones, work in progress, the next expiry, and the archive.
     fn notes(&self) -> Vec<String> {
-        let expiry = self
-            .nodes()
-            .filter_map(|node| node.shell.certificate_expiry_seconds)
-            .min();
-        let days = expiry.and_then(|expiry| self.days_until(expiry));
-        let expiry = days.map(|days| format!("the first certificate expires in {days} days"));
         self.placement_notes()
             .chain(self.standby_line())
             .chain(self.level_line())
             .chain(self.rollback_line())
             .chain(self.changes())
-            .chain(expiry)
+            .chain(self.expiry_line())
             .chain(self.archive_notes())
+            .chain(self.lease_line())
             .collect()
-    }
-
-    /// Returns the whole days until a time in seconds since 1970, or `None` if it has passed.
-    fn days_until(&self, seconds: u64) -> Option<u64> {
-        Some(seconds.checked_sub(self.now_ms / 1_000)? / 86_400)
     }
 
     /// Describes the pending changes of the members, as the leader knows them.

@@ -19,14 +19,15 @@ use super::health::HealthWatch;
 use super::history::{Range, Recorder};
 use super::journal::Event;
 use super::load::{Load, Sampler};
+use super::safeguards::Safeguards;
 use super::shards::{
-    Bulletins, LoanReport, LoanWatch, Membership, ShardChanges, ShardTable, ShardWatch,
+    Bulletins, LoanReport, LoanWatch, Membership, Newcomers, ShardChanges, ShardTable, ShardWatch,
 };
 use super::slowest::{CommandTime, SlowCommands};
 use super::splits::{TimeReport, Window};
 use super::text::clock_text;
 use super::writes::Refusals;
-use super::{Absence, Network, NodeInfo, Readings, Row, Status};
+use super::{Absence, CertificateReport, Network, NodeInfo, Readings, Row, Status};
 use crate::config::{Address, Config};
 
 /// The interval of the counts that visit every client.
@@ -39,6 +40,7 @@ pub struct Observer {
     has_admin_tls: bool,
     has_peer_tls: bool,
     allows_plain: bool,
+    safeguards: Safeguards,
     archive: Option<ArchiveSettings>,
     archive_reminder: Reminder,
     events: EventLog,
@@ -51,6 +53,7 @@ pub struct Observer {
     clients: Option<(u64, ClientsReport)>,
     shards: ShardWatch,
     shard_changes: ShardChanges,
+    newcomers: Newcomers,
     bulletins: Bulletins,
     loans: LoanWatch,
     paused_peers: Vec<u64>,
@@ -103,11 +106,13 @@ record! {
     "node_max_memory_bytes" max_memory_bytes: u64 = readings.replica.max_memory_bytes;
     "node_keys_evicted" evicted_count: u64 = readings.replica.keys_evicted;
     "node_can_evict" can_evict: Option<bool> = Some(readings.replica.can_evict);
-    /// The earliest expiry of its certificates, in seconds since 1970.
-    "node_certificate_expiry" pub(super) certificate_expiry_seconds: Option<u64> = readings.certificate_expiry_seconds;
+    /// `None` without TLS.
+    "" pub(super) certificates: Option<CertificateReport> = readings.certificates.clone();
+    "" pub(super) safeguards: Safeguards = observer.safeguards.clone();
+    "node_read_lease" pub(super) has_leases: Option<bool> = Some(replica.group().has_leases());
     /// The time when a client last fetched a whole backup from this process.
     "node_last_backup" pub last_backup_seconds: Option<u64> = observer.last_backup_seconds;
-    /// The newest such time of any member. It outlives the restart of that member.
+    /// The newest such time of any member. It outlives restarts.
     "last_backup" pub(super) known_backup_seconds: Option<u64> = observer.known_backup_seconds;
     /// True if its executable was replaced after its start, as by a package upgrade. The kernel then
     /// marks the name.
@@ -128,7 +133,8 @@ record! {
         replica.shards().is_sharded().then(|| LoanReport::of(readings.replica, &observer.loans));
     /// The peer addresses of the new shards that wait to be added, with spaces between them.
     "shards_waiting" pub(super) waiting_shards: Option<String> =
-        Some(Vec::from_iter(replica.shards_waiting()).join(" ")).filter(|it| !it.is_empty());
+        Some(Vec::from_iter(replica.shards_waiting().filter(|it| !observer.newcomers.contains(it))).join(" "))
+            .filter(|it| !it.is_empty());
     /// The shards that promise less than another, as `NUMBER/SETTING` with spaces between them.
     "shards_weak" pub(super) weak_shards: Option<String> =
         Some(Vec::from_iter(replica.weak_shards().map(|(number, name)| format!("{number}/{name}"))).join(" "))
@@ -178,6 +184,7 @@ impl Observer {
             allows_plain: (config.has_client_tls() && !config.requires_client_tls())
                 || (config.has_peer_tls()
                     && config.peer_tls_mode != crate::config::PeerTlsMode::Require),
+            safeguards: Safeguards::of_config(config),
             archive: ArchiveSettings::of(config),
             archive_reminder: Reminder::default(),
             events,
@@ -189,6 +196,7 @@ impl Observer {
             clients: None,
             shards: ShardWatch::default(),
             shard_changes: ShardChanges::default(),
+            newcomers: Newcomers::default(),
             bulletins: Bulletins::default(),
             loans: LoanWatch::default(),
             paused_peers: Vec::new(),
@@ -221,6 +229,7 @@ impl Observer {
         self.health
             .observe_shards(now.mono_us, replica.shards(), peers);
         self.health.observe_links(now.mono_us, &readings.peers);
+        self.newcomers.observe(replica.shards(), now.mono_us);
         let report = self.report(now, readings, replica, peers);
         let own: &NodeInfo = &report;
         self.health.log(now.mono_us, own);
@@ -251,6 +260,21 @@ impl Observer {
             (0..sample_count).for_each(|_| self.history.add(sample));
         }
         (report, rows)
+    }
+
+    /// Takes the settings in force after a reload.
+    pub fn reload(&mut self, config: &Config) {
+        self.safeguards = Safeguards::of_config(config);
+    }
+
+    /// Takes the time of the last backup that this node knew of before its start.
+    pub fn recall_backup(&mut self, seconds: Option<u64>) {
+        self.known_backup_seconds = seconds;
+    }
+
+    /// Returns the time of the last backup that this node has served or heard of.
+    pub fn backup_seconds(&self) -> Option<u64> {
+        self.last_backup_seconds.max(self.known_backup_seconds)
     }
 
     /// Takes the times of requests, and the counters of the waits for the disk.

@@ -5,7 +5,7 @@
 
 use super::history::{RANGES, Series};
 use super::lists::List;
-use super::problems::{Severity, TROUBLESHOOTING_URL};
+use super::problems::{Severity, manual_page};
 use super::text::{COLUMNS, clock_text, duration_text};
 use super::{Absence, Row, Status};
 use crate::config::Address;
@@ -81,7 +81,10 @@ pub fn render(status: &Status, own: Option<u64>, view: View) -> String {
         .collect();
     let help = match status.problems().is_empty() {
         true => String::new(),
-        false => format!("<p>See <a href=\"{TROUBLESHOOTING_URL}\">Troubleshooting</a>.</p>"),
+        false => format!(
+            "<p>Troubleshooting: <code>{}</code></p>",
+            manual_page("troubleshooting")
+        ),
     };
     let of_shard = status.of_shard();
     let sections = [
@@ -108,7 +111,7 @@ pub fn render(status: &Status, own: Option<u64>, view: View) -> String {
         tone = tone,
         sentence = escape(&status.sentence()),
         sections = sections.concat(),
-        repository = env!("CARGO_PKG_REPOSITORY"),
+        manual = manual_page("monitoring"),
     )
 }
 

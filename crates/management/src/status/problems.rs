@@ -1,15 +1,14 @@
 //! The problems of a cluster, each with the command that helps.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use replica::internal::RegionRole;
 
 use super::text::{duration_text, size_text};
-use super::{Absence, LongScript, NodeInfo, Row, Status, node_list};
+use super::{Absence, LongScript, NodeInfo, Row, Status, fit, node_list};
 
-// These limits equal those of the alerts in packaging/monitoring.
-const CERTIFICATE_WARNING_DAYS: u64 = 21;
-const CERTIFICATE_ALARM_DAYS: u64 = 3;
+/// This limit equals that of the alert in packaging/monitoring.
 const MEMORY_WARNING_SHARE: f64 = 0.85;
 
 /// Free space below this, or below the size of the next snapshot, is a warning.
@@ -17,11 +16,17 @@ const DISK_FREE_BYTES_MIN: u64 = 16 << 20;
 
 const CLOCK_OFF_MS_MAX: u64 = 1_000;
 
-/// The page of the manual that explains each problem.
-pub(super) const TROUBLESHOOTING_URL: &str = concat!(
-    env!("CARGO_PKG_REPOSITORY"),
-    "/blob/main/docs/operating/troubleshooting.md#the-status-reports-a-problem"
-);
+/// The folder in which the Debian package installs the manual.
+const INSTALLED_MANUAL: &str = "/usr/share/doc/quorate";
+
+/// Returns the path of a page for operators: on this machine, or else in the tarball and the sources.
+pub(super) fn manual_page(name: &str) -> String {
+    let installed = format!("{INSTALLED_MANUAL}/operating/{name}.md");
+    match Path::new(&installed).exists() {
+        true => installed,
+        false => format!("docs/operating/{name}.md"),
+    }
+}
 
 /// The urgency of a problem, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +72,13 @@ impl Problem {
     pub(super) fn headline(&self) -> String {
         format!("{}: {}", self.severity.name().to_uppercase(), self.text)
     }
+
+    /// Returns the headline and the remedy, for a terminal of `width` characters.
+    pub(super) fn lines(&self, width: usize) -> [String; 2] {
+        let advice = fit::wrapped(&format!("  {}:", self.advice), width, 2);
+        let remedy = fit::with_whole(advice, &self.command, width);
+        [fit::wrapped(&self.headline(), width, 2), remedy]
+    }
 }
 
 impl Status {
@@ -92,7 +104,7 @@ impl Status {
             problems.extend(open_fallback(node));
             problems.extend(early_users(node));
             problems.extend(optional_tls(node));
-            problems.extend(self.certificate(node));
+            problems.extend(self.certificate_problems(node));
             problems.extend(clock(node));
         }
         problems.extend(self.authority().and_then(log_time));
@@ -187,25 +199,6 @@ impl Status {
             ids.extend(members.chain(self.voters()).filter(|id| !has_row(id)));
         }
         ids.into_iter().collect()
-    }
-
-    fn certificate(&self, node: &NodeInfo) -> Option<Problem> {
-        let (severity, when) = match self.days_until(node.shell.certificate_expiry_seconds?) {
-            None => (Severity::Alarm, "has expired".to_owned()),
-            Some(CERTIFICATE_WARNING_DAYS..) => return None,
-            Some(days @ CERTIFICATE_ALARM_DAYS..) => {
-                (Severity::Warning, format!("expires in {days} days"))
-            }
-            Some(_) => (
-                Severity::Alarm,
-                format!("expires within {CERTIFICATE_ALARM_DAYS} days"),
-            ),
-        };
-        Some(severity.problem(
-            format!("a certificate of node {} {when}", node.id),
-            "Replace its files; the node reads them without a restart. To make new ones",
-            "quorate cert --help",
-        ))
     }
 
     /// Returns one problem for each script, however many nodes run it.

@@ -4,7 +4,7 @@ use replica::Traffic;
 use replica::internal::AllMetrics;
 use replica::report::Deferred;
 
-use super::NodeInfo;
+use super::{CertificateReport, NodeInfo};
 
 /// The node's figures at one moment. `ShellReport` describes those that it repeats.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub struct Readings<'a> {
     pub resident_bytes: u64,
     pub disk_free_bytes: Option<u64>,
     pub damage_count: u64,
-    pub certificate_expiry_seconds: Option<u64>,
+    pub certificates: Option<CertificateReport>,
     pub is_stopping: bool,
     pub has_bad_certificates: bool,
     pub has_bad_users: bool,

@@ -148,7 +148,7 @@ impl Status {
             )),
             node_list(superseded.into_iter()).map(|nodes| alarm(
                 format!("a failover has superseded {nodes}"),
-                "Send clients to the new region. To take these nodes back when they run",
+                "Send their clients to the nodes that serve. To take these nodes back when they run",
                 "quorate rejoin --help",
             )),
             those(&is_sealed).map(|nodes| alarm(

@@ -9,6 +9,18 @@ use super::load::SAMPLES_MAX;
 /// The most commands in a list.
 const COMMANDS_MAX: usize = 8;
 
+/// The commands with which our tools log in, ask and manage. They would fill the list of a quiet cluster.
+const OF_TOOLS: [&str; 8] = [
+    "auth",
+    "cluster|nodes",
+    "command",
+    "config",
+    "hello",
+    "info",
+    "ping",
+    "quorate",
+];
+
 record! {
     /// The calls of one command, with their times from arrival to reply.
     pub(super) struct CommandTime;
@@ -24,6 +36,11 @@ impl CommandTime {
     pub(super) fn mean_us(&self) -> u64 {
         self.total_us.div_ceil(self.call_count.max(1))
     }
+
+    fn is_of_tools(&self) -> bool {
+        let container = self.name.split('|').next().unwrap_or_default();
+        OF_TOOLS.contains(&container) || OF_TOOLS.contains(&self.name.as_str())
+    }
 }
 
 /// Returns the upper bound and the new calls of each bucket that has some.
@@ -34,10 +51,10 @@ fn added(before: &Latencies, after: &Latencies) -> impl Iterator<Item = (u64, u6
         .filter(|(_, count)| *count > 0)
 }
 
-/// Adds up the times of equal commands, and returns those with the longest calls.
+/// Adds up the times of equal commands, and returns those with the longest calls. The tools' commands are left out.
 pub(super) fn slowest<'a>(times: impl Iterator<Item = &'a CommandTime>) -> Vec<CommandTime> {
     let mut sums: BTreeMap<&str, CommandTime> = BTreeMap::new();
-    for time in times {
+    for time in times.filter(|it| !it.is_of_tools()) {
         let add = |sum: &mut CommandTime| {
             sum.call_count = sum.call_count.saturating_add(time.call_count);
             sum.total_us = sum.total_us.saturating_add(time.total_us);

@@ -230,10 +230,11 @@ fn only_a_problem_points_to_the_troubleshooting_page() {
             page::render(&status, None, page::View::default()),
         ] {
             assert_eq!(
-                face.matches("docs/operating/troubleshooting.md").count(),
+                face.matches("/operating/troubleshooting.md").count(),
                 count,
                 "{face}"
             );
+            assert!(!face.contains("https://"), "{face}");
         }
     }
 }
@@ -327,9 +328,41 @@ fn a_held_upgrade_shows_its_age_its_waiting_settings_and_the_nodes_that_would_en
         "a rollback is possible, to release 0.5.0",
         "at nodes 1, 2, spill yes waits",
         "feature-level-hold is missing on node 3",
+        "WARNING: the upgrade has been unfinished for 8 days",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
+    let brief = three("feature_level_held_seconds:600000", "");
+    assert!(brief.problems().is_empty());
+}
+
+#[test]
+fn a_cluster_with_the_newest_level_says_nothing_of_a_rollback() {
+    let newest = replica::FeatureLevels::OF_THIS_RELEASE.newest;
+    let status = three(
+        &format!("feature_level:{newest}\nfeature_level_known:{newest}"),
+        "",
+    );
+    assert!(!status.to_text().contains("rollback"));
+    assert_eq!(status.to_json()["can_roll_back"], false);
+}
+
+#[test]
+fn leases_are_suggested_for_zones_with_mostly_reads() {
+    let (mut sampler, mut traffic) = (Sampler::default(), Traffic::default());
+    sampler.observe(0, &traffic);
+    (traffic.reads.counts[5], traffic.writes.counts[9]) = (1_800, 200);
+    sampler.observe(5_000_000, &traffic);
+    let zones = "member_1:zone=a\nmember_2:zone=b\nmember_3:zone=c\n";
+    let line =
+        |leader: &str, more: &str| three(leader, &(text_of(&sampler.load()) + more)).lease_line();
+    let off = format!("{zones}node_read_lease:0");
+    assert!(line(&off, "").is_some_and(|it| it.starts_with("90 % of the requests are reads")));
+    assert_eq!(line(&off, "load_writes:900"), None);
+    assert_eq!(line(&off, "load_reads:99\nload_writes:0"), None);
+    assert_eq!(line("node_read_lease:0", ""), None);
+    assert_eq!(line(&format!("{zones}node_read_lease:1"), ""), None);
+    assert_eq!(line(zones, ""), None, "older nodes do not tell");
 }
 
 #[test]
@@ -486,7 +519,7 @@ fn a_terminal_gets_no_line_that_it_would_break() {
         let status = Status::new(rows);
         for width in [60, 80, 100] {
             let text = status.to_text_within(width);
-            let fits = |line: &str| line.len() <= width || line.trim().starts_with("https://");
+            let fits = |line: &str| line.len() <= width;
             assert!(text.lines().all(fits), "{text}");
             for kept in ["ROLE", "catching up", &host[..9], "quorate replace-node 3"] {
                 assert!(text.contains(kept), "{kept} is not in {text}");

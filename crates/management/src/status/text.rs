@@ -1,9 +1,9 @@
-//! The status for a terminal, and the table cells that the page shares with it.
+//! The whole status as text, and the table cells that the page shares with it.
 
 use super::fit;
 use super::journal::Event;
 use super::lists::List;
-use super::problems::TROUBLESHOOTING_URL;
+use super::problems::manual_page;
 use super::{NodeInfo, Row, Status};
 use crate::config::ByteSize;
 
@@ -35,8 +35,17 @@ impl Status {
         self.to_text_within(usize::MAX)
     }
 
-    /// Returns the output for a terminal of `width` characters.
+    /// Returns all of it for a terminal of `width` characters.
     pub fn to_text_within(&self, width: usize) -> String {
+        let mut text = self.shards_text(width) + &self.nodes_text(width);
+        for line in self.lines(width) {
+            text.push_str(&line);
+            text.push('\n');
+        }
+        text
+    }
+
+    pub(super) fn nodes_text(&self, width: usize) -> String {
         let mut table = vec![COLUMNS.map(str::to_uppercase).to_vec()];
         table.extend(self.rows.iter().map(|row| self.cells(row)));
         if self.nodes().all(|node| node.state().is_none()) {
@@ -44,12 +53,7 @@ impl Status {
                 .iter_mut()
                 .for_each(|cells| cells.truncate(BASIC_COLUMNS));
         }
-        let mut text = self.shards_text(width) + &fit::table(table, width);
-        for line in self.lines(width) {
-            text.push_str(&line);
-            text.push('\n');
-        }
-        text
+        fit::table(table, width)
     }
 
     /// Returns the lines below the table.
@@ -58,14 +62,14 @@ impl Status {
         let mut lines = vec![wrap(self.sentence())];
         lines.extend(self.notes().into_iter().map(wrap));
         let problems = self.problems();
-        for problem in &problems {
-            lines.push(wrap(problem.headline()));
-            let advice = wrap(format!("  {}:", problem.advice));
-            lines.push(fit::with_whole(advice, &problem.command, width));
-        }
+        lines.extend(problems.iter().flat_map(|it| it.lines(width)));
         if !problems.is_empty() {
             let label = "Troubleshooting:".to_owned();
-            lines.push(fit::with_whole(label, TROUBLESHOOTING_URL, width));
+            lines.push(fit::with_whole(
+                label,
+                &manual_page("troubleshooting"),
+                width,
+            ));
         }
         lines.extend(self.figure_lines().into_iter().map(wrap));
         lines.extend(self.lists().into_iter().map(|it| list_text(it, width)));
@@ -80,6 +84,15 @@ impl Status {
 
     /// Returns the totals, and their extremes in each range of the history that reaches further back.
     fn figure_lines(&self) -> Vec<String> {
+        let (mut lines, mut covered_seconds) = (self.total_lines(), 0);
+        for range in self.history().into_iter().flat_map(|it| it.values()) {
+            lines.extend((range.seconds() > covered_seconds).then(|| range.line()));
+            covered_seconds = covered_seconds.max(range.seconds());
+        }
+        lines
+    }
+
+    pub(super) fn total_lines(&self) -> Vec<String> {
         let totals = self.totals();
         let mut lines = Vec::new();
         for figures in [totals.sizes(), totals.rates(), totals.backup(self.now_ms)] {
@@ -93,11 +106,6 @@ impl Status {
             first.insert_str(0, "all shards: ");
         }
         lines.extend(totals.caveat());
-        let mut covered_seconds = 0;
-        for range in self.history().into_iter().flat_map(|it| it.values()) {
-            lines.extend((range.seconds() > covered_seconds).then(|| range.line()));
-            covered_seconds = covered_seconds.max(range.seconds());
-        }
         lines
     }
 
@@ -135,14 +143,15 @@ impl Status {
     }
 }
 
-fn list_text(list: List, width: usize) -> String {
+pub(super) fn list_text(list: List, width: usize) -> String {
     let head = list
         .columns
         .iter()
         .map(|name| name.to_uppercase())
         .collect();
     let rows = std::iter::once(head).chain(list.rows).collect();
-    let table = fit::table(rows, width.saturating_sub(2)) + &list.note.unwrap_or_default();
+    let width = width.saturating_sub(2);
+    let table = fit::table(rows, width) + &fit::wrapped(&list.note.unwrap_or_default(), width, 0);
     let lines = table.lines().map(|line| format!("\n  {line}"));
     format!("\n{}:{}", list.title, String::from_iter(lines))
 }

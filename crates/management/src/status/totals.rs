@@ -7,6 +7,7 @@ use replica::{AttachedReport, FeedReport, MemoryReport, record};
 use super::history::{Range, Sample};
 use super::journal::{Event, merged};
 use super::problems::crowded_zone;
+use super::safeguards::Safeguards;
 use super::shards::LoanReport;
 use super::slowest::{CommandTime, slowest};
 use super::splits::Splits;
@@ -33,6 +34,7 @@ record! {
     "backup" pub(super) backup_seconds: Option<u64> = status.nodes().filter_map(NodeInfo::backup_seconds).max();
     "" pub(super) accounts: Option<MemoryReport> = status.fullest_memory().cloned();
     "" pub(super) loans: Option<LoanReport> = status.own_loans();
+    "" pub(super) safeguards: Safeguards = status.own_safeguards();
     "" pub(super) splits: Splits = Splits::sum(status.nodes().map(|it| it.shell.times.splits));
 }
 
@@ -94,7 +96,11 @@ impl Totals {
     /// Returns the age of the last backup. Nodes that report no clients do not report backups either.
     pub(super) fn backup(&self, now_ms: u64) -> Vec<(&'static str, String)> {
         let age = |seconds| duration_text((now_ms / 1_000).saturating_sub(seconds)) + " ago";
-        let text = self.backup_seconds.map_or("none seen".to_owned(), age);
+        let text = match self.backup_seconds {
+            Some(seconds) => age(seconds),
+            None if self.missing_shards.is_empty() => "none seen".to_owned(),
+            None => "unknown".to_owned(),
+        };
         known([("last backup", self.client_count.map(|_| text))])
     }
 
@@ -184,6 +190,10 @@ impl Status {
             .into_iter()
             .flat_map(|it| it.slowest.values());
         slowest(self.own_slowest().chain(others))
+    }
+
+    pub(super) fn own_safeguards(&self) -> Safeguards {
+        Safeguards::union(self.nodes().map(|node| &node.shell.safeguards))
     }
 
     pub(super) fn own_slowest(&self) -> impl Iterator<Item = &CommandTime> {

@@ -111,6 +111,10 @@ fn status_fits_the_terminal_and_says_what_it_waits_for() {
     let mut lines = shown.lines().take_while(|line| !line.contains("gave up"));
     assert!(lines.all(|line| line.trim_end().len() <= 60), "{shown}");
     assert!(shown.contains("LAG") && !shown.contains("TERM"), "{shown}");
+    assert!(shown.trim_start().starts_with("Serving: node 1"), "{shown}");
+    let mut all = Running::start(&mut on_terminal(&format!("{line} --all")).expect("a terminal"));
+    all.wait_for("Serving: node 1");
+    assert!(all.lines()[0].starts_with("NODE"), "{:?}", all.lines());
     assert!(
         output(quorate().args(line.split(' ')))
             .stdout

@@ -2,6 +2,7 @@
 
 pub(crate) mod crash_marker;
 pub(crate) mod free_space;
+pub(crate) mod last_backup;
 pub(crate) mod identity;
 pub(crate) mod ownership;
 pub(crate) mod receipt;

@@ -450,6 +450,8 @@ impl Reactor {
                 config.scrub_bytes_per_second.0,
             );
             parts.disk.set_scrub_rate(config.scrub_bytes_per_second.0);
+            parts.renewal.allow(&config);
+            parts.observer.reload(&config);
         }
         parts.user_files.tick(&mut parts.replica);
         parts.peers.set_sharded(parts.replica.shards().is_sharded());

@@ -9,6 +9,7 @@ use replica::{BackupAnswer, ClientId, Now, Replica};
 use super::{NodeInfo, Snapshot};
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
+use crate::data_dir::last_backup::LastBackup;
 use crate::disk::DiskMetrics;
 use crate::peer::Peers;
 use crate::ports::tls::CertificateMetrics;
@@ -18,6 +19,7 @@ use crate::ports::tls::CertificateMetrics;
 pub(crate) struct Observer {
     model: model::Observer,
     free_space: FreeSpace,
+    last_backup: LastBackup,
     certificates: CertificateMetrics,
     disk: DiskMetrics,
 }
@@ -29,8 +31,12 @@ impl Observer {
         certificates: &CertificateMetrics,
         disk: &DiskMetrics,
     ) -> Observer {
+        let mut model = model::Observer::new(config, admin);
+        let last_backup = LastBackup::read(&config.data_dir);
+        model.recall_backup(last_backup.seconds());
         Observer {
-            model: model::Observer::new(config, admin),
+            model,
+            last_backup,
             free_space: FreeSpace::watch(&config.data_dir),
             certificates: certificates.clone(),
             disk: disk.clone(),
@@ -58,7 +64,7 @@ impl Observer {
             resident_bytes: snapshot.host.rss_bytes,
             disk_free_bytes: self.free_space.bytes(),
             damage_count: snapshot.snapshots.damage_found + self.disk.damage_found(),
-            certificate_expiry_seconds: self.certificates.first_expiry(),
+            certificates: self.certificates.report(),
             is_stopping: snapshot.is_stopping,
             has_bad_certificates: self.certificates.has_renewal_failed(),
             has_bad_users: snapshot.has_bad_users,
@@ -67,6 +73,11 @@ impl Observer {
         };
         let (own, rows) = self.model.observe(now, replica, peers, &readings);
         (snapshot.own, snapshot.rows) = (Some(own), rows);
+        self.last_backup.record(self.model.backup_seconds());
+    }
+
+    pub(crate) fn reload(&mut self, config: &Config) {
+        self.model.reload(config);
     }
 
     pub(crate) fn disk_free_bytes(&self) -> Option<u64> {
@@ -84,6 +95,7 @@ impl Observer {
         answer: &Result<BackupAnswer, String>,
     ) {
         self.model.note_backup(now, client, answer);
+        self.last_backup.record(self.model.backup_seconds());
     }
 }
 

@@ -15,6 +15,9 @@ const COLUMNS: [&str; 7] = ["Shard", "Leader", "State", "Nodes", "Slots", "Keys"
 /// The columns that only the page has.
 const LOAD_COLUMNS: [&str; 2] = ["Clients", "Commands/s"];
 
+/// The most rows of the table on a screen.
+const SCREEN_ROWS: usize = 8;
+
 /// The number of colours in `page.css`. Further shards repeat them.
 const COLOUR_COUNT: u32 = 8;
 
@@ -33,6 +36,26 @@ impl Status {
         let notes: String = notes.map(|it| fit::wrapped(&it, width, 2) + "\n").collect();
         let table = fit::table(rows, width);
         format!("{table}{notes}\nNodes{}:\n", self.of_shard())
+    }
+
+    /// Returns the first shards and one line about the moves, for a screen. The problems name each shard with a fault.
+    pub(in crate::status) fn shards_screen(&self, width: usize) -> Option<String> {
+        let table = self.shard_table()?;
+        let (shown_count, more) = match table.shards.len() {
+            count @ ..=SCREEN_ROWS => (count, String::new()),
+            count => (
+                SCREEN_ROWS - 1,
+                format!("and {} more shards\n", count + 1 - SCREEN_ROWS),
+            ),
+        };
+        let mut rows = vec![COLUMNS.map(str::to_uppercase).to_vec()];
+        let shown = self.shard_lines(table).take(shown_count);
+        rows.extend(shown.map(|shard| cells(&shard).to_vec()));
+        let note = match table.moves.len() {
+            count @ 2.. => format!("{count} ranges of slots are moving"),
+            _ => table.notes().concat(),
+        };
+        Some(fit::table(rows, width) + &more + &fit::wrapped(&note, width, 2))
     }
 
     /// Returns the field `sharding`, which an unsharded cluster lacks.

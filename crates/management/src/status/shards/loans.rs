@@ -156,7 +156,7 @@ impl Status {
             .map(|(pattern, percent)| vec![format!("{percent} %"), pattern.to_owned()]);
         let prefixes = Vec::from_iter(prefixes);
         let is_busy = loans.iter().any(|(_, it)| it.key_count + it.begun_rate > 0);
-        let hint = "quorate status at a shard lists the busiest prefixes of its borrowed keys, for a user who may run SCAN";
+        let hint = "quorate status --all at a shard lists the busiest prefixes of its borrowed keys, for a user who may run SCAN";
         let hint = (is_busy && prefixes.is_empty()).then(|| hint.to_owned());
         let order_loan_rate =
             (loans.iter()).fold(0, |sum, (_, it)| it.order_loan_rate.saturating_add(sum));
@@ -208,7 +208,7 @@ impl Status {
             ),
             "Operations across shards slow down. Give their keys one hash tag, move that application to database 1, \
              set split-commands for a cache, or set pipeline-order to slots for a bulk load. To see the busiest prefixes",
-            super::problems::tool(table.shards.get(&shard.0.into())?, "status"),
+            super::problems::tool(table.shards.get(&shard.0.into())?, "status --all"),
         ))
     }
 

@@ -10,6 +10,7 @@
 //! | `bulletins` | adds what the other shards say about themselves |
 //! | `changes` | adds the events of the cluster as a whole |
 //! | `loans` | measures and lists the operations across shards |
+//! | `newcomers` | tells waiting shards from those that were just added |
 //! | `problems` | finds the faults |
 //! | `faces` | prints the shards as text, JSON and HTML |
 
@@ -18,6 +19,7 @@ mod changes;
 mod faces;
 mod info;
 mod loans;
+mod newcomers;
 mod problems;
 mod watch;
 
@@ -32,6 +34,7 @@ pub(super) use self::info::Figures;
 pub(crate) use self::info::Membership;
 pub use self::info::{ShardInfo, ShardTable};
 pub(super) use self::loans::{LoanReport, LoanWatch};
+pub(super) use self::newcomers::Newcomers;
 pub(super) use self::watch::ShardWatch;
 use super::{NodeInfo, Status, grouped};
 

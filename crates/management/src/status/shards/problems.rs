@@ -1,5 +1,7 @@
 //! The problems of a sharded cluster, each with the command that helps.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use shards::{ShardId, ShardView, SlotSet, Standing};
 
 use super::{Membership, ShardInfo, ShardTable};
@@ -100,10 +102,29 @@ impl Status {
 
     /// Names the settings in which a shard promises less than another.
     fn weak_settings(&self) -> impl Iterator<Item = Problem> {
+        let own = self.membership().and_then(|it| it.number);
+        let own = own.map(|number| (number, self.own_safeguards()));
+        let others = self.other_shards();
+        let others =
+            others.filter_map(|it| Some((it.number, it.current_vitals()?.safeguards.clone())));
+        let all = own.into_iter().chain(others);
+        let all = BTreeMap::from_iter(all.map(|(number, it)| (number.to_string(), it)));
+        // Leaders compare the archive and the client ports themselves, also with older releases. They take a weak
+        // `tls-mode` for a missing `tls-cert`.
         let texts = self.authority().into_iter();
         let texts = texts.flat_map(|node| &node.shell.weak_shards);
         let pairs = texts.flat_map(|it| it.split_whitespace());
-        pairs.filter_map(|it| it.split_once('/')).map(|(number, setting)| {
+        let pairs = pairs.filter_map(|it| it.split_once('/'));
+        let pairs = pairs
+            .filter(|(number, setting)| all.get(*number).is_none_or(|it| !it.enforces(setting)));
+        let mut weak =
+            BTreeSet::from_iter(pairs.map(|(number, it)| (number.to_owned(), it.to_owned())));
+        for (number, shard) in &all {
+            let lacking = shard.off.iter();
+            let lacking = lacking.filter(|setting| all.values().any(|it| it.enforces(setting)));
+            weak.extend(lacking.map(|setting| (number.clone(), setting.clone())));
+        }
+        weak.into_iter().map(|(number, setting)| {
             Severity::Warning.problem(
                 format!("shard {number} does not have the setting {setting} of the other shards"),
                 "The cluster keeps only the guarantees of its weakest shard. Restart one node at a time with their value",

@@ -218,6 +218,39 @@ fn the_totals_cover_all_shards_and_link_to_each() {
         assert_eq!((totals.key_count, totals.client_count), (Some(16), Some(1)));
         assert_eq!(totals.missing_shards, [2]);
     }
+    assert!(two("", own).to_text().contains("last backup unknown"));
+}
+
+#[test]
+fn a_shard_is_named_for_each_safeguard_that_another_has_on_all_nodes() {
+    let (strict, weak) = ("safeguards_on:audit-log", "safeguards_off:audit-log");
+    let plain = "safeguards_on:tls-cert,tls-mode\nshards_weak:2/tls-cert";
+    for (second, own, expected) in [
+        ("safeguards_off=audit-log", strict, Some((2, "audit-log"))),
+        ("safeguards_on=audit-log", weak, Some((1, "audit-log"))),
+        (
+            "safeguards_on=audit-log,safeguards_off=audit-log",
+            strict,
+            Some((2, "audit-log")),
+        ),
+        (
+            "safeguards_on=tls-cert,safeguards_off=tls-mode",
+            plain,
+            Some((2, "tls-mode")),
+        ),
+        ("safeguards_off=tls-cert", plain, Some((2, "tls-cert"))),
+        ("safeguards_on=audit-log", strict, None),
+        ("safeguards_off=audit-log", weak, None),
+        // An older release reports neither list.
+        ("clients=1", strict, None),
+        ("safeguards_on=audit-log", "", None),
+    ] {
+        let texts = Vec::from_iter(two(second, own).problems().into_iter().map(|it| it.text));
+        let expected = expected.map(|(number, setting)| {
+            format!("shard {number} does not have the setting {setting} of the other shards")
+        });
+        assert_eq!(texts, Vec::from_iter(expected), "{second}");
+    }
 }
 
 #[test]
@@ -374,7 +407,7 @@ fn loans_are_added_up_by_shard_and_a_crowded_shard_is_a_problem() {
         SHARD  KEYS    DATA    LOANS/S  CROSSINGS/S  MISSES/S  TIMEOUTS\n  \
         1      20,000  2.0KiB  7        0            4         2\n  \
         2      20,000  2.0KiB  0        4            0         0\n  \
-        quorate status at a shard lists the busiest prefixes of its borrowed keys";
+        quorate status --all at a shard lists the busiest prefixes of its borrowed keys";
     assert!(calm.to_text().contains(expected), "{}", calm.to_text());
     assert!(calm.problems().is_empty());
     let json = &calm.to_json()["sharding"]["shards"];
@@ -403,7 +436,7 @@ fn loans_are_added_up_by_shard_and_a_crowded_shard_is_a_problem() {
             .text
             .starts_with("shard 1 is crowded by loans, and has lent or borrowed 20,000 keys")
     );
-    assert_eq!(problem.command, "quorate status --cluster a:1");
+    assert_eq!(problem.command, "quorate status --all --cluster a:1");
     assert!(crowded.serves_all_slots() && crowded.to_text().contains("62 %   <b>:*"));
     let page = page::render(&crowded, None, page::View::default());
     assert!(page.contains("Crossings/s") && page.contains("&lt;b&gt;:*"));

@@ -1,5 +1,3 @@
-use std::time::SystemTime;
-
 use super::*;
 use crate::status::NodeInfo;
 
@@ -19,7 +17,7 @@ fn scrape() -> String {
     snapshot.traffic.commands.push(("get".into(), 1, 1));
     let (published, certificates) = (Published::new(""), CertificateMetrics::default());
     published.publish(snapshot);
-    certificates.set_expiry("clients", SystemTime::UNIX_EPOCH);
+    certificates.set_chains(&[("clients", Vec::new())], Vec::new());
     let mut text = String::new();
     let registry = registry(&published, &DiskMetrics::new(), &certificates);
     prometheus_client::encoding::text::encode(&mut text, &registry).expect("encoded");

@@ -1,8 +1,10 @@
 //! Follows a certificate to its authority, through the files that the settings name.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use management::status::Validity;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_parser::certificate::X509Certificate;
@@ -18,11 +20,9 @@ struct Link<'a> {
 /// Returns the earliest end along the chain of the first certificate in `cert`, and the file of the
 /// certificate that ends then. Authorities that have signed no part of the chain do not count.
 pub fn chain_end(cert: &Path, authorities: &[&Path]) -> Option<(SystemTime, PathBuf)> {
-    let own = read(cert);
-    let others: Vec<Link<'_>> = authorities.iter().flat_map(|path| read(path)).collect();
-    let pool: Vec<&Link<'_>> = own.iter().chain(&others).collect();
-    let (at, path) = earliest_end(own.first()?, &pool)?;
-    Some((at, path.to_owned()))
+    let links = chain(cert, authorities).into_iter();
+    let (validity, path) = links.min_by_key(|(it, _)| it.end_seconds)?;
+    Some((end_of(validity)?, path))
 }
 
 /// Returns true if a certificate in `authorities` is, or has signed, one in `cert`.
@@ -36,21 +36,53 @@ pub fn vouches_for(authorities: &Path, cert: &Path) -> bool {
     read(authorities).iter().any(is_in_chain)
 }
 
-/// Returns the end of the first certificate in a file, which is the node's own.
-pub(super) fn own_end(cert: &Path) -> Option<SystemTime> {
-    read(cert).first()?.end()
+/// Returns the validity and the file of the first certificate in `cert`, and then of each of its authorities.
+pub(super) fn chain(cert: &Path, authorities: &[&Path]) -> Vec<(Validity, PathBuf)> {
+    let own = read(cert);
+    let others: Vec<Link<'_>> = authorities.iter().flat_map(|path| read(path)).collect();
+    let pool: Vec<&Link<'_>> = own.iter().chain(&others).collect();
+    let links = own.first().and_then(|link| follow(link, &pool));
+    Vec::from_iter(
+        links
+            .into_iter()
+            .flatten()
+            .map(|(it, path)| (it, path.to_owned())),
+    )
 }
 
-fn earliest_end<'a>(link: &Link<'a>, pool: &[&Link<'a>]) -> Option<(SystemTime, &'a Path)> {
-    let own = (link.end()?, link.path);
-    if link.signs(link) {
-        return Some(own);
+/// Returns the validity of each authority in a file. Of two with one name and key, only the later counts.
+pub(super) fn authorities(path: &Path) -> Vec<Validity> {
+    let mut latest = BTreeMap::new();
+    for link in read(path) {
+        if let Some((parsed, validity)) = link.parse().zip(link.validity()) {
+            let name = (
+                parsed.subject().as_raw().to_vec(),
+                parsed.public_key().raw.to_vec(),
+            );
+            let known = latest.entry(name).or_insert(validity);
+            if known.end_seconds < validity.end_seconds {
+                *known = validity;
+            }
+        }
     }
-    let rest: Vec<&Link<'a>> = pool.iter().copied().filter(|it| *it != link).collect();
-    let issuers = rest.iter().filter(|issuer| issuer.signs(link));
-    // An authority may be renewed with its old key. Either version verifies, so the later one counts.
-    let best = issuers.filter_map(|it| earliest_end(it, &rest)).max();
-    Some(best.filter(|best| best.0 < own.0).unwrap_or(own))
+    latest.into_values().collect()
+}
+
+pub(super) fn end_of(validity: Validity) -> Option<SystemTime> {
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(validity.end_seconds))
+}
+
+fn follow<'a>(link: &Link<'a>, pool: &[&Link<'a>]) -> Option<Vec<(Validity, &'a Path)>> {
+    let mut chain = vec![(link.validity()?, link.path)];
+    if !link.signs(link) {
+        let rest: Vec<&Link<'a>> = pool.iter().copied().filter(|it| *it != link).collect();
+        let issuers = rest.iter().filter(|issuer| issuer.signs(link));
+        // An authority may be renewed with its old key. Either version verifies, so the later one counts.
+        let chains = issuers.filter_map(|it| follow(it, &rest));
+        let best = chains.max_by_key(|it| it.iter().map(|(it, _)| it.end_seconds).min());
+        chain.extend(best.into_iter().flatten());
+    }
+    Some(chain)
 }
 
 /// Returns the certificates of a file. An unreadable file has none.
@@ -61,9 +93,14 @@ fn read(path: &Path) -> Vec<Link<'_>> {
 }
 
 impl Link<'_> {
-    fn end(&self) -> Option<SystemTime> {
-        let seconds = u64::try_from(self.parse()?.validity().not_after.timestamp()).unwrap_or(0);
-        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
+    fn validity(&self) -> Option<Validity> {
+        let parsed = self.parse()?;
+        let times = [parsed.validity().not_before, parsed.validity().not_after];
+        let [start, end] = times.map(|it| u64::try_from(it.timestamp()).unwrap_or(0));
+        Some(Validity {
+            end_seconds: end,
+            lifetime_seconds: end.saturating_sub(start),
+        })
     }
 
     fn signs(&self, other: &Link<'_>) -> bool {

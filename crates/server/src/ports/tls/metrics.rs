@@ -1,16 +1,22 @@
-//! The metrics of the ports' certificates.
+//! The metrics of the ports' certificates, and their report for the status.
 
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use management::status::{CertificateReport, Validity};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
+type ByPort = Family<[(&'static str, &'static str); 1], Gauge>;
+
 /// Clones share their figures.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CertificateMetrics {
-    expiry: Family<[(&'static str, &'static str); 1], Gauge>,
+    expiry: ByPort,
+    warning: ByPort,
+    alarm: ByPort,
     renewal_failed: Gauge,
+    report: Arc<Mutex<Option<CertificateReport>>>,
 }
 
 impl CertificateMetrics {
@@ -18,21 +24,32 @@ impl CertificateMetrics {
         self.renewal_failed.set(has_failed.into());
     }
 
-    /// `port` is "clients" or "peers".
-    pub(crate) fn set_expiry(&self, port: &'static str, ends_at: SystemTime) {
-        let since_1970 = ends_at.duration_since(SystemTime::UNIX_EPOCH);
-        let seconds = since_1970.map_or(0, |duration| duration.as_secs() as i64);
-        self.expiry.get_or_create(&[("port", port)]).set(seconds);
+    /// Takes the chain of each port, which is "clients" or "peers", and the settings with other, expired authorities.
+    pub(crate) fn set_chains(
+        &self,
+        chains: &[(&'static str, Vec<Validity>)],
+        expired_in: Vec<String>,
+    ) {
+        for (port, chain) in chains {
+            let set = |family: &ByPort, time: fn(Validity) -> u64| {
+                let first = chain.iter().copied().map(time).min().unwrap_or(0);
+                family.get_or_create(&[("port", *port)]).set(first as i64);
+            };
+            set(&self.expiry, |it| it.end_seconds);
+            set(&self.warning, Validity::warning_seconds);
+            set(&self.alarm, Validity::alarm_seconds);
+        }
+        let chains = Vec::from_iter(chains.iter().map(|(_, chain)| chain.as_slice()));
+        *self.lock() = Some(CertificateReport::of(&chains, expired_in));
     }
 
     pub(crate) fn has_renewal_failed(&self) -> bool {
         self.renewal_failed.get() != 0
     }
 
-    /// Returns the earliest expiry in seconds since 1970.
-    pub(crate) fn first_expiry(&self) -> Option<u64> {
-        let expiry = |port| u64::try_from(self.expiry.get(&[("port", port)])?.get()).ok();
-        ["clients", "peers"].into_iter().filter_map(expiry).min()
+    /// Returns `None` without TLS.
+    pub(crate) fn report(&self) -> Option<CertificateReport> {
+        self.lock().clone()
     }
 
     pub(crate) fn register(&self, registry: &mut Registry) {
@@ -42,10 +59,26 @@ impl CertificateMetrics {
             Unit::Seconds,
             self.expiry.clone(),
         );
+        registry.register_with_unit(
+            "tls_certificate_warning_timestamp",
+            "Time from which a certificate in a port's chain has less than 21 days and a quarter of its life left",
+            Unit::Seconds,
+            self.warning.clone(),
+        );
+        registry.register_with_unit(
+            "tls_certificate_alarm_timestamp",
+            "Time from which a certificate in a port's chain has less than 3 days and a tenth of its life left",
+            Unit::Seconds,
+            self.alarm.clone(),
+        );
         registry.register(
             "tls_reload_failed",
             "1 while new certificate files cannot be used and the old ones stay in force",
             self.renewal_failed.clone(),
         );
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<CertificateReport>> {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,11 +12,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use management::status::Validity;
 use tracing::{error, info, warn};
 
 use super::chain;
 use super::expiry::Expiry;
-use crate::config::Config;
+use crate::config::{AllowedNames, Config};
 use crate::error::ServeError;
 use crate::net::transport::{PeerTls, ServerTls};
 use crate::ports::tls::CertificateMetrics;
@@ -55,8 +56,16 @@ impl NodeTls {
 #[derive(Debug)]
 pub(crate) struct Renewal {
     /// `None` if no port speaks TLS.
-    asks: Option<Sender<()>>,
+    asks: Option<Sender<Ask>>,
     renewed: Arc<Renewed>,
+}
+
+/// A request to the thread.
+#[derive(Debug)]
+enum Ask {
+    Look,
+    /// The value of `peer-tls-allowed-names` after a reload.
+    Allow(Option<AllowedNames>),
 }
 
 /// The certificates that the thread has read.
@@ -89,6 +98,7 @@ impl Renewal {
             is_verified: verified.is_ok(),
             misfits: 0,
             ends: ends(config),
+            authorities: authorities(config),
             expiry: Expiry::default(),
             admin,
             metrics,
@@ -105,9 +115,18 @@ impl Renewal {
 
     /// Looks at the files now.
     pub(crate) fn ask(&self) {
+        self.send(Ask::Look);
+    }
+
+    /// Applies the allowed names of a reloaded configuration to new connections of peers.
+    pub(crate) fn allow(&self, config: &Config) {
+        self.send(Ask::Allow(config.peer_tls_allowed_names.clone()));
+    }
+
+    fn send(&self, ask: Ask) {
         if let Some(asks) = &self.asks {
             // The thread ends only with this.
-            let _ = asks.send(());
+            let _ = asks.send(ask);
         }
     }
 
@@ -133,6 +152,8 @@ struct Watch {
     misfits: u32,
     /// The ends of the certificates in use.
     ends: Vec<End>,
+    /// The authorities that each setting trusts.
+    authorities: Vec<(&'static str, Vec<Validity>)>,
     expiry: Expiry,
     admin: Option<AdminTls>,
     metrics: CertificateMetrics,
@@ -140,15 +161,29 @@ struct Watch {
 }
 
 impl Watch {
-    fn run(&mut self, asked: &Receiver<()>) {
+    fn run(&mut self, asked: &Receiver<Ask>) {
         self.look_at_expiry();
         loop {
             match asked.recv_timeout(LOOK_INTERVAL) {
-                Ok(()) => self.look(true),
+                Ok(Ask::Look) => self.look(true),
+                Ok(Ask::Allow(names)) => self.allow(names),
                 Err(RecvTimeoutError::Timeout) => self.look(false),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             self.look_at_expiry();
+        }
+    }
+
+    fn allow(&mut self, names: Option<AllowedNames>) {
+        if names == self.config.peer_tls_allowed_names {
+            return;
+        }
+        self.config.peer_tls_allowed_names = names;
+        // The next look loads the files with the new names, and repeats that until it succeeds.
+        self.contents.clear();
+        self.look(true);
+        if !self.contents.is_empty() {
+            info!("the allowed names of peers have changed");
         }
     }
 
@@ -172,6 +207,7 @@ impl Watch {
                 info!("new certificates are used from now on");
                 self.contents = contents;
                 self.ends = ends;
+                self.authorities = authorities(&self.config);
                 self.metrics.set_renewal_failed(false);
                 self.misfits = 0;
                 *self
@@ -224,13 +260,28 @@ impl Watch {
     }
 
     fn look_at_expiry(&mut self) {
+        let now_seconds = SystemTime::UNIX_EPOCH
+            .elapsed()
+            .map_or(0, |it| it.as_secs());
+        let mut chains = Vec::new();
         for end in &self.ends {
-            let (at, path) = &end.of_chain;
-            self.metrics.set_expiry(end.port, *at);
-            if let Some(words) = self.expiry.judge(end.port, *at, SystemTime::now()) {
-                warn!(file = %path.display(), "{words}");
+            for (place, (validity, path)) in end.chain.iter().enumerate() {
+                if let Some(words) = self.expiry.judge((end.port, place), *validity, now_seconds) {
+                    warn!(file = %path.display(), "{words}");
+                }
             }
+            chains.push((end.port, Vec::from_iter(end.chain.iter().map(|it| it.0))));
         }
+        // An authority in one of the node's own chains has an alarm already.
+        let has_expired = |it: &Validity| {
+            it.end_seconds <= now_seconds && chains.iter().all(|(_, chain)| !chain.contains(it))
+        };
+        let expired = self
+            .authorities
+            .iter()
+            .filter(|(_, all)| all.iter().any(has_expired));
+        let settings = expired.map(|(setting, _)| (*setting).to_owned()).collect();
+        self.metrics.set_chains(&chains, settings);
     }
 }
 
@@ -240,8 +291,8 @@ struct End {
     setting: &'static str,
     path: PathBuf,
     at: SystemTime,
-    /// The earliest end along its chain, and the file of that certificate.
-    of_chain: (SystemTime, PathBuf),
+    /// The certificate and its authorities, each with its file.
+    chain: Vec<(Validity, PathBuf)>,
 }
 
 fn ends(config: &Config) -> Vec<End> {
@@ -261,19 +312,27 @@ fn ends(config: &Config) -> Vec<End> {
         .filter_map(|(port, setting, path, authorities)| {
             let path = path.clone()?;
             let authorities: Vec<_> = authorities.into_iter().flatten().collect();
-            let (at, of_chain) = (
-                chain::own_end(&path)?,
-                chain::chain_end(&path, &authorities)?,
-            );
+            let chain = chain::chain(&path, &authorities);
             Some(End {
                 port,
                 setting,
                 path,
-                at,
-                of_chain,
+                at: chain::end_of(chain.first()?.0)?,
+                chain,
             })
         });
     ends.collect()
+}
+
+fn authorities(config: &Config) -> Vec<(&'static str, Vec<Validity>)> {
+    let files = [
+        ("tls-ca", &config.tls_ca),
+        ("peer-tls-ca", &config.peer_tls_ca),
+    ];
+    let files = files.into_iter();
+    Vec::from_iter(
+        files.filter_map(|(setting, path)| Some((setting, chain::authorities(path.as_ref()?)))),
+    )
 }
 
 /// The contents of all files that matter. One that cannot be read has none.

@@ -317,7 +317,7 @@ impl Deployment<'_> {
             resident_bytes: 0,
             disk_free_bytes: None,
             damage_count: 0,
-            certificate_expiry_seconds: None,
+            certificates: None,
             is_stopping: process.stops_at_us.is_some(),
             has_bad_certificates: false,
             has_bad_users: false,
