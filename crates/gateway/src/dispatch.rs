@@ -486,7 +486,7 @@ impl Node<'_> {
                     ("cluster", "slots" | "shards" | "nodes")
                 ))
         {
-            return Some(errors::SUPERSEDED.to_owned());
+            return Some(errors::superseded(self.group).to_owned());
         }
         if self.group.is_behind_on_full_disk()
             && matches!(kind(spec.id), Kind::Read | Kind::Write)

@@ -129,8 +129,18 @@ pub(crate) fn too_large(bytes: usize, limit: usize) -> String {
     )
 }
 
-/// The reply of a node without which the cluster has gone on.
-pub(crate) const SUPERSEDED: &str = "NOQUORUM this region was superseded by a failover, nothing was read or written; use the other region";
+/// Returns the reply of a node without which the cluster has gone on. A standby that has missed the failover can be in
+/// the region that serves.
+pub(crate) fn superseded(group: &group::Group) -> &'static str {
+    match group.active_region() == Some(group.region(group.config().node)) {
+        true => {
+            "NOQUORUM this node was superseded by a failover, nothing was read or written; use another node of its region"
+        }
+        false => {
+            "NOQUORUM this region was superseded by a failover, nothing was read or written; use the other region"
+        }
+    }
+}
 
 /// The reply to a wait that CLIENT UNBLOCK … ERROR has ended.
 pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";

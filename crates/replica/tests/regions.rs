@@ -180,12 +180,36 @@ fn a_fork_supersedes_the_old_region_which_then_rejoins() {
     });
     assert_eq!(world.node(1).failing_read_count, 0);
     assert_eq!(world.replica(1).group().last_kept(), Some(kept));
-    assert!(ask(world, 1, "GET kept").contains("superseded"));
+    assert!(ask(world, 1, "GET kept").contains("use the other region"));
 
     world.heal();
     let new = rejoin(world, 1);
     await_role(world, new, RegionRole::Standby);
     assert_eq!(ask(world, new, "EXISTS kept kept late"), "2");
+}
+
+#[test]
+fn a_superseded_standby_of_the_serving_region_sends_clients_to_its_neighbours() {
+    let world = &mut two_regions();
+    world.isolate(2);
+    world.isolate(3);
+    assert_eq!(ask(world, 1, "SET late 1"), "OK");
+    world.run_ms(1_000);
+    world.heal();
+    world.isolate(1);
+    world.isolate(4);
+    world.run_ms(1_000);
+    let era = state(world, 2).next_era;
+    for id in [2, 3] {
+        step(world, id, &format!("SEAL {era}")).expect("a seal");
+    }
+    restart(world, &[2, 3]);
+    step(world, 2, &format!("FORK {era} 0 0")).expect("a fork");
+    world.run_until("a commit", |it| state(it, 3).committed_era() == era);
+    world.heal();
+    await_role(world, 4, RegionRole::Superseded);
+    let reply = ask(world, 4, "GET kept");
+    assert!(reply.contains("use another node of its region"), "{reply}");
 }
 
 #[test]
