@@ -134,6 +134,9 @@ impl Node<'_> {
             return;
         };
         session.wait.is_paused = false;
+        if !fresh.is_empty() {
+            session.heard_us = self.gateway.now.mono_us;
+        }
         let (mut parser, mut stored, start) = session.input.take(fresh.len());
         if start == stored.len() {
             stored.clear();

@@ -1,18 +1,20 @@
-//! Sends the clients of a node that stops or is being removed to other nodes, so that they see no error.
+//! Sends the clients of a node that stops or is being removed to other nodes.
 //!
 //! First the node gives *notice*. It is unready, Sentinels name another master, and it tells the clients that can be
-//! told. It still serves all others. Then it closes the remaining connections.
+//! told. It still serves all others. Then it closes the remaining connections, by one rule:
 //!
-//! A client may send a request just as its connection closes. That request does not run, but a client that repeats
-//! nothing gets an error. So the node closes each connection at the safest point that it can find in time:
+//! **A connection closes when its client has sent nothing for [`QUIET_US`], and has all its replies.**
 //!
-//! | from | point | reason |
-//! |---|---|---|
-//! | the end of the notice | a PING, or a quiet moment | A pool that checks its connections then takes another one. |
-//! | [`QUIET_US`] later | just after a reply | The next request is as far away as it can be. |
-//! | the end of the closing time | as soon as nothing is in flight | The client is never idle, or waits for a key. |
+//! A busy client is never that quiet, so the node holds its requests back. The client sends the rest of its pipeline,
+//! and waits. Then the node runs the whole pipeline, answers it, and closes. A client that repeats a failed pipeline
+//! would otherwise double the writes at its start. An open transaction is neither held back nor closed.
+//!
+//! A request that arrives after that point does not run, and a client that repeats nothing gets an error. A pool that
+//! checks its connections with PING avoids that error, because the node closes instead of answering the check.
+//!
+//! The [later phases](Phase) close the connections of clients that never pause, or that wait for a key.
 
-/// A connection is quiet after this time without traffic. The drain also outlasts its last client by this time.
+/// A client is quiet after this time without a request. The drain also outlasts its last client by this time.
 pub(crate) const QUIET_US: u64 = 250_000;
 
 /// The time for the last replies, after the closing time.
@@ -44,13 +46,14 @@ pub(crate) enum Drain {
     Ended,
 }
 
-/// The phases of a running drain, in their order. Each also does what those before it do.
+/// The phases of a running drain, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Notice,
-    /// The second half of the notice, in which balancers know of it.
-    LateNotice,
+    /// The first half of the closing time. Requests wait until their client is quiet.
     ClosingQuiet,
+    /// The second half. Requests run at once, and a connection closes when it has all its replies.
     ClosingAnswered,
+    /// No request starts any more. A wait for a key and an open transaction lose their connection.
     ClosingAll,
 }

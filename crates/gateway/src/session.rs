@@ -5,7 +5,7 @@ pub(crate) mod blocked;
 mod capture;
 pub(crate) mod holdings;
 pub(crate) mod ids;
-mod input;
+pub(crate) mod input;
 pub(crate) mod load;
 pub(crate) mod login;
 mod output;
@@ -62,6 +62,8 @@ pub(crate) struct Session {
     pub(crate) connected_us: u64,
     /// The time of the client's last command, or of the last reply that it took.
     pub(crate) active_us: u64,
+    /// The time at which the client's last bytes arrived.
+    pub(crate) heard_us: u64,
     /// The last command, for CLIENT LIST.
     pub(crate) last_command: Option<&'static CommandSpec>,
     /// RESP version, by HELLO.
@@ -256,6 +258,7 @@ impl Session {
             info,
             connected_us: now_us,
             active_us: now_us,
+            heard_us: now_us,
             authenticated,
             ..Session::default()
         }

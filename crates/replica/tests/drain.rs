@@ -150,24 +150,39 @@ fn each_connection_closes_at_the_safest_point() {
     assert!(is_closed(&mut world, pooled));
     assert_eq!(world.replies(pooled), [""; 0]);
 
-    // A client that holds its connection for several requests has time for them.
-    assert_eq!(ask(&mut world, busy, "SET k v"), "OK");
-    world.run_ms(150);
-    assert_eq!(ask(&mut world, busy, "GET behind"), "nil");
-    world.run_ms(150);
+    // A request follows a SELECT at once, so the connection stays for it.
     assert_eq!(ask(&mut world, busy, "SELECT 0"), "OK");
     assert!(!is_closed(&mut world, busy));
-    assert_eq!(ask(&mut world, busy, "SET k w"), "OK");
+    assert_eq!(ask(&mut world, busy, "GET behind"), "nil");
     assert!(is_closed(&mut world, busy));
 
     assert_eq!(ask(&mut world, transaction, "SET t 1"), "QUEUED");
     assert_eq!(ask(&mut world, transaction, "EXEC"), "[OK]");
+    world.run_ms(QUIET_MS);
     assert!(is_closed(&mut world, transaction));
 
     assert!(!is_closed(&mut world, watcher) && !is_closed(&mut world, stuck));
     assert!(stop_ms(&mut world, node) <= CLOSING_MS + QUIET_MS);
     assert!(is_closed(&mut world, watcher) && is_closed(&mut world, stuck));
     assert_eq!(world.replies(stuck), [""; 0]);
+}
+
+#[test]
+fn a_pipeline_that_arrives_in_pieces_runs_whole_before_its_connection_closes() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    let client = world.client(node);
+    stop(&mut world, node);
+    outlast_notice(&mut world, &[client]);
+    for _ in 0..6 {
+        world.send(client, &[&["INCR", "piece"], &["PING"]]);
+        world.run_ms(100);
+        assert!(!is_closed(&mut world, client));
+    }
+    world.run_ms(QUIET_MS);
+    assert!(is_closed(&mut world, client));
+    let replies = (1..=6).flat_map(|count| [count.to_string(), "PONG".to_owned()]);
+    assert_eq!(world.replies(client), Vec::from_iter(replies));
 }
 
 #[test]
@@ -268,21 +283,30 @@ fn a_client_that_has_asked_for_it_gets_one_notice() {
 }
 
 #[test]
-fn redisson_is_told_to_connect_again_once_its_balancer_knows_of_the_stop() {
+fn a_client_whose_move_would_lose_state_gets_no_notice() {
     let mut world = cluster(3);
     let node = world.follower();
-    let (redisson, other) = (world.client(node), world.client(node));
-    assert_eq!(
-        ask(&mut world, redisson, "CLIENT SETNAME redisson-shop"),
-        "OK"
-    );
+    let requests = ["SUBSCRIBE news", "CLIENT TRACKING ON", "WATCH k", "GET k"];
+    let clients = requests.map(|request| {
+        let client = world.client(node);
+        ask(&mut world, client, "HELLO 3");
+        ask(&mut world, client, "CLIENT MAINT_NOTIFICATIONS ON");
+        ask(&mut world, client, request);
+        client
+    });
     stop(&mut world, node);
-    world.run_ms(NOTICE_MS / 2 - 100);
-    assert_eq!(ask(&mut world, redisson, "INCR n"), "1");
-    world.run_ms(100);
-    assert!(ask(&mut world, redisson, "INCR n").starts_with("-WRONGPASS this node is stopping"));
-    assert_eq!(ask(&mut world, redisson, "PING"), "PONG");
-    assert_eq!(ask(&mut world, other, "INCR n"), "2");
+    world.run_ms(NOTICE_MS - 100);
+    assert_eq!(clients.map(|it| world.replies(it).len()), [0, 0, 0, 1]);
+}
+
+#[test]
+fn the_name_of_a_client_changes_nothing() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    let client = world.client(node);
+    assert_eq!(ask(&mut world, client, "CLIENT SETNAME redisson"), "OK");
+    stop(&mut world, node);
+    outlast_notice(&mut world, &[client]);
 }
 
 /// A connection group of StackExchange.Redis 3.1.31 polls `/readyz`, and sends a heartbeat on each connection. It fails

@@ -9,10 +9,9 @@ use crate::client::{ClientId, ClientPort};
 use crate::commands::{current_master, same_port};
 use crate::drain::Phase;
 use crate::node::Node;
+use crate::session::input::STALLED_BYTES_MAX;
 
 use super::{Run, Taken};
-
-const RECONNECT: &str = "WRONGPASS this node is stopping, nothing was done; connect again";
 
 impl Node<'_> {
     /// Breaks if the request does not run on this node.
@@ -32,18 +31,19 @@ impl Node<'_> {
             return Break(Taken::No);
         }
         // The rest of a pipeline must run, or the client would repeat its start too.
-        let is_first = self.is_alone(client, run);
-        if is_first && self.gateway.closes_at(client, spec) {
+        if self.is_alone(client, run) && self.gateway.closes_at(client, spec) {
             self.gateway.sessions.quit(client);
             return Break(Taken::Yes);
         }
-        if is_first && self.gateway.asks_to_reconnect(client, spec) {
-            return Break(self.turn_away(client, run, spec, RECONNECT));
+        if let Some(error) = self.redirection(client, spec, args) {
+            return Break(self.turn_away(client, run, spec, &error));
         }
-        match self.redirection(client, spec, args) {
-            Some(error) => Break(self.turn_away(client, run, spec, &error)),
-            None => Continue(()),
+        // The shell stops reading a client with more input, which would then seem quiet.
+        if run.input_bytes < STALLED_BYTES_MAX && self.gateway.awaits_quiet(client, spec) {
+            self.gateway.sessions.stall(client);
+            return Break(Taken::No);
         }
+        Continue(())
     }
 
     /// Returns the error that sends a request to the master, if its client understands one.

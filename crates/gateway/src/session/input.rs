@@ -5,7 +5,7 @@ use resp::RequestParser;
 use super::BUFFER_RETAINED_MAX;
 
 /// Bytes of stalled requests at which the shell must keep further ones.
-const STALLED_BYTES_MAX: usize = 256 << 10;
+pub(crate) const STALLED_BYTES_MAX: usize = 256 << 10;
 /// Once this much of a request has arrived, the rest of its argument is allocated at once. Each
 /// doubling would leave a copy behind.
 const LARGE_REQUEST_BYTES: usize = 4 << 20;

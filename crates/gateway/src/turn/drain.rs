@@ -1,6 +1,6 @@
 //! Runs the phases of a [drain](crate::drain), and chooses the connections to close.
 
-use kv::{CommandFlags, CommandSpec, Handler};
+use kv::{CommandFlags, CommandSpec};
 use resp::{Encoder, Protocol};
 use shards::Standing;
 
@@ -45,10 +45,9 @@ impl Gateway {
         let times = self.drain_times;
         let drained_us = self.now.since_us(began_us);
         Some(match drained_us.checked_sub(times.notice_us) {
-            None if drained_us < times.notice_us / 2 => Phase::Notice,
-            None => Phase::LateNotice,
+            None => Phase::Notice,
             Some(us) if us >= times.closing_us => Phase::ClosingAll,
-            Some(QUIET_US..) => Phase::ClosingAnswered,
+            Some(us) if us >= times.closing_us / 2 => Phase::ClosingAnswered,
             Some(_) => Phase::ClosingQuiet,
         })
     }
@@ -57,40 +56,48 @@ impl Gateway {
     #[doc(hidden)]
     #[inline]
     pub fn close_answered(&mut self) {
-        if self.drain_phase() < Some(Phase::ClosingAnswered) {
+        if !self.is_closing_clients() {
             return;
         }
+        let is_late = self.drain_phase() >= Some(Phase::ClosingAnswered);
         for client in self.sessions.flushing().to_vec() {
             // A request follows a handshake or a pool's check at once.
-            let is_answered =
-                |it: &Session| is_between_requests(it) && !it.last_command.is_none_or(is_preamble);
-            if self.sessions.find(client).is_some_and(is_answered) {
+            let has_worked = |it: &Session| !it.last_command.is_none_or(is_preamble);
+            let is_done = |it: &Session| {
+                is_between_requests(it) && (self.is_quiet(it) || (is_late && has_worked(it)))
+            };
+            if self.sessions.find(client).is_some_and(is_done) {
                 self.sessions.quit(client);
             }
         }
     }
 
-    /// Returns true if the drain closes a connection instead of answering this request.
+    /// Returns true if a request must wait until its client is quiet.
+    pub(crate) fn awaits_quiet(&self, client: ClientId, spec: &CommandSpec) -> bool {
+        let may_send_more =
+            |it: &Session| is_application(it) && !it.is_in_transaction() && !self.is_quiet(it);
+        self.drain_phase() == Some(Phase::ClosingQuiet)
+            && !is_preamble(spec)
+            && !spec.flags.contains(CommandFlags::ADMIN)
+            && self.sessions.find(client).is_some_and(may_send_more)
+    }
+
+    /// Returns true if this request is a pool's check, which the drain fails by closing the connection.
     pub(crate) fn closes_at(&self, client: ClientId, spec: &CommandSpec) -> bool {
         // A pool gives up if a new connection fails its check.
         let is_pooled = |it: &Session| {
             self.now.since_us(it.connected_us) >= QUIET_US && !it.is_in_transaction()
         };
+        // A PING that has waited for other requests belongs to their pipeline.
+        let is_first = |it: &Session| it.heard_us == self.now.mono_us && it.output.is_empty();
+        let session = self.sessions.find(client);
         spec.name == "ping"
             && self.is_closing_clients()
-            && self.sessions.find(client).is_some_and(is_pooled)
+            && session.is_some_and(|it| is_pooled(it) && is_first(it))
     }
 
-    /// Returns true if a client is told to connect again, in place of running a command on data.
-    ///
-    /// Redisson sends its next request before it sees a connection close, and then waits for its whole timeout. Only
-    /// `WRONGPASS` makes it connect again and repeat the request. It sends no CLIENT SETINFO, so its users set the name.
-    pub(crate) fn asks_to_reconnect(&self, client: ClientId, spec: &CommandSpec) -> bool {
-        let is_redisson =
-            |it: &Session| it.name.bytes().starts_with(b"redisson") && !it.is_in_transaction();
-        self.drain_phase() >= Some(Phase::LateNotice)
-            && !matches!(spec.handler, Handler::Session)
-            && self.sessions.find(client).is_some_and(is_redisson)
+    fn is_quiet(&self, session: &Session) -> bool {
+        self.now.since_us(session.heard_us) >= QUIET_US
     }
 
     fn has_applications(&self) -> bool {
@@ -100,7 +107,8 @@ impl Gateway {
     /// Pushes `MOVING` to the clients that have asked for it. They connect again after half of the time that it names.
     fn push_moving(&mut self, left_us: u64) {
         let awaits = |it: &Session| it.awaits_moving && it.protocol == Protocol::Resp3;
-        for client in self.sessions.select(|it| awaits(it) && !it.is_closing()) {
+        let may_move = |it: &Session| awaits(it) && !it.is_closing() && !has_state(it);
+        for client in self.sessions.select(may_move) {
             let mut message = Vec::new();
             let mut out = Encoder::new(&mut message, Protocol::Resp3);
             out.push(4);
@@ -117,9 +125,7 @@ impl Gateway {
     }
 
     fn close_quiet(&mut self, phase: Phase) {
-        let now = self.now;
-        let is_quiet =
-            |it: &Session| is_between_requests(it) && now.since_us(it.active_us) >= QUIET_US;
+        let is_quiet = |it: &Session| is_between_requests(it) && self.is_quiet(it);
         let is_answered = |it: &Session| !it.has_run_in_flight() || it.waits_anywhere();
         let closes = |it: &Session| is_quiet(it) || (phase == Phase::ClosingAll && is_answered(it));
         let clients = self.sessions.clients();
@@ -175,9 +181,7 @@ impl Node<'_> {
         gateway.drain = Drain::Running { began_us, used_us };
         match phase {
             _ if is_busy => {}
-            Phase::Notice | Phase::LateNotice => {
-                gateway.push_moving(began_us + times.notice_us - now_us)
-            }
+            Phase::Notice => gateway.push_moving(began_us + times.notice_us - now_us),
             _ => gateway.close_quiet(phase),
         }
     }
@@ -202,6 +206,11 @@ fn is_application(session: &Session) -> bool {
 /// Returns true for the commands that set up or check a connection.
 fn is_preamble(spec: &CommandSpec) -> bool {
     spec.group == kv::Group::Connection
+}
+
+/// Returns true if a move would lose something. A client notices a closed connection, but node-redis hides a move.
+fn has_state(session: &Session) -> bool {
+    session.is_listener() || session.tracker.is_some() || session.is_in_transaction()
 }
 
 fn is_between_requests(session: &Session) -> bool {
