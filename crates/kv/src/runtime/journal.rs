@@ -42,7 +42,9 @@ pub(crate) struct Journal {
     change_count: u64,
     /// The memory that the journal holds, apart from the old values of single keys.
     bytes: u64,
-    /// The size of those old values. They share all that the write has not changed.
+    /// The size of the keys that flushes have kept. It counts small keys as the first feature level does, so it can exceed `bytes`.
+    kept_bytes: u64,
+    /// The size of the old values of single keys. They share all that the write has not changed.
     old_value_bytes: u64,
     /// The part of that size in values that spill whole. They share no bale with their successors.
     rewritten_bytes: u64,
@@ -73,6 +75,7 @@ impl Journal {
             has_system_changes: false,
             change_count: 0,
             bytes: 0,
+            kept_bytes: 0,
             old_value_bytes: 0,
             rewritten_bytes: 0,
         }
@@ -101,14 +104,21 @@ impl Journal {
         entry
     }
 
-    /// Empties a database. `bytes` is the size of its contents.
-    pub(crate) fn flush(&mut self, number: u8, database: &mut Database, bytes: u64) {
+    /// Empties a database. `bytes` is the size of its contents, and the caller puts `kept_bytes` back.
+    pub(crate) fn flush(
+        &mut self,
+        number: u8,
+        database: &mut Database,
+        bytes: u64,
+        kept_bytes: u64,
+    ) {
         let old = self.change(number);
         if old.flushed.is_some() {
             return database.clear();
         }
         old.flushed = Some(Box::new(database.take_contents()));
         self.bytes += bytes;
+        self.kept_bytes += kept_bytes;
     }
 
     pub(crate) fn swapped(&mut self, first: u8, second: u8) {
@@ -201,8 +211,9 @@ impl Journal {
         self.change_count
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
+    /// Returns the size of the journal together with that of the store. A kept key is in both, and counts once.
+    pub(crate) fn bytes_with(&self, data_bytes: u64) -> u64 {
+        (data_bytes + self.bytes).saturating_sub(self.kept_bytes)
     }
 
     pub(crate) fn old_value_bytes(&self) -> u64 {

@@ -329,7 +329,7 @@ impl State {
             let bytes = database.keys().count().at_level(self.feature_level);
             let kept_bytes: u64 = kept().map(|it| entry_bytes(it.view())).sum();
             match self.unit.journal() {
-                Some(journal) => journal.flush(number, database, bytes - kept_bytes),
+                Some(journal) => journal.flush(number, database, bytes, kept_bytes),
                 None => database.clear(),
             }
             feeds::end_flush(self, number, streams);

@@ -361,6 +361,22 @@ fn counts_lists_and_flushes_cover_lent_keys() {
 }
 
 #[test]
+fn a_shard_that_has_only_borrowed_keys_can_be_flushed() {
+    let mut shards = Shards::resting(2, 1);
+    let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    let line = format!("MSETNX {a} 1 {b} 2");
+    assert_eq!(plain.ask(&mut shards, &line), "1");
+    let has_loan = |group: &usize| store(&mut shards, *group).loaned_keys().count() == 1;
+    let borrower = [1, 2].into_iter().find(has_loan).expect("a borrower");
+    let [own, borrowed] = if borrower == 1 { [a, b] } else { [b, a] };
+    assert_eq!(shards.show(borrower, &format!("DEL {own}")), "1");
+    assert_eq!(store(&mut shards, borrower).loaned_keys().count(), 1);
+    // A flush on the direct port concerns only the keys of that shard.
+    assert_eq!(shards.show(borrower, "FLUSHALL"), "OK");
+    assert_eq!(plain.ask(&mut shards, &format!("EXISTS {borrowed}")), "1");
+}
+
+#[test]
 fn transfers_keep_their_total_while_slots_move_and_leaders_die() {
     let mut shards = Shards::new(3, |config| config.shard_limits.range_keys = 2);
     let plain = Plain::new(&mut shards, 1);

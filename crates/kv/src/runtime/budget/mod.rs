@@ -307,7 +307,9 @@ impl Budget {
             false => data_bytes + feed_bytes,
         };
         let has_grown = data_bytes > self.start_bytes;
-        let counted_bytes = (data_bytes + journal.bytes()).saturating_sub(self.start_bytes);
+        let counted_bytes = journal
+            .bytes_with(data_bytes)
+            .saturating_sub(self.start_bytes);
         let resident_bytes = self
             .charged_bytes
             .get()
