@@ -378,7 +378,7 @@ impl Gateway {
     /// Returns the configured values that have not reached the log.
     pub(crate) fn changed_settings(&self, group: &Group) -> impl Iterator<Item = &ClusterSetting> {
         let settings = self.cluster_settings.iter();
-        settings.filter(|it| group.store().configured_setting(it.setting) != Some(it.value))
+        settings.filter(|it| !it.matches(group.store().configured_setting(it.setting)))
     }
 
     /// Does a tick's work for an LRU, LFU or LRM policy. CLIENT PAUSE stops the writes, which could evict.

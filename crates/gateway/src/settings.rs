@@ -108,6 +108,8 @@ pub struct ClusterSetting {
     pub(crate) setting: &'static Setting,
     pub(crate) value: u64,
     pub(crate) text: String,
+    /// The distance within which another node's value counts as the same.
+    tolerance: u64,
 }
 
 impl ClusterSetting {
@@ -121,7 +123,23 @@ impl ClusterSetting {
             setting,
             value: setting.parse(text.as_bytes())?,
             text: text.to_owned(),
+            tolerance: 0,
         })
+    }
+
+    /// Marks a value that follows from the size of this machine.
+    ///
+    /// Machines of one type differ a little. Each new leader would otherwise log its own value, and so undo a CONFIG SET.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn approximate(self) -> Self {
+        let tolerance = self.value / 32;
+        ClusterSetting { tolerance, ..self }
+    }
+
+    /// Returns true if the log has this value as the configured one.
+    pub(crate) fn matches(&self, logged: Option<u64>) -> bool {
+        logged.is_some_and(|it| it.abs_diff(self.value) <= self.tolerance)
     }
 }
 

@@ -24,6 +24,12 @@ macro_rules! cluster_value {
             fn parse(text: &str) -> Result<Self, String> {
                 let setting = ClusterSetting::parse($key, &$text(text)?);
                 let setting = setting.map_err(|reason| format!("not valid: {reason}"))?;
+                let is_share = percent(text).is_some();
+                let setting = if is_share {
+                    setting.approximate()
+                } else {
+                    setting
+                };
                 Ok($name(text.to_owned(), setting))
             }
 
@@ -70,7 +76,26 @@ fn count(text: &str) -> Result<String, String> {
 }
 
 fn size_in_bytes(text: &str) -> Result<String, String> {
-    Ok(ByteSize::parse(text)?.0.to_string())
+    let bytes = match percent(text) {
+        Some(number) => share_of(platform::usable_bytes(), number)?,
+        None => ByteSize::parse(text)?.0,
+    };
+    Ok(bytes.to_string())
+}
+
+/// Returns the text before a closing percent sign.
+fn percent(text: &str) -> Option<&str> {
+    text.trim().strip_suffix('%').map(str::trim)
+}
+
+/// Returns a share of the memory, in whole mebibytes. It is never 0, which would mean no limit.
+fn share_of(memory_bytes: u64, percent: &str) -> Result<u64, String> {
+    let percent = percent.parse().ok().filter(|it| (1.0..=100.0).contains(it));
+    let percent: f64 = percent.ok_or("not a share: write 1% to 100%, such as 60%")?;
+    match (memory_bytes as f64 * percent / 100.0) as u64 >> 20 {
+        0 => Err("not usable, because this machine's memory is unknown: write a size".into()),
+        mebibytes => Ok(mebibytes << 20),
+    }
 }
 
 impl Config {
@@ -93,5 +118,25 @@ impl Config {
             self.split_commands.as_ref().map(|it| &it.1),
         ];
         settings.into_iter().flatten().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn maxmemory_takes_a_share_of_the_machine() {
+        assert_eq!(share_of(10 << 30, "60"), Ok(6 << 30));
+        assert_eq!(share_of((8 << 30) + 4096, "12.5"), Ok(1 << 30));
+        assert!(share_of(0, "60").is_err_and(|it| it.contains("unknown")));
+        for text in ["60%", " 60 % "] {
+            let limit = MemoryLimit::parse(text).expect(text);
+            assert_eq!(limit.print(), text.to_owned().print());
+        }
+        for text in ["0%", "101%", "-5%", "%", "NaN%", "1GiB%"] {
+            let error = MemoryLimit::parse(text).expect_err(text);
+            assert!(error.contains("such as 60%"), "{error}");
+        }
     }
 }

@@ -141,6 +141,20 @@ fn a_configured_value_takes_effect_only_when_it_changes() {
 }
 
 #[test]
+fn shares_of_nearly_equal_machines_count_as_one_value() {
+    let (mut world, admin, client) = cluster();
+    for (configured, expected) in [("6400", 6_400), ("6300", 7), ("6500", 7), ("9600", 9_600)] {
+        let setting = ClusterSetting::parse("maxmemory", configured).expect("a size");
+        let replica = world.replica(admin.node);
+        replica.configure_cluster(vec![setting.approximate()]);
+        assert_eq!(received(&mut world, admin), "");
+        let line = "CONFIG GET maxmemory; CONFIG SET maxmemory 7";
+        let replies = run(&mut world, client, line);
+        assert_eq!(replies, format!("[maxmemory {expected}] OK"));
+    }
+}
+
+#[test]
 fn a_configured_value_needs_no_rights_of_the_default_user() {
     let (mut world, admin, _) = cluster();
     assert_eq!(run(&mut world, admin, "ACL SETUSER default -@all"), "OK");
