@@ -79,6 +79,9 @@ fn reload(config: &mut Config, load: &Loader) -> bool {
     config.snapshot_bytes_per_second = new.snapshot_bytes_per_second;
     config.snapshot_send_bytes_per_second = new.snapshot_send_bytes_per_second;
     config.scrub_bytes_per_second = new.scrub_bytes_per_second;
+    config
+        .peer_tls_allowed_names
+        .clone_from(&new.peer_tls_allowed_names);
     logging::set_level(config.log_level);
     for key in config.differences(&new) {
         warn!("{key} has changed and needs a restart: its old value stays in force");
