@@ -123,6 +123,8 @@ class Debian(Case):
         self.assertEqual(machine.sh("(dpkg --verify quorate; dpkg --listfiles quorate) | grep -E 'missing|^/lib'", code=1), "")
         machine.sh("systemctl is-enabled quorate; cat /etc/systemd/system/multi-user.target.wants/quorate.service")
         check_notices(machine.sh("cat /usr/share/doc/quorate/copyright"))
+        for unit in ("quorate", "quorate@"):
+            self.assertRegex(machine.sh(f"cat /usr/lib/systemd/system/{unit}.service"), r"=1s\nLogRateLimitBurst=[1-9]\d{6}")
         self.assertNotIn("quorate", machine.sh(f"systemd-analyze verify --man=no {units}"))
         self.assertRegex(machine.sh("systemctl start quorate-backup; quorate backup verify /var/lib/quorate-backups"), r"\.backup: good")
         machine.sh("systemd-analyze security --offline=yes --threshold=20 quorate.service")
@@ -138,7 +140,7 @@ class Debian(Case):
     def check_mounts(self, machine: Machine) -> None:
         """Asks systemd which mounts each unit requires and follows, with the manual's drop-in file."""
         archive, state = "/var/lib/quorate-archive", "/var/lib/quorate"
-        needs = {"quorate": {archive, f"{state}/data", "/srv", "/mnt/archive"},
+        needs = {"quorate": {archive, f"{state}/data", f"{state}/cluster", "/srv", "/mnt/archive"},
                  "quorate@a": {archive, f"{state}/a/quorate-data"}, "quorate-backup": {f"{state}-backups"}}
         paths = {path[1:].replace("-", r"\x2d").replace("/", "-") + ".mount": path for path in set().union(*needs.values())}
         for unit, path in paths.items():
@@ -187,21 +189,43 @@ class Debian(Case):
     def test_the_guide_leads_to_three_nodes_and_keeps_them(self):
         machines = first, second, third = [Machine(self, f"db{number}") for number in (1, 2, 3)]
         fourth = Machine(self, "db4")
-        hosts = "".join(f"{it.host.address} {it.name}\n" for it in [*machines, fourth])
+        balancer = Machine(self, "db.example.com")
+        hosts = "".join(f"{it.host.address} {it.name}\n" for it in [*machines, fourth, balancer])
+        (balancer.root / "etc/hosts").write_text(hosts)
         for machine in [*machines, fourth]:
             (machine.root / "etc/hosts").write_text(hosts)
             machine.install("new")
-        first.sh(*guide("1. Make certificates and a password"))
-        for machine in (second, third):
-            shutil.copytree(first.root / "run/home/secrets", machine.root / "run/home/secrets")
-        [configure] = guide("2. Configure each machine")
-        for number, machine in enumerate(machines, 1):
-            machine.sh(configure.replace("id=1 zone=eu-west-1a", f"id={number} zone=zone-{number}"))
-        self.assertIn("3 of 3 voters answer", first.sh(*guide("3. Check the cluster")))
-        self.assertEqual(first.sh(*guide("4. Add users")).split(), ["OK", "OK", "OK"])
-        self.assertEqual(first.sh("find secrets -perm /077 ! -name '*.crt'; find /etc/quorate -type f -perm /007"), "")
-        first.sh("REDISCLI_AUTH=$(cat secrets/monitor) quorate status --user monitor --wait caught-up")
-        first.sh("quorate cli -h db1 --cacert secrets/ca.crt -a $(cat secrets/password) acl setuser blind on '>x'")
+        setup = first.root / "run/home/orders-setup"
+        copy, start = guide("2. Start each machine")
+
+        def set_up(machine: Machine) -> None:
+            shutil.copytree(setup / "machines" / machine.name, machine.root / "run/home/quorate-setup", dirs_exist_ok=True)
+            machine.sh(start)
+
+        steps = first.sh(*guide("1. Write the setup"))
+        for line in (copy.replace("orders-setup/", "") + start).splitlines():
+            self.assertIn(line, steps)
+        for machine in machines:
+            set_up(machine)
+        status = first.sh(*guide("3. Check the cluster"))
+        self.assertIn("3 of 3 voters answer", status)
+        self.assertNotRegex(status, "WARNING|ALARM")
+        self.assertEqual(first.sh("find /etc/quorate -type f -perm /007"), "")
+
+        shutil.copy(setup / "balancer/haproxy.cfg", balancer.root / "run/home")
+        balancer.sh("cat haproxy.cfg >>/etc/haproxy/haproxy.cfg; mkdir /run/haproxy")
+        self.spawn("haproxy", [*balancer.enter, "exec haproxy -db -f /etc/haproxy/haproxy.cfg"])
+        wait_for_text(lambda: run(*balancer.host.enter, "ss", "-ltn"), ":6379")
+        self.assertEqual(first.sh(*guide("Connect the application")).split()[-1], "OK")
+        redis_cli = ". orders-setup/application/environment; redis-cli --cacert orders-setup/application/ca.crt"
+        self.assertEqual(first.sh(f'{redis_cli} --no-auth-warning -u "$REDIS_URL" get greeting'), "hello\n")
+        self.assertRegex(first.sh(f"{redis_cli} --tls -h db2 -p 26379 sentinel get-master-addr-by-name mymaster"), "^db.\n6379\n$")
+        self.assertIn('"user":"app"', "".join((it.root / "run/systemd/journal").read_text() for it in machines))
+
+        self.assertEqual(first.sh(*guide("Add users")).split(), ["OK", "OK"])
+        first.sh("REDISCLI_AUTH=$(cat shop.password) quorate cli --user shop set shop:greeting hello")
+        first.sh("REDISCLI_AUTH=$(cat monitor.password) quorate status --user monitor --wait caught-up")
+        first.sh("quorate cli acl setuser blind on '>x'")
         self.assertIn("ACL SETUSER NAME +info", first.sh("quorate status --user blind -a x", code=1))
 
         killed = first.process()
@@ -220,13 +244,15 @@ class Debian(Case):
         first.wait_for_status("Serving", "quorate replace-node 3")
         first.sh(*guide("Replace a machine"))
         third.install("new")
-        third.sh(configure.replace("id=1 zone=eu-west-1a", "id=3 zone=zone-3"))
+        set_up(third)
         self.assertRegex(first.sh("quorate status --wait caught-up"), r"(?s)4 +db3:6379.*3 of 3 voters answer")
         login = "quorate cli -h db3 --tls --cacert /etc/quorate/ca.crt --user shop"
-        replies = attempt(*first.enter, f"REDISCLI_AUTH=$(cat secrets/shop) {login}", input="get shop:greeting\nget other\n")
+        replies = attempt(*first.enter, f"REDISCLI_AUTH=$(cat shop.password) {login}", input="get shop:greeting\nget other\n")
         self.assertRegex(replies.stdout, "(?s)hello.*NOPERM")
 
-        self.assertIn("node-id = 5", first.sh(*guide("Add a machine")))
-        shutil.copytree(first.root / "run/home/secrets", fourth.root / "run/home/secrets")
-        fourth.sh(configure.replace("id=1 zone=eu-west-1a", "id=5 zone=zone-4").replace("3=db3:7379", "3=db3:7379,5=db4:7379"))
+        allow, announce = guide("Add a machine")
+        for machine in machines:
+            machine.sh(allow)
+        self.assertIn("node-id = 5", first.sh(announce))
+        set_up(fourth)
         fourth.wait_for_status("4 of 4 voters answer")

@@ -1,21 +1,19 @@
 //! `quorate cert`: a certificate authority and certificates for nodes, in one command.
 
+pub(crate) mod issue;
+
 use std::{
-    collections::BTreeSet,
     fmt::Display,
     fs,
     io::Write as _,
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
 use clap::Args;
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
-};
+use rcgen::{Issuer, KeyPair};
 use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName},
     sign::CertifiedKey,
@@ -23,14 +21,8 @@ use rustls::{
 use serde_json::json;
 use server::config::Members;
 
+use self::issue::{AUTHORITY_DAYS, DAY, NODE_DAYS, Pem};
 use crate::{failure::Failure, outcome::Format};
-
-const DAY: Duration = Duration::from_secs(24 * 3_600);
-
-const AUTHORITY_DAYS: u32 = 3_650;
-
-/// Names in every node's certificate, for tools on the node's own machine.
-const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 
 /// The arguments of `quorate cert`.
 #[derive(Debug, Args)]
@@ -51,7 +43,7 @@ pub(crate) struct CertArguments {
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host)]
     host: Vec<String>,
     /// Lifetime of a node's certificate in days.
-    #[arg(long, value_name = "COUNT", default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
+    #[arg(long, value_name = "COUNT", default_value_t = NODE_DAYS, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
     days: u32,
     /// Replace the certificates and keys of the nodes. Without it, existing files are kept.
     #[arg(long)]
@@ -75,11 +67,12 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
     fs::create_dir_all(dir).map_err(unusable(dir))?;
     let authority = Pair::named(dir, "ca");
     if !authority.cert.exists() && !authority.key.exists() {
-        create_authority(&authority)?;
+        authority.write(&issue::authority()?.0)?;
     }
     let password = dir.join("password");
     if arguments.with_password && !password.exists() {
-        create_password(&password)?;
+        replace(&password, &issue::password()?, 0o600).map_err(unusable(&password))?;
+        eprintln!("wrote {}", password.display());
     }
     let members = arguments.cluster.iter().flat_map(Members::iter);
     let mut nodes: Vec<_> = members
@@ -109,19 +102,9 @@ pub(crate) fn run(arguments: &CertArguments) -> Result<ExitCode, Failure> {
             }
             continue;
         }
-        let hosts = arguments.host.iter().map(String::as_str);
-        let hosts: BTreeSet<_> = hosts.chain(own_host).chain(LOCAL_HOSTS).collect();
-        let hosts = hosts.into_iter().map(str::to_owned).collect();
-        let mut params = parameters(&format!("Quorate {name}"), hosts, arguments.days)?;
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        let key = KeyPair::generate().map_err(not_made)?;
-        let cert = params.signed_by(&key, &read_authority(&authority)?);
-        pair.write(&cert.map_err(not_made)?.pem(), &key)?;
+        let hosts = arguments.host.iter().map(String::as_str).chain(own_host);
+        let issuer = read_authority(&authority)?;
+        pair.write(&issue::node(&issuer, &name, hosts, arguments.days)?)?;
         warn_of_early_end(&pair, &authority, arguments.days);
     }
     eprintln!(
@@ -165,28 +148,6 @@ fn warn_of_early_end(pair: &Pair, authority: &Pair, days: u32) {
     }
 }
 
-fn create_password(path: &Path) -> Result<(), Failure> {
-    let mut bytes = [0; 16];
-    let random = rustls::crypto::ring::default_provider().secure_random;
-    random
-        .fill(&mut bytes)
-        .map_err(|_| Failure::running("cannot get random bytes for a password"))?;
-    let password = format!("{:032x}", u128::from_le_bytes(bytes));
-    replace(path, &password, 0o600).map_err(unusable(path))?;
-    eprintln!("wrote {}", path.display());
-    Ok(())
-}
-
-fn create_authority(pair: &Pair) -> Result<(), Failure> {
-    // During a rotation two authorities are trusted, and some clients tell them apart by name alone.
-    let name = format!("Quorate authority {}", since_1970().as_millis());
-    let mut params = parameters(&name, Vec::new(), AUTHORITY_DAYS)?;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key = KeyPair::generate().map_err(not_made)?;
-    pair.write(&params.self_signed(&key).map_err(not_made)?.pem(), &key)
-}
-
 fn read_authority(pair: &Pair) -> Result<Issuer<'static, KeyPair>, Failure> {
     let cert = server::pem_item::<CertificateDer<'_>>(&pair.cert).map_err(unusable(&pair.cert))?;
     let key = server::pem_item::<PrivateKeyDer<'_>>(&pair.key).map_err(unusable(&pair.key))?;
@@ -199,16 +160,6 @@ fn read_authority(pair: &Pair) -> Result<Issuer<'static, KeyPair>, Failure> {
     Issuer::from_ca_cert_der(&cert, signer).map_err(unusable(&pair.cert))
 }
 
-fn parameters(name: &str, hosts: Vec<String>, days: u32) -> Result<CertificateParams, Failure> {
-    let mut params = CertificateParams::new(hosts).map_err(not_made)?;
-    params.distinguished_name.push(DnType::CommonName, name);
-    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970();
-    // A machine whose clock lags must accept it, too.
-    params.not_before = now - DAY / 24;
-    params.not_after = params.not_before + DAY * days;
-    Ok(params)
-}
-
 impl Pair {
     fn named(dir: &Path, name: &str) -> Pair {
         Pair {
@@ -218,9 +169,9 @@ impl Pair {
     }
 
     /// Writes the certificate last, because its presence says that the pair is complete.
-    fn write(&self, cert: &str, key: &KeyPair) -> Result<(), Failure> {
-        replace(&self.key, &key.serialize_pem(), 0o600).map_err(unusable(&self.key))?;
-        replace(&self.cert, cert, 0o644).map_err(unusable(&self.cert))?;
+    fn write(&self, pem: &Pem) -> Result<(), Failure> {
+        replace(&self.key, &pem.key, 0o600).map_err(unusable(&self.key))?;
+        replace(&self.cert, &pem.cert, 0o644).map_err(unusable(&self.cert))?;
         eprintln!("wrote {} and {}", self.cert.display(), self.key.display());
         Ok(())
     }
@@ -249,10 +200,6 @@ fn host(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn since_1970() -> Duration {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
-}
-
 fn unusable<E: Display>(path: &Path) -> impl FnOnce(E) -> Failure {
     move |error| {
         Failure::running(format!(
@@ -260,8 +207,4 @@ fn unusable<E: Display>(path: &Path) -> impl FnOnce(E) -> Failure {
             path.display()
         ))
     }
-}
-
-fn not_made(error: rcgen::Error) -> Failure {
-    Failure::running(format!("cannot make a certificate: {error}"))
 }

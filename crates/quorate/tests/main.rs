@@ -27,6 +27,7 @@ mod formats;
 mod frozen;
 mod health;
 mod import;
+mod init;
 mod io_threads;
 mod json_transfer;
 mod largest;
