@@ -67,6 +67,19 @@ class Rendering(Case):
         names = render(tls={"issuerRef": {"name": "ca"}}, shards=2)["Certificate"]["dnsNames"]
         self.assertLessEqual({f"{name}.shop.svc.cluster.local" for name in ("*.quorate-peers", "quorate", "quorate-all")}, set(names))
 
+    def test_only_a_release_whose_peers_are_known_restricts_them(self) -> None:
+        def names(*flags: str, **values: object) -> str | None:
+            variables = container_of(render(*flags, **values))["env"]
+            return next((it["value"] for it in variables if it["name"] == "QUORATE_PEER_TLS_ALLOWED_NAMES"), None)
+
+        own, listed = "*.quorate-peers.shop.svc.cluster.local", {"existingSecret": "tls", "peerNames": ["*.west.example"]}
+        self.assertEqual(names(), own)
+        self.assertEqual(names("--is-upgrade", region="east", tls=listed), f"{own},*.west.example")
+        self.assertIsNone(names("--is-upgrade"))
+        self.assertIsNone(names(region="east"))
+        self.assertEqual(names(env={"QUORATE_PEER_TLS_ALLOWED_NAMES": "mine"}), "mine")
+        self.assertEqual(parse(template())["Service-peers"]["metadata"]["annotations"], {"quorate/restricts-peers": "true"})
+
     def test_a_stopping_pod_has_time_to_hand_over(self):
         objects = render(shutdownTimeoutSeconds=60)
         sleep = container_of(objects)["lifecycle"]["preStop"]["sleep"]["seconds"]

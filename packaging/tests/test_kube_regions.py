@@ -7,7 +7,7 @@ from kube.release import CHART, TIMEOUT, VALUES, Client, Release
 from support import QUORATE, run
 
 SHARED = {"shards": 2, "replicas": 1, "founders": 1, "createSecret": {"enabled": False},
-          "tls": {"existingSecret": "quorate", "clients": True}}
+          "tls": {"existingSecret": "quorate", "clients": True, "peerNames": [f"*.{name}-peers.{DOMAIN}" for name in ("quorate", "west")]}}
 
 
 def first_pods(name: str) -> list[str]:

@@ -44,6 +44,9 @@ tls:
   clients: false
   # Clients must show a certificate from ca.crt. The Jobs then get the nodes' key.
   requireClientCertificate: false
+  # In a new release, only a certificate for its own pods can act as a node. List the names of all other nodes here, such as
+  # "*.west.example.com" for another region. A release with a `region`, or from an older chart, restricts its peers only with this list.
+  peerNames: []
 
 # For a first try: a Job creates the Secret that both `existingSecret` values name, at installation.
 # It fails if the Secret exists. Argo CD runs it at every sync, so turn it off after the first.

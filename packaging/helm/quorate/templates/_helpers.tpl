@@ -135,6 +135,24 @@ annotations: {{ include "quorate.overlay" (list .Values.commonAnnotations $own.a
 {{ .Values.advertiseDomain | default (printf "%s-peers.%s.svc.%s" (include "quorate.name" .) .Release.Namespace .Values.clusterDomain) }}
 {{- end }}
 
+{{/*
+Yields the names that may act as peers, or nothing if any certificate of the authority may.
+
+An older release may have peers that the chart does not know, and so does a release with a region. Both need `tls.peerNames`.
+The peers' Service remembers the restriction, because it keeps its name through a restore.
+*/}}
+{{- define "quorate.peerNames" -}}
+{{- $settings := .Values.settings | default dict }}
+{{- $variables := .Values.env | default dict }}
+{{- $isOwn := or (hasKey $settings "peer-tls-allowed-names") (hasKey $variables "QUORATE_PEER_TLS_ALLOWED_NAMES") }}
+{{- $hasOtherPeers := or .Values.region .Values.join $settings.region (get $settings "shard-of") $variables.QUORATE_REGION $variables.QUORATE_SHARD_OF }}
+{{- $service := lookup "v1" "Service" .Release.Namespace (print (include "quorate.name" .) "-peers") }}
+{{- $wasRestricted := dig "metadata" "annotations" "quorate/restricts-peers" "" $service }}
+{{- if and (not $isOwn) (or .Values.tls.peerNames $wasRestricted (and .Release.IsInstall (not $hasOtherPeers))) }}
+  {{- prepend (.Values.tls.peerNames | default list) (print "*." (include "quorate.peerDomain" .)) | uniq | join "," }}
+{{- end }}
+{{- end }}
+
 {{/* The list does not depend on `replicas`, so scaling restarts no pod. */}}
 {{- define "quorate.founders" -}}
 {{- if lt (int .Values.replicas) (int .Values.founders) }}

@@ -69,6 +69,9 @@ volumeMounts:
 - {name: QUORATE_PEER_TLS_CA, value: /certs/ca.crt}
 - {name: QUORATE_PEER_TLS_CERT, value: /certs/tls.crt}
 - {name: QUORATE_PEER_TLS_KEY, value: /certs/tls.key}
+{{- with include "quorate.peerNames" . }}
+- {name: QUORATE_PEER_TLS_ALLOWED_NAMES, value: {{ quote . }}}
+{{- end }}
 {{- if .Values.tls.clients }}
 - {name: QUORATE_TLS_CERT, value: /certs/tls.crt}
 - {name: QUORATE_TLS_KEY, value: /certs/tls.key}

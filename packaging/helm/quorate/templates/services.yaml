@@ -4,7 +4,8 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "quorate.name" . }}-peers
-  {{- include "quorate.metadata" . | nindent 2 }}
+  {{- $annotations := empty (include "quorate.peerNames" .) | ternary dict (dict "quorate/restricts-peers" "true") }}
+  {{- include "quorate.metadataWith" (list . (dict "annotations" $annotations)) | nindent 2 }}
 spec:
   {{- include "quorate.ipFamilies" . | indent 2 }}
   clusterIP: None
