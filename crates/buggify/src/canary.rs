@@ -4,7 +4,8 @@
 macro_rules! canaries {
     ($($(#[doc = $doc:literal])+ $name:ident = $row:literal $(, $hidden:ident)?;)+) => {
         /// A known mistake, added by `testing/sim/mistakes/NAME.patch`.
-        /// Mistakes of one kind share a row number.
+        /// Mistakes of one kind share a number, their *row*, such as 101 for spilling and 102 for regions.
+        /// Only the list in this file defines the rows.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Canary {
@@ -607,7 +608,7 @@ mod tests {
     use super::Canary;
 
     #[test]
-    fn canaries_cover_at_least_forty_rows_of_the_catalogue() {
+    fn canaries_cover_at_least_forty_rows() {
         let rows: BTreeSet<u32> = Canary::ALL.iter().map(|canary| canary.row()).collect();
         assert!(rows.len() >= 40, "{} rows: {rows:?}", rows.len());
         assert!(Canary::ALL.is_sorted_by_key(|canary| canary.row()));

@@ -3,6 +3,8 @@
 //! An *audit* measures a session in constant time. It follows some ticks after a request or a reply, so a busy
 //! client causes a few audits a second, and an idle one causes none. A large request or transaction is audited
 //! while it arrives, and so is a change of its labels, or of the names that it subscribes to, watches or tracks.
+//!
+//! Such an audit only recounts memory. It has nothing to do with the audit log, which is in module `audit`.
 
 use super::Session;
 use super::account::{Account, FREE_BYTES};

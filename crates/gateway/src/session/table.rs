@@ -14,7 +14,7 @@ use super::account::{Account, Message};
 use super::ids::Ids;
 use super::{Life, Session};
 
-/// The ticks from a session's activity to its audit. All its requests in that time share one audit.
+/// The ticks from a session's activity to its audit, the recount of its memory. All its requests in that time share one.
 const AUDIT_DELAY_TICKS: u64 = 25;
 
 /// The sessions of this node, found by slot.

@@ -11,7 +11,7 @@ use super::table::Sessions;
 const TURN_US: u64 = 250_000;
 
 impl Sessions {
-    /// Returns false if an audited client must wait for its turn, which resumes it.
+    /// Returns false if a client whose memory was just recounted must wait for its turn, which resumes it.
     pub(crate) fn may_upload(&mut self, client: ClientId) -> bool {
         let Some((session, account)) = self.find_with_account(client) else {
             return false;

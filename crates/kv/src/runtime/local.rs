@@ -1,4 +1,4 @@
-//! The data that belongs to one node, and on which no write may depend.
+//! This node's search workers and statistics. They differ between replicas, so no write may depend on them.
 //!
 //! The [`Store`](crate::Store) keeps its [`Local`] beside the [`State`], and lends it only to the reads
 //! of clients. Writes must count too, so the state holds a [`Recorder`]. Only a `Local` can read that.
@@ -12,7 +12,7 @@ use super::state::{Flush, State};
 /// The number of flushes that a store remembers.
 const FLUSHES_MAX: usize = 8;
 
-/// The part of a store that differs between replicas. No context of a write leads to it.
+/// This node's search workers, and its access to the [`Counters`]. No context of a write leads to it.
 #[derive(Debug)]
 pub(crate) struct Local {
     /// They outlive a store that a snapshot replaces.

@@ -39,7 +39,8 @@ enum Place {
     File(FileRange),
 }
 
-/// The room for a bale's contents. Whoever holds a ready slot can open its bale without the disk.
+/// A cache entry for a bale's contents, unrelated to the hash slots of keys.
+/// Whoever holds a ready slot can open its bale without the disk.
 pub(crate) struct Slot {
     source: Mutex<Source>,
     /// True once the source needs no disk. If a caller has seen it false, the read wakes the reactor.

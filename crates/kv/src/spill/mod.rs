@@ -64,7 +64,7 @@ pub struct Spill {
     /// The bales that wait for a reading thread.
     requests: Mutex<VecDeque<Weak<Bale>>>,
     cache: Mutex<Cache>,
-    /// The size of all slots, in the cache or not.
+    /// The size of the contents of all open bales, in the cache or not.
     open_bytes: Arc<AtomicU64>,
     /// The sum of [`Bale::footprint_bytes`].
     footprint_bytes: AtomicU64,
@@ -73,7 +73,7 @@ pub struct Spill {
     written_bytes: AtomicU64,
 }
 
-/// The latest slots, oldest first. Bales never change, so nothing here can be outdated.
+/// The contents of the latest opened bales, oldest first. Bales never change, so nothing here can be outdated.
 #[derive(Debug, Default)]
 struct Cache {
     slots: VecDeque<Arc<Slot>>,

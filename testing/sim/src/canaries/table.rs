@@ -137,7 +137,7 @@ pub fn summary(sought: &[Sought]) -> String {
     medians.sort_unstable();
     let median = medians.len().checked_sub(1).map(|last| medians[last / 2]);
     format!(
-        "{} of {} canaries caught, of {} rows of the catalogue; seeds needed in the median: {}",
+        "{} of {} canaries caught, of {} rows; seeds needed in the median: {}",
         caught.len(),
         sought.len(),
         rows.len(),
