@@ -16,7 +16,7 @@ use crate::regions::{NODE_TIMEOUT, leader_of, step};
 use crate::sharding::{Leader, View, ask_view, reopen};
 use crate::survey;
 
-const WARNING: &str = "each shard keeps another moment, so a write across shards can be torn, unless WAIT has confirmed it";
+const WARNING: &str = "each shard loses its own last writes, so a write across shards can be torn, unless WAIT has confirmed it";
 
 const STILL_CLOSED: &str = "It is still closed. To finish the failover, run this command with --yes --accept-loss instead of --dry-run.";
 
