@@ -190,7 +190,7 @@ fn a_node_joins_once_its_name_is_allowed_and_the_application_has_its_rights() {
     for line in ["ROLE", "INFO server", "KEYS *", "PUBLISH news 1"] {
         assert!(!ask(line).contains("NOPERM"), "{line}");
     }
-    for line in ["FLUSHALL", "CONFIG SET maxmemory 1", "QUORATE BACKUP"] {
+    for line in ["FLUSHALL", "CONFIG SET maxmemory 1", "ACL LIST"] {
         assert!(ask(line).contains("NOPERM"), "{line}");
     }
     first.wait_for("\"event\":\"refusal\"");

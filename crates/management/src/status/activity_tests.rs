@@ -35,8 +35,8 @@ fn every_face_shows_the_accounts_of_the_nodes_that_report_them() {
     );
     let [text, _, page] = faces(&status);
     let table = "Memory:
-  NODE  KEYSPACE  INDEXES  LOG  CLIENTS  SCRIPTS  OTHER  OVERHEAD  RAM  PRESSURE
-  1     3.0KiB    0B       0B   0B       0B       0B     7B        -    evict\n";
+  NODE  DATA    INDEXES  LOG  CLIENTS  SCRIPTS  OTHER  WASTE  LIMIT  PRESSURE
+  1     3.0KiB  0B       0B   0B       0B       0B     7B     -      evict\n";
     assert!(
         text.contains(table) && status.memory_rows().len() == 1,
         "{text}"
@@ -46,7 +46,9 @@ fn every_face_shows_the_accounts_of_the_nodes_that_report_them() {
         "{page}"
     );
     let limit = "maxmemory limits the data to 1.0MiB";
-    assert!(text.contains(limit) && page.contains(limit), "{text}");
+    let wide = status.to_text_within(500);
+    assert!(wide.contains(limit) && page.contains(limit), "{wide}");
+    assert!(wide.contains("OVERHEAD") && !text.contains(limit), "{wide}");
     let nodes = &status.to_json()["nodes"];
     assert_eq!(nodes[0]["memory"]["data_bytes"], 3072);
     assert!(nodes[1]["memory"].is_null());

@@ -6,7 +6,7 @@ use replica::FeatureLevels;
 use shards::ShardId;
 
 use super::problems::{Problem, Severity};
-use super::text::counted;
+use super::text::{Reader, counted};
 use super::{Absence, NodeInfo, Status, node_list};
 
 /// This limit equals that of the alert in packaging/monitoring.
@@ -45,18 +45,17 @@ impl Status {
         (self.level() > 0).then(|| self.highest_level() < known)
     }
 
-    /// Describes the way back while an upgrade is unfinished. A new or fully upgraded cluster needs no such line.
-    pub(super) fn rollback_line(&self) -> Option<String> {
+    /// Describes the way back. A person needs that line only while an upgrade is unfinished.
+    pub(super) fn rollback_line(&self, reader: Reader) -> Option<String> {
         let level = self.highest_level();
-        match (self.can_roll_back()?, FeatureLevels::release(level)) {
-            (true, Some(release)) => Some(format!("a rollback is possible, to release {release}")),
-            (true, None) => Some(format!(
-                "a rollback is possible, to the release of level {level}"
-            )),
-            (false, _) => (self.level() < level).then(|| {
-                "no rollback is possible: another shard has the features of this release".to_owned()
-            }),
-        }
+        Some(match self.can_roll_back()? {
+            true => match FeatureLevels::release(level) {
+                Some(release) => format!("a rollback is possible, to release {release}"),
+                None => format!("a rollback is possible, to the release of level {level}"),
+            },
+            false if reader == Reader::Person && self.level() == level => return None,
+            false => "no rollback is possible: the features of this release are on".to_owned(),
+        })
     }
 
     /// Explains why the feature level stays, if some node knows a higher one.

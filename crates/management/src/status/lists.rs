@@ -2,7 +2,7 @@
 
 use replica::{AttachedReport, FeedReport, SourceReport};
 
-use super::text::{counted, duration_text, grouped, latency_text, size_text};
+use super::text::{Reader, counted, duration_text, grouped, latency_text, size_text};
 use super::{NodeInfo, Status, memory};
 
 /// A table with a title.
@@ -17,7 +17,7 @@ pub(super) struct List {
 
 impl Status {
     /// Returns the tables that have rows.
-    pub(super) fn lists(&self) -> Vec<List> {
+    pub(super) fn lists(&self, reader: Reader) -> Vec<List> {
         let slowest = self.slowest().into_iter().map(|it| {
             let [mean, longest] = [it.mean_us(), it.longest_us].map(latency_text);
             vec![
@@ -43,7 +43,7 @@ impl Status {
                 )
             },
             List {
-                note: Some(self.memory_note()),
+                note: (reader == Reader::Person).then(|| self.memory_note()),
                 ..list(
                     &match self.other_shards().next() {
                         Some(_) => format!(
@@ -52,7 +52,10 @@ impl Status {
                         ),
                         None => "Memory".to_owned(),
                     },
-                    &memory::COLUMNS,
+                    match reader {
+                        Reader::Person => &memory::COLUMNS,
+                        Reader::Pipe => &memory::PIPED_COLUMNS,
+                    },
                     self.memory_rows(),
                 )
             },

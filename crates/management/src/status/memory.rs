@@ -13,6 +13,11 @@ pub(super) const COLUMNS: [&str; 10] = [
     "Pressure",
 ];
 
+/// Scripts find the columns of piped output by these names.
+pub(super) const PIPED_COLUMNS: [&str; 10] = [
+    "Node", "Data", "Indexes", "Log", "Clients", "Scripts", "Other", "Waste", "Limit", "Pressure",
+];
+
 impl Status {
     /// Returns the accounts of the node under the most pressure, or else of the largest.
     pub(super) fn fullest_memory(&self) -> Option<&MemoryReport> {

@@ -357,11 +357,11 @@ impl Status {
     }
 
     /// Returns the lines that follow the sentence: zones, work in progress, the next expiry, and the archive.
-    fn notes(&self) -> Vec<String> {
+    fn notes(&self, reader: text::Reader) -> Vec<String> {
         self.placement_notes()
             .chain(self.standby_line())
             .chain(self.level_line())
-            .chain(self.rollback_line())
+            .chain(self.rollback_line(reader))
             .chain(self.changes())
             .chain(self.expiry_line())
             .chain(self.archive_notes())

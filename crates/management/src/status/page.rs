@@ -6,7 +6,7 @@
 use super::history::{RANGES, Series};
 use super::lists::List;
 use super::problems::{Severity, manual_page};
-use super::text::{COLUMNS, clock_text, duration_text};
+use super::text::{COLUMNS, Reader, clock_text, duration_text};
 use super::{Absence, Row, Status};
 use crate::config::Address;
 
@@ -75,7 +75,7 @@ pub fn render(status: &Status, own: Option<u64>, view: View) -> String {
         (true, None) => "good",
         _ => "warning",
     };
-    let notes = status.notes().into_iter();
+    let notes = status.notes(Reader::Person).into_iter();
     let notes: String = notes
         .map(|note| format!("<p>{}</p>", escape(&note)))
         .collect();
@@ -96,7 +96,7 @@ pub fn render(status: &Status, own: Option<u64>, view: View) -> String {
         events(status, view),
         format!(
             "<div id=\"lists\">{}</div>\n",
-            String::from_iter(status.lists().iter().map(list))
+            String::from_iter(status.lists(Reader::Person).iter().map(list))
         ),
     ];
     format!(

@@ -1,7 +1,7 @@
 //! The short status for a terminal: the verdict, the problems, and as much else as fits on a screen.
 
 use super::problems::manual_page;
-use super::text::{counted, list_text};
+use super::text::{Reader, counted, list_text};
 use super::{Status, fit};
 
 /// A screen has 24 lines, and the prompt takes one.
@@ -86,7 +86,11 @@ impl Status {
         parts.push((Rank::Nodes, nodes));
         let figures = self.total_lines();
         parts.extend(figures.iter().map(|it| (Rank::Figures, wrap(it))));
-        parts.extend(self.notes().iter().map(|it| (Rank::Note, wrap(it))));
+        parts.extend(
+            self.notes(Reader::Person)
+                .iter()
+                .map(|it| (Rank::Note, wrap(it))),
+        );
         // These tables exist only while data moves from Redis or to it.
         let servers = self.server_lists().into_iter();
         let servers = servers.filter(|it| !it.rows.is_empty());

@@ -337,13 +337,14 @@ fn a_held_upgrade_shows_its_age_its_waiting_settings_and_the_nodes_that_would_en
 }
 
 #[test]
-fn a_cluster_with_the_newest_level_says_nothing_of_a_rollback() {
+fn a_cluster_with_the_newest_level_tells_only_a_pipe_of_a_rollback() {
     let newest = replica::FeatureLevels::OF_THIS_RELEASE.newest;
     let status = three(
         &format!("feature_level:{newest}\nfeature_level_known:{newest}"),
         "",
     );
-    assert!(!status.to_text().contains("rollback"));
+    assert!(!status.to_text_within(80).contains("rollback"));
+    assert!(status.to_text().contains("no rollback is possible"));
     assert_eq!(status.to_json()["can_roll_back"], false);
 }
 

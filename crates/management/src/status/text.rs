@@ -29,6 +29,14 @@ const BASIC_COLUMNS: usize = 9;
 /// The number of events that a terminal shows.
 const EVENTS_SHOWN: usize = 10;
 
+/// Scripts read piped output, so it keeps the lines and headings that a release has printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reader {
+    /// A terminal or the page.
+    Person,
+    Pipe,
+}
+
 impl Status {
     /// Returns the output of `quorate status` for a pipe, with all columns.
     pub fn to_text(&self) -> String {
@@ -59,8 +67,12 @@ impl Status {
     /// Returns the lines below the table.
     fn lines(&self, width: usize) -> Vec<String> {
         let wrap = |line: String| fit::wrapped(&line, width, 2);
+        let reader = match width {
+            usize::MAX => Reader::Pipe,
+            _ => Reader::Person,
+        };
         let mut lines = vec![wrap(self.sentence())];
-        lines.extend(self.notes().into_iter().map(wrap));
+        lines.extend(self.notes(reader).into_iter().map(wrap));
         let problems = self.problems();
         lines.extend(problems.iter().flat_map(|it| it.lines(width)));
         if !problems.is_empty() {
@@ -72,7 +84,11 @@ impl Status {
             ));
         }
         lines.extend(self.figure_lines().into_iter().map(wrap));
-        lines.extend(self.lists().into_iter().map(|it| list_text(it, width)));
+        lines.extend(
+            self.lists(reader)
+                .into_iter()
+                .map(|it| list_text(it, width)),
+        );
         let events = self.events();
         if !events.is_empty() {
             lines.push("\nRecent events:".to_owned());
