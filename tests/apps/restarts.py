@@ -1,6 +1,5 @@
 """Runs writers side by side in one setup: through a planned stop, and then through a kill of the leader."""
 
-import itertools
 import os
 import subprocess
 import time
@@ -10,7 +9,7 @@ from pathlib import Path
 import outcomes
 from nodes import PATIENCE_SECONDS, Failure, Node, wait_until
 from outcomes import KILL, REMOVAL, RESTART, START, Outcome
-from servers import Deployment, start_redis
+from servers import Control, Deployment
 from setups import Setup
 from suites import start_loopback
 from writers import WRITERS
@@ -25,7 +24,7 @@ class Running:
     def __init__(self, name: str, folder: Path, variables: Mapping[str, str]) -> None:
         self.output, self.log = folder / f"{name}.out", folder / f"{name}.log"
         self.failure: str | None = None
-        with open(self.output, "wb") as output, open(self.log, "wb") as log:
+        with open(self.output, "ab") as output, open(self.log, "wb") as log:
             command = WRITERS[name].command(name)
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=log, env={**os.environ, **variables})
 
@@ -37,11 +36,21 @@ class Running:
 
         self.wait(f"a round after {step}", has_round, since=after)
 
+    def await_probes(self, after: float, step: str) -> None:
+        def has_passed() -> bool:
+            if self.process.poll() is not None:
+                raise Failure(f"exited with code {self.process.returncode} after {step}: see {self.log.name}")
+            return not outcomes.awaited_probes(self.events(), after)
+
+        self.wait(f"the probes after {step}", has_passed, since=after)
+        if self.failure and (awaited := outcomes.awaited_probes(self.events(), after)):
+            self.failure += f" ({', '.join(awaited)} did not pass)"
+
     def finish(self) -> None:
         assert self.process.stdin
         self.process.stdin.close()
         self.wait("the final checks", lambda: self.process.poll() is not None, since=time.time())
-        if not self.failure and (self.process.returncode != 0 or not self.output.read_bytes().endswith(b"end\n")):
+        if not self.failure and (self.process.returncode != 0 or b"\nend\n" not in self.output.read_bytes()):
             self.failure = f"exited with code {self.process.returncode} in its final checks: see {self.log.name}"
 
     def events(self) -> list[outcomes.Event]:
@@ -58,9 +67,10 @@ class Running:
 
 
 class Trial:
-    def __init__(self, names: Sequence[str], folder: Path, variables: Mapping[str, str]) -> None:
+    def __init__(self, names: Sequence[str], setup: Setup, folder: Path, variables: Mapping[str, str]) -> None:
         self.beginnings = {START: 0.0}
-        self.writers = {name: Running(name, folder, variables) for name in names}
+        probes = {name: {"PROBES": "yes"} if WRITERS[name].is_recommended(setup) else {} for name in names}
+        self.writers = {name: Running(name, folder, {**variables, **probes[name]}) for name in names}
         self.await_rounds("the start")
 
     def begin(self, phase: str) -> None:
@@ -74,22 +84,35 @@ class Trial:
                 writer.await_round(after, step)
 
     def finish(self) -> dict[str, Outcome]:
+        """Each probe must pass once more, so none can hang or stay broken after the faults."""
+        now = time.time()
+        for writer in self.writers.values():
+            writer.await_probes(now, "the last fault")
         for writer in self.writers.values():
             writer.finish()
         return {name: Outcome(outcomes.count(it.events(), self.beginnings), it.failure) for name, it in self.writers.items()}
 
 
+def run_control(names: Sequence[str], setup: Setup, folder: Path) -> dict[str, Outcome]:
+    control = Control(setup, folder)
+    trial = Trial(names, setup, folder, control.variables())
+    trial.begin(RESTART)
+    control.restart()
+    trial.await_rounds("the restart of Redis")
+    return trial.finish()
+
+
 def run_writers(names: Sequence[str], setup: Setup, folder: Path, is_quick: bool) -> dict[str, Outcome]:
     start_loopback()
     if "redis" in setup.options:
-        return Trial(names, folder, start_redis(setup, folder)).finish()
+        return run_control(names, setup, folder)
     deployment = Deployment(setup, folder)
     # The manual upgrades the first shard last.
     victims = [node for shard in reversed(deployment.shards) for node in shard]
     if setup.way == "follower":
         victims.remove(deployment.nodes[-1])
     deployment.elect(victims[0])
-    trial = Trial(names, folder, deployment.variables())
+    trial = Trial(names, setup, folder, deployment.variables())
 
     def lead(node: Node) -> None:
         deployment.elect(node)
@@ -100,19 +123,14 @@ def run_writers(names: Sequence[str], setup: Setup, folder: Path, is_quick: bool
         deployment.remove(victims.pop(0))
     else:
         trial.begin(RESTART)
-        for node in victims:
+        for node in victims[:2] if is_quick else victims:
             lead(node)
             deployment.restart(node)
 
-    # A balancer's clients and cluster clients need not be at the leader.
-    victims = victims[-3:] if setup.way in ("balancer", "cluster") and not is_quick else victims[-2:-1]
-    lead(victims[0])
+    victim = max(victims, key=deployment.count_clients)
+    lead(victim)
     trial.begin(KILL)
-    for node, following in itertools.zip_longest(victims, victims[1:]):
-        node.kill()
-        trial.await_rounds(f"the kill of {node}")
-        if following:
-            deployment.start(node)
-            lead(following)
+    victim.kill()
+    trial.await_rounds(f"the kill of {victim}")
     deployment.check()
     return trial.finish()

@@ -1,48 +1,109 @@
-"""Starts the servers of a setup in the current network namespace, and operates them with the manual's commands."""
+"""Starts the output of `quorate init` in the current network namespace, and operates it with the manual's commands."""
 
+import contextlib
 import os
-import re
+import socket
 import subprocess
+import urllib.parse
 from pathlib import Path
 
-from libraries import HERE, REDIS
-from nodes import PATIENCE_SECONDS, Failure, Node, Process, serve_command, wait_until
+from libraries import REDIS
+from nodes import PATIENCE_SECONDS, Connection, Failure, Node, Process, wait_until
 from setups import Setup
 
-PRODUCTION_PAGE = HERE.parents[1] / "docs/operating/production.md"
-BALANCER_PORT = 6400
-# A node's other ports lie this far above its client port.
-PEER, DIRECT, ADMIN, SENTINEL = 1000, 2000, 3000, 20_000
+# The ports that `quorate init` chooses, and ours for cluster clients.
+CLIENT, PEER, SENTINEL, DIRECT = 6379, 7379, 26379, 9379
 EXIT_CODE_REMOVED = 3
-ADMIN_PASSWORD, USER, PASSWORD = "admin-secret", "shop", "shop-secret"
-USERS = f"""\
-user default on >{ADMIN_PASSWORD} ~* &* +@all
-user {USER} on >{PASSWORD} ~* &* +@all -@dangerous +info +role
-"""
 
 
-def addresses(*ports: int) -> str:
-    return ",".join(f"127.0.0.1:{port}" for port in ports)
+def quorate(*words: object) -> None:
+    command = [os.environ["QUORATE"], *map(str, words)]
+    outcome = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    if outcome.returncode != 0:
+        last_line = (outcome.stderr or outcome.stdout).strip().rpartition("\n")[2]
+        raise Failure(f"quorate {words[0]} failed: {last_line}")
 
 
-def start_redis(setup: Setup, folder: Path) -> dict[str, str]:
-    """Starts the control: one Redis, alone, with a Sentinel, or as a cluster. Returns the variables of an application."""
+class Files:
+    """The output of `quorate init` for machines with loopback addresses."""
 
-    def start(name: str, port: int, settings: str) -> Node:
-        file = folder / f"{name}.conf"
-        file.write_text(f"bind 127.0.0.1\nport {port}\n{settings}\n")
-        server = Node(name, [REDIS / f"redis-{name}", file], folder / f"{name}.log", port)
+    def __init__(self, folder: Path, machine_count: int) -> None:
+        self.root = folder / "setup"
+        self.hosts = [f"127.0.0.{11 + index}" for index in range(machine_count)]
+        quorate("init", *(f"{host}={zone}" for host, zone in zip(self.hosts, "abcabc", strict=False)), "--dir", self.root)
+        self.authority = self.root / "application/ca.crt"
+        lines = (self.root / "application/environment").read_text().splitlines()
+        self.environment = dict(line.split("=", 1) for line in lines if not line.startswith("#"))
+
+    def machine(self, host: str) -> Path:
+        return self.root / "machines" / host
+
+    def variables(self, setup: Setup, addresses: list[str]) -> dict[str, str]:
+        """Returns the variables of an application. Without `addresses`, it uses the balancer or the Sentinels of its environment."""
+        variables = self.environment | {"ROUTE": setup.route, "CA_FILE": str(self.authority)}
+        login, balancer = variables["REDIS_URL"].split("@")
+        if addresses:
+            variables |= {"REDIS_SENTINELS": ",".join(addresses)} if setup.way == "sentinel" else {"REDIS_URL": f"{login}@{addresses[0]}"}
+        own = variables["REDIS_SENTINELS"] if setup.way == "sentinel" else balancer
+        return variables | {"ADDRESSES": ",".join(addresses) or own}
+
+    def connect(self, host: str, port: int) -> Connection:
+        connection = Connection(port, host=host, authority=self.authority)
+        connection.call("AUTH", self.environment["REDIS_USER"], self.environment["REDIS_PASSWORD"])
+        return connection
+
+
+def await_listener(process: Process, name: str, host: str, port: int) -> None:
+    def is_listening() -> bool:
+        process.check(name)
+        return f" {socket.inet_aton(host)[::-1].hex().upper()}:{port:04X} 00000000:0000 0A" in Path("/proc/net/tcp").read_text()
+
+    wait_until(name, is_listening)
+
+
+def await_exit(node: Node, code: int) -> None:
+    process, node.process = node.process, None
+    assert process
+    wait_until(f"the exit of {node}", lambda: process.poll() is not None)
+    if process.returncode != code:
+        process.check(node.name)
+
+
+class Control:
+    """One Redis with the first machine's certificate and users: alone, with a Sentinel, or as a cluster. It syncs each write."""
+
+    def __init__(self, setup: Setup, folder: Path) -> None:
+        self.setup, self.folder, self.files = setup, folder, Files(folder, 3)
+        self.host = self.files.hosts[0]
+        settings = ["appendonly yes", "appendfsync always", (self.files.machine(self.host) / "users.acl").read_text()]
+        if setup.route == "cluster":
+            settings += ["cluster-enabled yes", "tls-cluster yes", f"cluster-announce-ip {self.host}"]
+        self.server = self.launch("server", CLIENT, settings)
+        if setup.route == "cluster":
+            with contextlib.closing(Connection(CLIENT, host=self.host, authority=self.files.authority)) as operator:
+                operator.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+                wait_until("Redis's slots", lambda: "cluster_state:ok" in operator.call("CLUSTER", "INFO"))
+        if setup.route == "sentinel":
+            self.launch("sentinel", SENTINEL, ["tls-replication yes", f"sentinel monitor mymaster {self.host} {CLIENT} 1"])
+
+    def variables(self) -> dict[str, str]:
+        return self.files.variables(self.setup, [f"{self.host}:{SENTINEL if self.setup.route == 'sentinel' else CLIENT}"])
+
+    def restart(self) -> None:
+        assert self.server.process
+        self.server.process.terminate()
+        await_exit(self.server, 0)
+        self.server.start()
+
+    def launch(self, name: str, port: int, settings: list[str]) -> Node:
+        machine, file = self.files.machine(self.host), self.folder / f"{name}.conf"
+        tls = [f"tls-cert-file {machine}/node-1.crt", f"tls-key-file {machine}/node-1.key", f"tls-ca-cert-file {machine}/ca.crt"]
+        file.write_text("\n".join([f"bind {self.host}", "port 0", f"tls-port {port}", "tls-auth-clients no", *tls, *settings, ""]))
+        server = Node(f"redis-{name}", [REDIS / f"redis-{name}", file], self.folder / f"{name}.log", port, self.host)
         server.start()
-        wait_until(f"redis-{name}", lambda: server.ask("PING") == "+PONG")
+        assert server.process
+        await_listener(server.process, server.name, self.host, port)
         return server
-
-    server = start("server", 7001, "cluster-enabled yes\ncluster-announce-ip 127.0.0.1" if setup.route == "cluster" else "")
-    if setup.route == "cluster":
-        server.ask("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
-        wait_until("Redis's slots", lambda: "cluster_state:ok" in server.ask("CLUSTER", "INFO"))
-    if setup.route == "sentinel":
-        server = start("sentinel", server.port + SENTINEL, f"sentinel monitor mymaster 127.0.0.1 {server.port} 1")
-    return {"ROUTE": setup.route, "ADDRESSES": addresses(server.port)}
 
 
 class Deployment:
@@ -50,52 +111,70 @@ class Deployment:
 
     def __init__(self, setup: Setup, folder: Path) -> None:
         self.setup, self.folder = setup, folder
-        self.has_tls = "tls" in setup.options
-        self.has_direct_ports = "shards" in setup.options or (setup.way == "cluster" and "default-mode" not in setup.options)
+        self.has_shards = "shards" in setup.options
+        self.has_direct_ports = self.has_shards or (setup.way == "cluster" and "default-mode" not in setup.options)
         # The fourth node keeps a majority alive after a removal and a kill.
-        size = 4 if "removal" in setup.options else 3
-        firsts = (7001, 7011) if "shards" in setup.options else (7001,)
-        self.shards = [[self.new_node(port, range(first, first + size)) for port in range(first, first + size)] for first in firsts]
+        self.files = Files(folder, 6 if self.has_shards else 4 if "removal" in setup.options else 3)
+        hosts = self.files.hosts
+        self.shards = [[self.new_node(host, shard) for host in shard] for shard in ([hosts[:3], hosts[3:]] if self.has_shards else [hosts])]
         self.nodes = [node for shard in self.shards for node in shard]
-        if self.has_tls:
-            (folder / "users.acl").write_text(USERS)
-            members = ",".join(f"{self.node_id(node)}={addresses(node.port + PEER)}" for node in self.shards[0])
-            self.run("cert", "--certs-dir", folder / "certs", "--cluster", members, "--host", "localhost")
         for node in self.nodes:
             node.start()
         self.ask(self.nodes[0], "status", "--wait", "caught-up")
         for shard in self.shards[1:]:
-            self.ask(self.nodes[0], "add-shard", addresses(shard[0].port + PEER))
+            self.ask(self.nodes[0], "add-shard", f"{shard[0].host}:{PEER}")
             self.ask(self.nodes[0], "status", "--wait", "resting")
-        self.balancer = self.start_balancer() if setup.way == "balancer" else None
+        self.balancer = None
+        if setup.way == "balancer":
+            self.balancer = Process(["haproxy", "-db", "-f", self.files.root / "balancer/haproxy.cfg"], folder / "haproxy.log")
+            await_listener(self.balancer, "HAProxy", "127.0.0.1", CLIENT)
 
     def variables(self) -> dict[str, str]:
         """Returns the variables of an application. A follower's clients use the last node."""
-        ports = {
-            "follower": [self.nodes[-1].port],
-            "balancer": [BALANCER_PORT],
-            "sentinel": [node.port + SENTINEL for node in self.shards[0]],
-            "cluster": [node.port + (DIRECT if self.has_direct_ports else 0) for node in self.shards[0]],
+        addresses = {
+            "follower": [f"{self.nodes[-1].host}:{CLIENT}"],
+            "balancer": [],
+            "sentinel": [f"{node.host}:{SENTINEL}" for node in self.shards[0]] if self.has_shards else [],
+            "cluster": [f"{node.host}:{DIRECT if self.has_direct_ports else CLIENT}" for node in self.shards[0]],
         }[self.setup.way]
-        login = {"REDIS_USER": USER, "REDIS_PASSWORD": PASSWORD, "CA_FILE": str(self.folder / "certs/ca.crt")}
-        return {"ROUTE": self.setup.route, "ADDRESSES": addresses(*ports), **(login if self.has_tls else {})}
+        return self.files.variables(self.setup, addresses)
 
     def elect(self, node: Node) -> None:
-        self.ask(node, "transfer", self.node_id(node))
+        self.ask(node, "transfer", self.node_id(node.host))
 
     def restart(self, node: Node) -> None:
+        """With a balancer, it also checks the manual's section "Order": the node's return moves no new connection."""
         assert node.process
         node.process.terminate()
-        self.await_exit(node, 0)
-        self.start(node)
-
-    def start(self, node: Node) -> None:
+        await_exit(node, 0)
+        if self.balancer:
+            self.await_balancer(node, "DOWN")
+            chosen = self.balanced_node()
         node.start()
         self.ask(node, "status", "--wait", "caught-up")
+        if self.balancer:
+            self.await_balancer(node, "UP")
+            if (now := self.balanced_node()) is not chosen:
+                raise Failure(f"the balancer left {chosen} for {now} when {node} returned, so the application uses two nodes")
 
     def remove(self, node: Node) -> None:
-        self.ask(node, "remove-node", self.node_id(node))
-        self.await_exit(node, EXIT_CODE_REMOVED)
+        self.ask(node, "remove-node", self.node_id(node.host))
+        await_exit(node, EXIT_CODE_REMOVED)
+
+    def count_clients(self, node: Node) -> int:
+        with contextlib.closing(self.files.connect(node.host, CLIENT)) as connection:
+            return int(connection.info("clients")["connected_clients"])
+
+    def balanced_node(self) -> Node:
+        """Returns the node to which the balancer sends connections. Fails if it spreads them."""
+        url = urllib.parse.urlsplit(self.files.environment["REDIS_URL"])
+        assert url.hostname and url.port
+        with contextlib.ExitStack() as stack:
+            connections = [stack.enter_context(contextlib.closing(self.files.connect(url.hostname, url.port))) for _ in self.nodes]
+            addresses = {it.call("CLIENT", "INFO").partition(" laddr=")[2].split()[0] for it in connections}
+        if len(addresses) > 1:
+            raise Failure(f"the balancer spreads one application over {', '.join(sorted(addresses))}")
+        return next(node for node in self.nodes if f"{node.host}:{CLIENT}" in addresses)
 
     def check(self) -> None:
         """Fails if a server has exited by itself."""
@@ -104,62 +183,35 @@ class Deployment:
         if self.balancer:
             self.balancer.check("HAProxy")
 
-    def new_node(self, port: int, members: range) -> Node:
+    def await_balancer(self, node: Node, state: str) -> None:
+        log, prefix = self.folder / "haproxy.log", f"/node-{self.node_id(node.host)} is "
+        wait_until(f"HAProxy to see {node} {state}", lambda: log.read_text().rpartition(prefix)[2].startswith(state))
+
+    def new_node(self, host: str, shard: list[str]) -> Node:
+        machine = self.files.machine(host)
+        flags: list[object] = ["--config", machine / "quorate.toml", "--data-dir", self.folder / f"data-{host}", "--certs-dir", machine]
+        flags += ["--requirepass-file", machine / "password", "--acl-file", machine / "users.acl"]
         # An overloaded machine must not look like a lost quorum. A new node fills whole segments of its log with zeros.
-        flags: list[object] = ["--request-timeout", "60s", "--wal-segment-size", "18MiB"]
-        flags += ["--admin-bind", addresses(port + ADMIN), "--sentinel-bind", addresses(port + SENTINEL)]
-        if "default-mode" not in self.setup.options:
-            is_lone_cluster = self.setup.way == "cluster" and "shards" not in self.setup.options
-            flags += ["--redis-mode", "cluster" if is_lone_cluster else "plain"]
+        flags += ["--request-timeout", "60s", "--wal-segment-size", "18MiB"]
+        if "default-mode" in self.setup.options or (self.setup.way == "cluster" and not self.has_shards):
+            flags += ["--redis-mode", "cluster"]
         if self.has_direct_ports:
-            flags += ["--direct-bind", addresses(port + DIRECT)]
-        if self.has_tls:
-            flags += ["--certs-dir", self.folder / "certs", "--acl-file", self.folder / "users.acl"]
-        if members[0] != 7001:
-            flags += ["--shard-of", addresses(7001 + PEER)]
-        peer_ports = [member + PEER for member in members]
-        command = serve_command(os.environ["QUORATE"], members.index(port) + 1, port, peer_ports, self.folder / f"data-{port}", *flags)
-        return Node(f"node {port}", command, self.folder / f"node-{port}.log", port)
+            flags += ["--direct-bind", f"{host}:{DIRECT}"]
+        if self.has_shards:
+            flags += ["--cluster", ",".join(f"{self.node_id(member)}={member}:{PEER}" for member in shard)]
+        if self.files.hosts[0] not in shard:
+            flags += ["--shard-of", f"{self.files.hosts[0]}:{PEER}"]
+        return Node(f"node {host}", [os.environ["QUORATE"], "serve", *flags], self.folder / f"node-{host}.log", CLIENT, host)
 
-    def node_id(self, node: Node) -> int:
-        return next(shard.index(node) + 1 for shard in self.shards if node in shard)
-
-    def start_balancer(self) -> Process:
-        """Starts HAProxy with the manual's configuration. Only its addresses change."""
-        found = re.search(r"^```haproxy\n(.*?)^```$", PRODUCTION_PAGE.read_text(), re.MULTILINE | re.DOTALL)
-        if not found:
-            raise Failure(f"{PRODUCTION_PAGE} has no block of the language haproxy")
-        text = found[1]
-        server_line = re.compile(r"^ *server \S+ \S+(.*)\n", re.MULTILINE)
-        options = server_line.findall(text)[0]
-        text = re.sub(r"\bbind \S+", f"bind {addresses(BALANCER_PORT)}", server_line.sub("", text))
-        text += "".join(f"  server {node.port} {addresses(node.port)}{options} port {node.port + ADMIN}\n" for node in self.nodes)
-        (self.folder / "haproxy.cfg").write_text(text)
-        balancer = Process(["haproxy", "-db", "-f", self.folder / "haproxy.cfg"], self.folder / "haproxy.log")
-
-        def is_listening() -> bool:
-            balancer.check("HAProxy")
-            return f":{BALANCER_PORT:04X} 00000000:0000 0A" in Path("/proc/net/tcp").read_text()
-
-        wait_until("HAProxy", is_listening)
-        return balancer
-
-    def await_exit(self, node: Node, code: int) -> None:
-        process, node.process = node.process, None
-        assert process
-        wait_until(f"the exit of {node}", lambda: process.poll() is not None)
-        if process.returncode != code:
-            process.check(node.name)
+    def node_id(self, host: str) -> int:
+        return self.files.hosts.index(host) + 1
 
     def ask(self, node: Node, *words: object) -> None:
-        login = ["--certs-dir", self.folder / "certs", "-a", ADMIN_PASSWORD] if self.has_tls else []
-        self.run(*words, "--cluster", addresses(node.port), *login)
-
-    def run(self, *words: object) -> None:
-        command = [os.environ["QUORATE"], *map(str, words)]
-        outcome = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
-        if outcome.returncode != 0:
-            for node in self.nodes:
-                node.check()
-            last_line = (outcome.stderr or outcome.stdout).strip().rpartition("\n")[2]
-            raise Failure(f"quorate {words[0]} failed: {last_line}")
+        machine = self.files.machine(node.host)
+        password = (machine / "password").read_text().strip()
+        try:
+            quorate(*words, "--cluster", f"{node.host}:{CLIENT}", "--certs-dir", machine, f"-a={password}")
+        except Failure:
+            for other in self.nodes:
+                other.check()
+            raise

@@ -6,7 +6,7 @@ from nodes import Failure
 
 # Each way, and the value of ROUTE that an application gets for it.
 ROUTES = {"follower": "direct", "balancer": "direct", "sentinel": "sentinel", "cluster": "cluster"}
-OPTIONS = ("redis", "shards", "tls", "default-mode", "removal")
+OPTIONS = ("redis", "shards", "default-mode", "removal")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -16,7 +16,7 @@ class Setup:
 
     @staticmethod
     def parse(name: str) -> "Setup":
-        """Parses a name such as `sentinel+shards+tls`."""
+        """Parses a name such as `sentinel+shards`."""
         way, *options = name.split("+")
         if way not in ROUTES or not set(options) <= set(OPTIONS):
             raise Failure(f"no setup is named {name}: choose from {', '.join(ROUTES)}, and append any of +{', +'.join(OPTIONS)}")
@@ -41,8 +41,6 @@ SETUPS = [
     "balancer+shards",
     "sentinel+shards",
     "cluster+shards",
-    "balancer+tls",
-    "sentinel+tls",
     "balancer+default-mode",
     "sentinel+default-mode",
     "balancer+removal",

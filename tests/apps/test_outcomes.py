@@ -1,34 +1,57 @@
 """Shows that the judge of --restarts can fail."""
 
+import sys
 import unittest
+from pathlib import Path
 
-from outcomes import KILL, RESTART, START, Outcome, count, parse
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from outcomes import KILL, RESTART, START, Outcome, awaited_probes, count, parse  # noqa: E402
+from setups import Setup  # noqa: E402
+from writers import WRITERS  # noqa: E402
 
 
-def outcome(*lines):
+def outcome(*lines: str) -> Outcome:
     return Outcome(count(parse("\n".join([*lines, ""])), {START: 0, RESTART: 10, KILL: 20}), None)
 
 
-class Judge(unittest.TestCase):
-    def test_a_counter_that_skips_is_doubled(self):
-        self.assertEqual(outcome("ok 1 1", "ok 11 3").problem(True), "rolling restart: the counter went from 1 to 3")
+def problem(writer: str, setup: str, *lines: str) -> str | None:
+    return outcome(*lines).problem(WRITERS[writer].tolerated(Setup.parse(setup)))
 
-    def test_a_failed_round_may_have_counted_once(self):
+
+class Judge(unittest.TestCase):
+    def test_a_counter_that_skips_is_doubled(self) -> None:
+        self.assertEqual(problem("ioredis", "balancer", "ok 1 1", "ok 11 3"), "rolling restart: the counter went from 1 to 3")
+
+    def test_a_failed_round_may_have_counted_once(self) -> None:
         self.assertEqual(outcome("ok 1 1", "error 21 cut", "ok 22 3", "ok 23 5").phases[KILL].doubled, ["the counter went from 3 to 5"])
 
-    def test_a_lost_write_fails_in_every_phase_and_setup(self):
-        self.assertEqual(outcome("ok 1 1", "ok 21 1").problem(False), "kill -9: the counter went from 1 to 1")
+    def test_the_error_of_a_probe_does_not_excuse_the_counter(self) -> None:
+        lines = ("ok 1 1", "failed 21 wait: cut", "ok 22 3")
+        self.assertEqual(problem("ioredis", "balancer", *lines), "kill -9: the counter went from 1 to 3")
 
-    def test_an_error_fails_a_planned_stop_only_where_it_is_promised(self):
-        seen = outcome("ok 1", "error 11 cut", "  its second line", "ok 12", "end")
-        self.assertEqual((seen.problem(True), seen.problem(False)), ("rolling restart: cut", None))
+    def test_a_lost_write_fails_also_in_a_setup_that_is_not_recommended(self) -> None:
+        self.assertEqual(problem("ioredis", "cluster", "ok 1 1", "ok 21 1"), "kill -9: the counter went from 1 to 1")
 
-    def test_an_error_before_any_fault_fails(self):
-        self.assertEqual(outcome("error 1 refused").problem(False), "start: refused")
+    def test_a_silent_fault_of_a_probe_fails(self) -> None:
+        self.assertEqual(problem("node-redis", "balancer", "wrong 11 the subscriber is deaf"), "rolling restart: the subscriber is deaf")
 
-    def test_a_kill_may_give_errors_and_doubled_writes(self):
-        self.assertIsNone(outcome("error 21 cut", "doubled 22 job").problem(True))
+    def test_a_visible_error_is_counted_unless_the_library_can_avoid_it(self) -> None:
+        lines = ("ok 1", "error 11 cut", "  its second line", "failed 11 wait: cut", "ok 12", "end")
+        self.assertEqual(str(outcome(*lines).phases[RESTART]), "1 errors, 1 in wait, 0 doubled, 11.00 s")
+        seen = [problem(*pair, *lines) for pair in (("ioredis", "balancer"), ("jedis", "balancer"), ("ioredis", "follower"))]
+        self.assertEqual(seen, [None, "rolling restart: cut", "rolling restart: cut"])
 
-    def test_a_pause_belongs_to_the_phase_in_which_it_ends(self):
+    def test_an_error_before_any_fault_fails(self) -> None:
+        self.assertEqual(problem("ioredis", "cluster", "error 1 refused"), "start: refused")
+
+    def test_only_a_queue_or_a_setup_that_is_not_recommended_may_double(self) -> None:
+        pairs = (("celery", "balancer"), ("ioredis", "cluster"), ("ioredis", "balancer"))
+        self.assertEqual([problem(*pair, "doubled 22 job") for pair in pairs], [None, None, "kill -9: job"])
+
+    def test_a_probe_must_pass_after_the_last_fault(self) -> None:
+        self.assertEqual(awaited_probes(parse("probe 0 wait\nprobe 0 cache\npassed 1 wait\npassed 3 cache\n"), 2), ["wait"])
+
+    def test_a_pause_belongs_to_the_phase_in_which_it_ends(self) -> None:
         phases = outcome("ok 8", "ok 9", "ok 12", "ok 13").phases
         self.assertEqual([tally.pause_seconds for tally in phases.values()], [1, 3, 0])

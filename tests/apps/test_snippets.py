@@ -27,5 +27,8 @@ class Snippets(unittest.TestCase):
     def test_java(self):
         self.check("java", "tests/apps/java", "examples/java")
 
+    def test_job_queues(self):
+        self.check("job-queues", "tests/apps/python")
+
     def test_other_languages(self):
         self.check("clients", *(f"tests/apps/{language}" for language in ("python", "node", "php", "ruby")))

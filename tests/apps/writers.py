@@ -3,17 +3,24 @@
 import dataclasses
 
 from libraries import GO_PROGRAM, HERE, java_command
+from outcomes import KILL, REMOVAL, RESTART, Faults
 from setups import Setup
 
 
 @dataclasses.dataclass(frozen=True)
 class Writer:
     language: str
-    # The ways for which the manual promises that a planned stop is invisible.
+    # The ways that the manual recommends. They run the probes, and must have no silent fault.
     recommended: tuple[str, ...]
     routes: tuple[str, ...] = ("direct", "sentinel", "cluster")
     # The options of a setup that the application does not support.
     lacks: tuple[str, ...] = ()
+    # A job queue may run a job twice.
+    is_queue: bool = False
+    # The manual says that a crash can lose a job.
+    loses_in_crash: bool = False
+    # The library checks each connection before use, so a planned stop must fail no round.
+    checks_connections: bool = False
 
     def command(self, name: str) -> list[str]:
         return {
@@ -28,29 +35,40 @@ class Writer:
     def runs_in(self, setup: Setup) -> bool:
         return setup.route in self.routes and setup.options.isdisjoint(self.lacks)
 
-    def is_promised(self, setup: Setup) -> bool:
-        """Returns true if a planned stop must give no error and no doubled write. A follower's own node never stops."""
-        return setup.way == "follower" or setup.way in self.recommended
+    def is_recommended(self, setup: Setup) -> bool:
+        return setup.way in self.recommended or (setup.way == "follower" and "balancer" in self.recommended)
+
+    def tolerated(self, setup: Setup) -> Faults:
+        """Returns the faults that are only counted. A follower's own node never stops, so its clients may see none."""
+        if setup.way == "follower":
+            return set()
+        kinds = ["error", "failed", *(["doubled"] if self.is_queue or not self.is_recommended(setup) else [])]
+        faults = {(phase, kind) for phase in (RESTART, REMOVAL, KILL) for kind in kinds}
+        if self.checks_connections and self.is_recommended(setup) and "redis" not in setup.options:
+            faults -= {(RESTART, "error"), (REMOVAL, "error")}
+        # Redis has no drain, so its restart is a crash for its clients.
+        crash = RESTART if "redis" in setup.options else KILL
+        return faults | ({(crash, "wrong")} if self.loses_in_crash else set())
 
 
-BOTH = ("balancer", "sentinel")
+BALANCER, BOTH = ("balancer",), ("balancer", "sentinel")
 NO_CLUSTER = ("direct", "sentinel")
 
 WRITERS = {
     "spring": Writer("java", BOTH, NO_CLUSTER),
     "lettuce": Writer("java", BOTH),
-    "jedis": Writer("java", BOTH),
-    "redisson": Writer("java", ("balancer",)),
-    "go-redis": Writer("go", ("balancer", "cluster")),
-    "rueidis": Writer("go", ("sentinel", "cluster"), lacks=("default-mode",)),
-    "asynq": Writer("go", ("balancer",), NO_CLUSTER),
-    "redsync": Writer("go", ("balancer",), NO_CLUSTER),
-    "redis-py": Writer("python", BOTH, lacks=("tls",)),
-    "celery": Writer("python", BOTH, NO_CLUSTER, lacks=("tls",)),
-    "glide": Writer("python", ("balancer",), ("direct", "cluster"), lacks=("tls", "default-mode")),
-    "ioredis": Writer("node", BOTH, lacks=("tls",)),
-    "node-redis": Writer("node", ("balancer",), lacks=("tls",)),
-    "predis": Writer("php", ("sentinel",), NO_CLUSTER, lacks=("tls",)),
-    "redis-rb": Writer("ruby", ("sentinel",), NO_CLUSTER, lacks=("tls",)),
+    "jedis": Writer("java", BOTH, checks_connections=True),
+    "redisson": Writer("java", BALANCER),
+    "go-redis": Writer("go", BOTH),
+    "rueidis": Writer("go", (*BOTH, "cluster"), lacks=("default-mode",)),
+    "asynq": Writer("go", BALANCER, NO_CLUSTER, is_queue=True),
+    "redsync": Writer("go", BALANCER, NO_CLUSTER),
+    "redis-py": Writer("python", BOTH),
+    "celery": Writer("python", BOTH, NO_CLUSTER, is_queue=True, loses_in_crash=True),
+    "glide": Writer("python", BALANCER, ("direct", "cluster"), lacks=("default-mode",)),
+    "ioredis": Writer("node", BOTH),
+    "node-redis": Writer("node", BALANCER),
+    "predis": Writer("php", BALANCER, ("direct",)),
+    "redis-rb": Writer("ruby", BOTH, NO_CLUSTER),
 }
 QUICK_WRITERS = ["jedis", "go-redis"]

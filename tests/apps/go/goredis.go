@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -12,14 +14,16 @@ import (
 func connect() redis.UniversalClient {
 	switch route {
 	case "sentinel":
-		return redis.NewFailoverClient(&redis.FailoverOptions{
+		client := redis.NewFailoverClient(&redis.FailoverOptions{
 			MasterName:    "mymaster",
 			SentinelAddrs: addresses,
 			Username:      user,
 			Password:      password,
 			TLSConfig:     tlsConfig,
 			ReadTimeout:   10 * time.Second,
+			MaxRetries:    -1,
 		})
+		return client
 	case "cluster":
 		client := redis.NewClusterClient(&redis.ClusterOptions{
 			Addrs:           addresses,
@@ -33,16 +37,79 @@ func connect() redis.UniversalClient {
 		})
 		return client
 	}
-	client := redis.NewClient(&redis.Options{
+	return redis.NewClient(balancerOptions())
+}
+
+func balancerOptions() *redis.Options {
+	options := &redis.Options{
 		Addr:        addresses[0],
 		Username:    user,
 		Password:    password,
 		TLSConfig:   tlsConfig,
 		ReadTimeout: 10 * time.Second,
-		// No connection outlives the drain of its node.
+		// A repeated write can take effect twice.
+		MaxRetries: -1,
+		// No idle connection outlives the drain of its node.
 		ConnMaxLifetime: 3 * time.Second,
+	}
+	return options
+}
+
+func probeGoRedis(client redis.UniversalClient) {
+	var heard atomic.Int64
+	go func() {
+		for message := range client.Subscribe(context.Background(), key("news")).Channel() {
+			number, _ := strconv.ParseInt(message.Payload, 10, 64)
+			heard.Store(number)
+		}
+	}()
+	probeSubscriber(func(ctx context.Context, number int64) error { return client.Publish(ctx, key("news"), number).Err() }, heard.Load)
+	probePipeline(func(ctx context.Context, key string) (int64, error) {
+		pipeline := client.Pipeline()
+		var last *redis.IntCmd
+		for range pipelineLength {
+			last = pipeline.Incr(ctx, key)
+		}
+		_, err := pipeline.Exec(ctx)
+		return last.Val(), err
 	})
-	return client
+	change := func(ctx context.Context, key string) error { return client.Incr(ctx, key).Err() }
+	probeWatch(change, func(ctx context.Context, key string, interfere func() error) (bool, error) {
+		err := client.Watch(ctx, func(tx *redis.Tx) error {
+			if err := interfere(); err != nil {
+				return err
+			}
+			_, err := tx.TxPipelined(ctx, func(tx redis.Pipeliner) error { return tx.Incr(ctx, key).Err() })
+			return err
+		}, key)
+		return err == nil, except(err, redis.TxFailedErr)
+	})
+	repeat("wait", func(ctx context.Context, _ int64) error {
+		return except(client.BLPop(ctx, longWait, key("empty")).Err(), redis.Nil)
+	})
+	if route != "direct" {
+		return
+	}
+	options := balancerOptions()
+	// New connections would hide a cache that outlives its connection.
+	options.ConnMaxLifetime, options.ClientSideCacheConfig = 0, &redis.ClientSideCacheConfig{}
+	cached := redis.NewClient(options)
+	repeat("cache", func(ctx context.Context, number int64) error {
+		if err := client.Set(ctx, key("price"), number, 0).Err(); err != nil {
+			return err
+		}
+		return eventually("the cache is stale", func() (bool, error) {
+			price, err := cached.Get(ctx, key("price")).Int64()
+			return price >= number, err
+		})
+	})
+}
+
+func except(err, expected error) error {
+	if errors.Is(err, expected) {
+		return nil
+	}
+	return err
 }
 
 var ship = redis.NewScript(`return redis.call("SET", KEYS[2], redis.call("GET", KEYS[1]))`)
@@ -56,6 +123,9 @@ type shop struct {
 }
 
 func newShop() (application, error) {
+	if runsProbes {
+		probeGoRedis(connect())
+	}
 	return &shop{client: connect(), auditor: connect()}, nil
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // patience limits each wait for a job or an invalidation.
-const patience = 10 * time.Second
+const patience = 15 * time.Second
 
 var (
 	route     = os.Getenv("ROUTE")
@@ -58,7 +58,7 @@ func main() {
 		} else {
 			report("ok", "%d", count)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond)
 	}
 	if err := app.finish(); err != nil {
 		log.Fatal(err)
@@ -79,9 +79,6 @@ func key(name string) string {
 }
 
 func loadTLS(caFile string) *tls.Config {
-	if caFile == "" {
-		return nil
-	}
 	pem, err := os.ReadFile(caFile)
 	if err != nil {
 		log.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -22,6 +23,52 @@ func connectRueidis() (rueidis.Client, error) {
 	return rueidis.NewClient(option)
 }
 
+func probeRueidis(client rueidis.Client) {
+	var heard atomic.Int64
+	go func() {
+		for ; ; time.Sleep(400 * time.Millisecond) {
+			err := client.Receive(context.Background(), client.B().Subscribe().Channel(key("news")).Build(), func(it rueidis.PubSubMessage) {
+				number, _ := strconv.ParseInt(it.Message, 10, 64)
+				heard.Store(number)
+			})
+			report("failed", "subscriber: %v", err)
+		}
+	}()
+	probeSubscriber(func(ctx context.Context, number int64) error {
+		return client.Do(ctx, client.B().Publish().Channel(key("news")).Message(strconv.FormatInt(number, 10)).Build()).Error()
+	}, heard.Load)
+	probePipeline(func(ctx context.Context, key string) (int64, error) {
+		commands := make(rueidis.Commands, pipelineLength)
+		for index := range commands {
+			commands[index] = client.B().Incr().Key(key).Build()
+		}
+		var total int64
+		for _, result := range client.DoMulti(ctx, commands...) {
+			count, err := result.AsInt64()
+			if err != nil {
+				return 0, err
+			}
+			total = max(total, count)
+		}
+		return total, nil
+	})
+	change := func(ctx context.Context, key string) error {
+		return client.Do(ctx, client.B().Incr().Key(key).Build()).Error()
+	}
+	probeWatch(change, func(ctx context.Context, key string, interfere func() error) (bool, error) {
+		err := client.Dedicated(func(own rueidis.DedicatedClient) error {
+			if err := errors.Join(own.Do(ctx, own.B().Watch().Key(key).Build()).Error(), interfere()); err != nil {
+				return err
+			}
+			return own.DoMulti(ctx, own.B().Multi().Build(), own.B().Incr().Key(key).Build(), own.B().Exec().Build())[2].Error()
+		})
+		return err == nil, except(err, rueidis.Nil)
+	})
+	repeat("wait", func(ctx context.Context, _ int64) error {
+		return except(client.Do(ctx, client.B().Blpop().Key(key("empty")).Timeout(longWait.Seconds()).Build()).Error(), rueidis.Nil)
+	})
+}
+
 // catalog changes a price through one client, and awaits it in the cache of another.
 type catalog struct {
 	writer, reader rueidis.Client
@@ -31,7 +78,11 @@ type catalog struct {
 func newCatalog() (application, error) {
 	writer, writerErr := connectRueidis()
 	reader, readerErr := connectRueidis()
-	return &catalog{writer: writer, reader: reader}, errors.Join(writerErr, readerErr)
+	prober, proberErr := connectRueidis()
+	if runsProbes && proberErr == nil {
+		probeRueidis(prober)
+	}
+	return &catalog{writer: writer, reader: reader}, errors.Join(writerErr, readerErr, proberErr)
 }
 
 func (c *catalog) round(ctx context.Context) (int64, error) {

@@ -1,97 +1,190 @@
-"""Counts in a loop with one client: `python probes.py NAME`. ../README.md describes the variables and the output."""
+"""Counts in a loop with one client, beside the probes: `python probes.py NAME`. ../README.md describes the variables and the output."""
 
+import collections
 import itertools
 import os
-import queue
 import select
+import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable
+from pathlib import Path
+from typing import Any
 
-ROUTE = os.environ["ROUTE"]
-NODES = [(host, int(port)) for host, port in (address.split(":") for address in os.environ["ADDRESSES"].split(","))]
-HOST, PORT = NODES[0]
+import checks
+from checks import PIPELINE_LENGTH, key, report
+
+env = os.environ
+ROUTE = env["ROUTE"]
+NODES = [(host, int(port)) for host, port in (address.split(":") for address in env["ADDRESSES"].split(","))]
 # Does one round, and returns the counter if the round has one.
 Round = Callable[[], object]
+FINAL_CHECKS: list[Callable[[], None]] = []
+
+
+def connect_redis_py(**more: object) -> Any:
+    import redis
+    from redis.backoff import NoBackoff
+    from redis.cluster import ClusterNode
+    from redis.retry import Retry
+
+    options = {"ssl_ca_certs": env["CA_FILE"], "socket_timeout": 10, "retry": Retry(NoBackoff(), 0)}
+    options |= more
+    if ROUTE == "direct":
+        client = redis.from_url(env["REDIS_URL"], **options)
+    elif ROUTE == "sentinel":
+        sentinels = redis.Sentinel(NODES, sentinel_kwargs={"ssl": True, "ssl_ca_certs": env["CA_FILE"], "socket_timeout": 10})
+        client = sentinels.master_for("mymaster", ssl=True, username=env["REDIS_USER"], password=env["REDIS_PASSWORD"], **options)
+    else:
+        nodes = [ClusterNode(*node) for node in NODES]
+        client = redis.RedisCluster(startup_nodes=nodes, ssl=True, username=env["REDIS_USER"], password=env["REDIS_PASSWORD"], **options)
+    return client
 
 
 def redis_py() -> Round:
     import redis
-    from redis.cluster import ClusterNode
+    from redis.cache import CacheConfig
 
-    if ROUTE == "sentinel":
-        retry = redis.retry.Retry(redis.backoff.ExponentialBackoff(), 10)
-        client = redis.Sentinel(NODES).master_for("mymaster", socket_timeout=10, retry=retry)
-    elif ROUTE == "cluster":
-        client = redis.RedisCluster(startup_nodes=[ClusterNode(*node) for node in NODES])
-    else:
-        client = redis.Redis(HOST, PORT, socket_timeout=10)
-    return lambda: client.incr("redis-py")
+    client = connect_redis_py()
+
+    def increment(name: str) -> int:
+        pipeline = client.pipeline(transaction=False)
+        for _ in range(PIPELINE_LENGTH):
+            pipeline.incr(name)
+        return pipeline.execute()[-1]
+
+    def commits(name: str, interfere: Callable[[], None]) -> bool:
+        with client.pipeline() as transaction:
+            transaction.watch(name)
+            interfere()
+            transaction.multi()
+            try:
+                return bool(transaction.set(name, 0).execute())
+            except redis.WatchError:
+                return False
+
+    def hold(name: str, work: Callable[[], None]) -> None:
+        with client.lock(name, timeout=10):
+            work()
+
+    if "PROBES" in env:
+        news = client.pubsub()
+        news.subscribe(key("news"))
+
+        def receive() -> bytes | None:
+            message = news.get_message(ignore_subscribe_messages=True, timeout=0.05)
+            return message and message["data"]
+
+        checks.subscriber(lambda number: client.publish(key("news"), number), receive)
+        checks.cache(client.set, connect_redis_py(protocol=3, cache_config=CacheConfig()).get)
+        checks.pipeline(increment)
+        checks.watch(client.set, commits)
+        checks.wait(client.blpop)
+        checks.lock(hold)
+    counter = connect_redis_py()
+    return lambda: counter.incr(key("count"))
 
 
 def celery() -> Round:
-    """A round ends when a worker has run its jobs. A kill can lose the job in flight, so the wait has a limit."""
-    from celery import Celery
+    """A round submits jobs, and ends when the worker has run one of them."""
+    from celery_probe import DONE, job
 
-    scheme = "sentinel" if ROUTE == "sentinel" else "redis"
-    url = ";".join(f"{scheme}://{host}:{port}" for host, port in NODES)
-    app = Celery(broker=url)
-    app.conf.broker_transport_options = {"master_name": "mymaster", "ack_emulation": False}
-    app.conf.broker_connection_max_retries = None
-    app.conf.worker_enable_remote_control = False
-    app.conf.worker_pool = "solo"
-    numbers, seen = itertools.count(), set[int]()
-    done = queue.Queue[int]()
+    DONE.touch()
+    worker = "-m celery -A celery_probe worker --concurrency 2 --without-mingle --without-gossip --without-heartbeat"
+    subprocess.Popen([sys.executable, *worker.split()], stdin=subprocess.DEVNULL, stdout=sys.stderr)
+    numbers, accepted, runs, lines = itertools.count(), set[int](), collections.Counter[int](), DONE.open()
+    times: dict[int, float] = {}
 
-    def finish(number: int) -> None:
-        if number in seen:
-            report("doubled", f"job {number} ran twice")
-        seen.add(number)
-        done.put(number)
-
-    job = app.task(finish)
-    is_ready = threading.Event()
-    options = {"without_mingle": True, "without_gossip": True, "without_heartbeat": True, "quiet": True, "redirect_stdouts": False}
-    worker = app.Worker(ready_callback=lambda _consumer: is_ready.set(), **options)
-    threading.Thread(target=worker.start, daemon=True).start()
-    is_ready.wait()
+    def missing() -> set[int]:
+        for number in map(int, lines.readlines()):
+            runs[number] += 1
+            times.setdefault(number, time.time())
+            if runs[number] > 1:
+                report("doubled", f"job {number} ran twice")
+        return accepted - runs.keys()
 
     def run_jobs() -> str:
-        waiting = set(itertools.islice(numbers, 3))
-        for number in waiting:
+        batch = set(itertools.islice(numbers, 3))
+        for number in batch:
             job.delay(number)
-        while waiting:
-            waiting.discard(done.get(timeout=10))
+            accepted.add(number)
+        while batch <= missing():
+            time.sleep(0.05)
         return ""
 
+    def find_lost_jobs() -> None:
+        deadline = time.monotonic() + 2 * checks.PATIENCE_SECONDS
+        while missing() and time.monotonic() < deadline:
+            time.sleep(0.1)
+        # The run of the next job tells which fault has lost this one.
+        for number in missing():
+            lost_at = min((seen for later, seen in times.items() if later > number), default=time.time())
+            os.write(sys.stdout.fileno(), f"wrong {lost_at} job {number} is lost\n".encode())
+
+    FINAL_CHECKS.append(find_lost_jobs)
     return run_jobs
 
 
+def connect_glide() -> Any:
+    import glide_sync as glide
+
+    tls = glide.TlsAdvancedConfiguration(root_pem_cacerts=Path(env["CA_FILE"]).read_bytes())
+    login = glide.ServerCredentials(username=env["REDIS_USER"], password=env["REDIS_PASSWORD"])
+    nodes = [glide.NodeAddress(host, port) for host, port in NODES]
+    options = {"use_tls": True, "credentials": login, "request_timeout": 10_000}
+    if ROUTE != "cluster":
+        advanced = glide.AdvancedGlideClientConfiguration(connection_timeout=10_000, tls_config=tls)
+        client = glide.GlideClient.create(glide.GlideClientConfiguration(nodes, advanced_config=advanced, **options))
+        return client
+    advanced = glide.AdvancedGlideClusterClientConfiguration(connection_timeout=10_000, tls_config=tls)
+    return glide.GlideClusterClient.create(glide.GlideClusterClientConfiguration(nodes, advanced_config=advanced, **options))
+
+
 def glide() -> Round:
-    from glide_sync import GlideClient, GlideClientConfiguration, GlideClusterClient, GlideClusterClientConfiguration, NodeAddress
+    from glide_sync import Batch
 
-    nodes = [NodeAddress(*node) for node in NODES]
-    if ROUTE == "cluster":
-        client = GlideClusterClient.create(GlideClusterClientConfiguration(nodes, request_timeout=10_000))
-    else:
-        client = GlideClient.create(GlideClientConfiguration([NodeAddress(HOST, PORT)], request_timeout=10_000))
-    return lambda: client.incr("glide")
+    client = connect_glide()
 
+    def write(name: str, number: int) -> None:
+        client.set(name, str(number))
 
-def report(kind: str, text: object) -> None:
-    os.write(sys.stdout.fileno(), f"{kind} {time.time()} {text}\n".encode())
+    def increment(name: str) -> int:
+        batch = Batch(is_atomic=False)
+        for _ in range(PIPELINE_LENGTH):
+            batch.incr(name)
+        return client.exec(batch, raise_on_error=True)[-1]
+
+    def commits(name: str, interfere: Callable[[], None]) -> bool:
+        with client.scoped_connection() as scope:
+            scope.watch(name)
+            interfere()
+            scope.multi()
+            scope.set(name, "0")
+            return scope.exec() is not None
+
+    if "PROBES" in env:
+        news, waiter = connect_glide(), connect_glide()
+        news.subscribe({key("news")})
+        checks.subscriber(lambda number: client.publish(str(number), key("news")),
+                          lambda: (message := news.try_get_pubsub_message()) and message.message)
+        checks.pipeline(increment)
+        checks.watch(write, commits)
+        checks.wait(lambda name, seconds: waiter.blpop([name], seconds))
+    counter = connect_glide()
+    return lambda: counter.incr(key("count"))
 
 
 def main(name: str) -> None:
     do_round = {"redis-py": redis_py, "celery": celery, "glide": glide}[name]()
-    while not select.select([sys.stdin], [], [], 0.02)[0]:
+    while not select.select([sys.stdin], [], [], 0.05)[0]:
         try:
             report("ok", do_round())
         except Exception as error:
             report("error", repr(error))
+    for check in FINAL_CHECKS:
+        check()
     print("end", flush=True)
-    # Celery's worker would hold the exit up.
+    # The threads of the libraries would hold the exit up.
     os._exit(0)
 
 

@@ -1,18 +1,22 @@
 package apps;
 
 import io.lettuce.core.AbstractRedisClient;
+import io.lettuce.core.ClientOptions;
+import io.lettuce.core.ClientOptions.DisconnectedBehavior;
 import io.lettuce.core.KeyValue;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.ScriptOutputType;
-import io.lettuce.core.api.sync.RedisCommands;
 import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.cluster.RedisClusterURIUtil;
 import io.lettuce.core.cluster.api.sync.RedisClusterCommands;
+import io.lettuce.core.pubsub.RedisPubSubAdapter;
 import java.net.URI;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Consumer;
+import java.util.stream.Stream;
 
-/** Takes orders with Lettuce: a counter, a transaction and a script, all on one connection. */
+/** Takes orders with Lettuce: a counter, a write of two keys and a script, all on one connection. */
 final class LettuceApplication implements Application {
     private static final String COPY = "return redis.call('set', KEYS[2], redis.call('get', KEYS[1]))";
 
@@ -23,20 +27,54 @@ final class LettuceApplication implements Application {
 
     LettuceApplication(Settings settings) {
         prefix = settings.prefix("lettuce");
-        String scheme = settings.usesTls() ? "rediss" : "redis";
-        String login = settings.user() == null ? "" : settings.user() + ":" + settings.password() + "@";
-        String hosts = login + String.join(",", settings.addresses());
-        String url = settings.route() == Settings.Route.SENTINEL ? scheme + "-sentinel://" + hosts + "#mymaster" : scheme + "://" + hosts;
+        String hosts = settings.user() + ":" + settings.password() + "@" + String.join(",", settings.addresses());
+        String url = settings.route() == Settings.Route.SENTINEL ? "rediss-sentinel://" + hosts + "#mymaster" : "rediss://" + hosts;
         if (settings.route() == Settings.Route.CLUSTER) {
             RedisClusterClient client = RedisClusterClient.create(RedisClusterURIUtil.toRedisURIs(URI.create(url)));
             this.client = client;
             redis = client.connect().sync();
         } else {
             RedisClient client = RedisClient.create(url);
-            RedisCommands<String, String> commands = client.connect().sync();
+            client.setOptions(ClientOptions.builder().disconnectedBehavior(DisconnectedBehavior.REJECT_COMMANDS).build());
             this.client = client;
-            redis = commands;
+            redis = client.connect().sync();
+            if (Probes.ARE_WANTED) {
+                probe(new Probes(prefix), client, url);
+            }
         }
+    }
+
+    private static void probe(Probes probes, RedisClient client, String url) {
+        var shared = client.connect();
+        var news = client.connectPubSub();
+        news.sync().subscribe(probes.channel());
+        Consumer<String> hear = probes.subscriber(shared.sync()::publish);
+        news.addListener(new RedisPubSubAdapter<>() {
+            @Override
+            public void message(String channel, String message) {
+                hear.accept(message);
+            }
+        });
+        probes.pipeline(key -> {
+            long total = 0;
+            for (var reply : Stream.generate(() -> shared.async().incr(key)).limit(Probes.PIPELINE_LENGTH).toList()) {
+                total = reply.get();
+            }
+            return total;
+        });
+        RedisClient transactions = RedisClient.create(client.getResources(), url);
+        transactions.setOptions(ClientOptions.builder().autoReconnect(false).build());
+        probes.watch(shared.sync()::set, (key, interfere) -> {
+            try (var own = transactions.connect()) {
+                own.sync().watch(key);
+                interfere.run();
+                own.sync().multi();
+                own.sync().set(key, "0");
+                return !own.sync().exec().wasDiscarded();
+            }
+        });
+        var waiter = client.connect().sync();
+        probes.waits((key, seconds) -> waiter.blpop(seconds, key));
     }
 
     @Override
@@ -45,14 +83,7 @@ final class LettuceApplication implements Application {
         String paid = prefix + "paid";
         String packed = prefix + "packed";
         String shipped = prefix + "shipped";
-        if (redis instanceof RedisCommands<String, String> plain) {
-            plain.multi();
-            plain.set(paid, order);
-            plain.set(packed, order);
-            Report.expect("the transaction's reply", plain.exec().stream().toList(), List.of("OK", "OK"));
-        } else {
-            redis.mset(Map.of(paid, order, packed, order));
-        }
+        redis.mset(Map.of(paid, order, packed, order));
         redis.eval(COPY, ScriptOutputType.STATUS, packed, shipped);
         List<String> state = redis.mget(paid, packed, shipped).stream().map(KeyValue::getValue).toList();
         Report.expect("the order's state", state, List.of(order, order, order));

@@ -8,9 +8,12 @@ import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import org.redisson.Redisson;
 import org.redisson.api.RAtomicLong;
+import org.redisson.api.RBatch;
 import org.redisson.api.RLock;
+import org.redisson.api.RTopic;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 import org.redisson.config.ReadMode;
@@ -31,16 +34,36 @@ final class RedissonApplication implements Application {
         prefix = settings.prefix("redisson");
         shipping = new RedissonQueue(redisson, prefix);
         prices = new RedissonCache(redisson, prefix);
+        if (Probes.ARE_WANTED) {
+            probe(new Probes(prefix));
+        }
+    }
+
+    /** The rounds cover the locks and the cache. Redisson has no WATCH. */
+    private void probe(Probes probes) {
+        RTopic news = redisson.getTopic(probes.channel());
+        Consumer<String> hear = probes.subscriber((channel, message) -> news.publish(message));
+        news.addListener(String.class, (channel, message) -> hear.accept(message));
+        probes.pipeline(key -> {
+            RBatch batch = redisson.createBatch();
+            for (int count = 0; count < Probes.PIPELINE_LENGTH; count++) {
+                batch.getAtomicLong(key).incrementAndGetAsync();
+            }
+            return (Long) batch.execute().getResponses().get(Probes.PIPELINE_LENGTH - 1);
+        });
+        probes.waits((key, seconds) -> redisson.getBlockingQueue(key).pollAsync(seconds, TimeUnit.SECONDS).toCompletableFuture().join());
     }
 
     private static Config configure(Settings settings) {
         String[] urls = settings.urls().toArray(String[]::new);
-        Config config = new Config().setUsername(settings.user()).setPassword(settings.password());
+        String user = settings.user();
+        String password = settings.password();
+        Config config = new Config().setUsername(user).setPassword(password);
         switch (settings.route()) {
             case DIRECT -> {
                 String balancerUrl = urls[0];
-                config.useSingleServer().setAddress(balancerUrl).setClientName("redisson")
-                        .setConnectionMinimumIdleSize(4).setTimeout(10_000);
+                config.useSingleServer().setAddress(balancerUrl).setRetryAttempts(0)
+                        .setConnectionMinimumIdleSize(4).setTimeout(6_000);
             }
             case SENTINEL -> {
                 config.useSentinelServers().setMasterName("mymaster").addSentinelAddress(urls)

@@ -51,7 +51,8 @@ final class RedissonQueue {
                     running.remove(job);
                 }
             } catch (InterruptedException | RuntimeException error) {
-                Report.error(error);
+                Report.print("failed", "wait: " + error);
+                Probes.sleep(400);
             }
         }
     }

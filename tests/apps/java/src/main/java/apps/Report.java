@@ -42,7 +42,7 @@ final class Report {
         OUTPUT.println("end");
     }
 
-    private static void print(String kind, String text) {
+    static void print(String kind, String text) {
         OUTPUT.println(kind + " " + now() + " " + text.replaceAll("\\s+", " "));
     }
 

@@ -12,19 +12,16 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
 
-/** The way to the servers, as the harness gives it. The user and the password may be null. */
-record Settings(Route route, List<String> addresses, String user, String password, boolean usesTls) {
+/** The way to the servers, as the harness gives it. */
+record Settings(Route route, List<String> addresses, String user, String password) {
     enum Route { DIRECT, SENTINEL, CLUSTER }
 
     /** Reads the variables, and makes the JVM trust {@code CA_FILE}. */
     static Settings fromEnvironment() throws IOException, GeneralSecurityException {
-        String authority = System.getenv("CA_FILE");
-        if (authority != null) {
-            trust(Path.of(authority));
-        }
+        trust(Path.of(required("CA_FILE")));
         Route route = Route.valueOf(required("ROUTE").toUpperCase(Locale.ROOT));
         List<String> addresses = List.of(required("ADDRESSES").split(","));
-        return new Settings(route, addresses, System.getenv("REDIS_USER"), System.getenv("REDIS_PASSWORD"), authority != null);
+        return new Settings(route, addresses, required("REDIS_USER"), required("REDIS_PASSWORD"));
     }
 
     /** Returns the prefix of an application's keys. Only a cluster client needs a hash tag, so other keys spread over the shards. */
@@ -34,7 +31,7 @@ record Settings(Route route, List<String> addresses, String user, String passwor
 
     /** Returns the addresses as URLs, without the user and the password. */
     List<String> urls() {
-        return addresses.stream().map(address -> (usesTls ? "rediss://" : "redis://") + address).toList();
+        return addresses.stream().map(address -> "rediss://" + address).toList();
     }
 
     private static String required(String variable) {

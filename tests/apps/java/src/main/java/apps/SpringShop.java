@@ -1,12 +1,15 @@
 package apps;
 
-import java.util.HashMap;
+import io.lettuce.core.ClientOptions.DisconnectedBehavior;
+import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.function.Consumer;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.boot.cache.autoconfigure.RedisCacheManagerBuilderCustomizer;
+import org.springframework.boot.data.redis.autoconfigure.LettuceClientOptionsBuilderCustomizer;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
@@ -15,8 +18,11 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.data.redis.cache.RedisCacheWriter;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
+import org.springframework.data.redis.core.RedisCallback;
 import org.springframework.data.redis.core.RedisTemplate;
 import org.springframework.data.redis.core.StringRedisTemplate;
+import org.springframework.data.redis.listener.ChannelTopic;
+import org.springframework.data.redis.listener.RedisMessageListenerContainer;
 import org.springframework.data.redis.serializer.RedisSerializer;
 import org.springframework.session.Session;
 import org.springframework.session.SessionRepository;
@@ -37,21 +43,31 @@ final class SpringShop implements Application {
         redis = context.getBean(StringRedisTemplate.class);
         sessions = context.getBean(RedisSessionRepository.class);
         catalog = context.getBean(Catalog.class);
+        if (Probes.ARE_WANTED) {
+            probe(new Probes(prefix));
+        }
+    }
+
+    private void probe(Probes probes) {
+        Consumer<String> hear = probes.subscriber(redis::convertAndSend);
+        var news = new RedisMessageListenerContainer();
+        news.setConnectionFactory(redis.getRequiredConnectionFactory());
+        news.addMessageListener((message, pattern) -> hear.accept(new String(message.getBody())), ChannelTopic.of(probes.channel()));
+        news.afterPropertiesSet();
+        news.start();
+        probes.pipeline(key -> (Long) redis.executePipelined((RedisCallback<?>) connection -> {
+            for (int count = 0; count < Probes.PIPELINE_LENGTH; count++) {
+                connection.stringCommands().incr(key.getBytes());
+            }
+            return null;
+        }).get(Probes.PIPELINE_LENGTH - 1));
+        probes.waits((key, seconds) -> redis.opsForList().leftPop(key, Duration.ofSeconds(seconds)));
     }
 
     /** Starts Spring with the route's profile of application.yaml. */
     static SpringShop start(Settings settings) {
-        Map<String, Object> properties = new HashMap<>();
-        String[] address = settings.addresses().get(0).split(":");
-        properties.put("spring.data.redis.host", address[0]);
-        properties.put("spring.data.redis.port", address[1]);
-        properties.put("spring.data.redis.ssl.enabled", settings.usesTls());
-        if (settings.user() != null) {
-            properties.put("spring.data.redis.username", settings.user());
-            properties.put("spring.data.redis.password", settings.password());
-        }
         String profile = settings.route().name().toLowerCase(Locale.ROOT);
-        var builder = new SpringApplicationBuilder(Beans.class).profiles(profile).properties(properties);
+        var builder = new SpringApplicationBuilder(Beans.class).profiles(profile);
         return new SpringShop(builder.run(), settings.prefix("spring"));
     }
 
@@ -113,6 +129,11 @@ final class SpringShop implements Application {
     @EnableAutoConfiguration
     @EnableCaching
     static class Beans {
+        @Bean
+        LettuceClientOptionsBuilderCustomizer repeatNothing() {
+            return options -> options.disconnectedBehavior(DisconnectedBehavior.REJECT_COMMANDS);
+        }
+
         @Bean
         Catalog catalog() {
             return new Catalog();
