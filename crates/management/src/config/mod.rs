@@ -325,8 +325,8 @@ settings! {
     /// Growth of the log that always triggers a snapshot.
     "snapshot-log-size-max" snapshot_log_size_max: ByteSize, "SIZE", "16GiB";
 
-    /// Growth of the log that triggers a snapshot, in percent of the data size, within the two
-    /// limits above. A higher value means fewer snapshots, more disk space and slower starts.
+    /// Growth of the log that triggers a snapshot, in percent of the last snapshot's uncompressed size,
+    /// within the two limits above. A higher value means fewer snapshots, more disk space and slower starts.
     "snapshot-log-percent" snapshot_log_percent: u32, "PERCENT", "100";
 
     /// Amount of older log kept after a snapshot, so that a briefly absent node can catch up from
