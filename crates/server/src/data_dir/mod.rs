@@ -2,8 +2,8 @@
 
 pub(crate) mod crash_marker;
 pub(crate) mod free_space;
-pub(crate) mod last_backup;
 pub(crate) mod identity;
+pub(crate) mod last_backup;
 pub(crate) mod ownership;
 pub(crate) mod receipt;
 pub(crate) mod rejoin;
