@@ -73,11 +73,11 @@ fn one_command_is_answered_by_plain_bytes_in_a_pipe() {
     assert_eq!((set.code, set.stdout.as_str()), (0, "OK\n"));
     assert_eq!(one_shot(&server, &["get", "key"]).stdout, "a b\n");
     assert_eq!(
-        one_shot(&server, &["--no-raw", "get", "key"]).stdout,
+        one_shot(&server, &["--no-raw", "get", "key"]).replies(),
         "\"a b\"\n"
     );
     assert_eq!(
-        one_shot(&server, &["--no-raw", "get", "none"]).stdout,
+        one_shot(&server, &["--no-raw", "get", "none"]).replies(),
         "(nil)\n"
     );
 }
@@ -150,7 +150,7 @@ fn plain_words_are_understood() {
     let run = output_with_input(&mut cli(&[&server], &["--no-raw"]), input);
     let expected = "OK\n\"hello world\"\n(integer) 1\n(nil)\n\
                     (error) put takes a key and a value: put KEY VALUE\n";
-    assert_eq!(run.stdout, expected);
+    assert_eq!(run.replies(), expected);
     assert_eq!(run.code, 1);
 }
 
@@ -273,7 +273,7 @@ fn a_read_is_sent_again_through_another_node() {
     let (first, second) = (mortal("get"), store());
     let input = "set key 1\nget key\n";
     let run = output_with_input(&mut cli(&[&first, &second], &["--no-raw"]), input);
-    assert_eq!(run.stdout, "OK\n(nil)\n");
+    assert_eq!(run.replies(), "OK\n(nil)\n");
     assert!(
         run.stderr
             .contains(&format!("connection to 127.0.0.1:{} lost", first.port)),

@@ -358,18 +358,7 @@ impl Terminal<'_> {
             }
         }
         let session = output_with_input(&mut self.shell("quorate cli --no-raw 2>&1"), &requests);
-        // The prompt shows the seconds of a slow reply.
-        let seconds = |line: &str| {
-            line.strip_prefix('(')?
-                .strip_suffix("s)\n")?
-                .parse::<f64>()
-                .ok()
-        };
-        let lines = session.stdout.split_inclusive('\n');
-        assert_eq!(
-            String::from_iter(lines.filter(|it| seconds(it).is_none())),
-            replies
-        );
+        assert_eq!(session.replies(), replies);
     }
 
     fn enter(&mut self, shown: &str) {

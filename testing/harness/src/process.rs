@@ -21,6 +21,20 @@ pub struct Output {
     pub stderr: String,
 }
 
+impl Output {
+    /// Returns the standard output of `quorate cli --no-raw`, without the lines that give the seconds of a slow reply.
+    pub fn replies(&self) -> String {
+        let is_time = |line: &str| {
+            let seconds = line
+                .strip_prefix('(')
+                .and_then(|it| it.strip_suffix("s)\n"));
+            seconds.is_some_and(|it| it.parse::<f64>().is_ok())
+        };
+        let lines = self.stdout.split_inclusive('\n');
+        lines.filter(|line| !is_time(line)).collect()
+    }
+}
+
 impl From<std::process::Output> for Output {
     fn from(output: std::process::Output) -> Output {
         Output {
