@@ -97,6 +97,12 @@ impl Status {
         format!("{verdict}. In {name}")
     }
 
+    /// Returns the number of slots that no shard serves, as far as this shard knows.
+    pub(super) fn slots_down(&self) -> u16 {
+        let table = self.shard_table().filter(|it| it.is_current());
+        table.map_or(0, |it| it.slots_down())
+    }
+
     /// Returns the other shards that do not take every write, each with the reason.
     pub(super) fn hindered_shards(&self) -> impl Iterator<Item = (&ShardInfo, &str)> {
         self.other_shards()

@@ -276,6 +276,20 @@ fn no_shard_is_serving_while_another_takes_no_writes() {
 }
 
 #[test]
+fn the_verdict_names_slots_that_are_down_before_full_memory() {
+    let full = two("clients=1", "refuses_data:1").sentence();
+    assert!(
+        full.starts_with("Refusing new data for lack of memory"),
+        "{full}"
+    );
+    let down = two("silent_ms=9000", "refuses_data:1").sentence();
+    assert!(
+        down.starts_with("Not serving 8,192 of 16,384 slots"),
+        "{down}"
+    );
+}
+
+#[test]
 fn the_status_names_a_zone_whose_loss_would_stop_another_shard() {
     let problems = two("crowded_zone=a", "").problems();
     assert_eq!(
