@@ -72,6 +72,8 @@ struct Run {
     caught_up: Option<CatchUp>,
     /// The bytes of input from the current request on.
     input_bytes: usize,
+    /// True if the current request begins the input that has just arrived, and no older input waits.
+    is_first: bool,
     /// True if no input follows the current request.
     is_last: bool,
 }
@@ -140,7 +142,7 @@ impl Node<'_> {
         let (mut parser, mut stored, start) = session.input.take(fresh.len());
         if start == stored.len() {
             stored.clear();
-            let started = self.start_requests(client, &mut parser, fresh);
+            let started = self.start_requests(client, &mut parser, fresh, true);
             stored.extend_from_slice(&fresh[started.bytes..]);
             self.store_input(client, parser, stored, 0, started.stalled);
         } else if stored.try_reserve(fresh.len()).is_err() {
@@ -151,7 +153,7 @@ impl Node<'_> {
             }
         } else {
             stored.extend_from_slice(fresh);
-            let started = self.start_requests(client, &mut parser, &stored[start..]);
+            let started = self.start_requests(client, &mut parser, &stored[start..], false);
             let start = start + started.bytes;
             self.store_input(client, parser, stored, start, started.stalled);
         }
@@ -192,6 +194,7 @@ impl Node<'_> {
         client: ClientId,
         parser: &mut RequestParser,
         input: &[u8],
+        is_fresh: bool,
     ) -> Started {
         let mut run = Run {
             caught_up: self.take_caught_up(client),
@@ -230,6 +233,7 @@ impl Node<'_> {
                 }
             };
             run.caught_up.take_if(|it| at + length > it.input_bytes);
+            run.is_first = is_fresh && at == 0;
             (run.input_bytes, run.is_last) = (input.len() - at, at + length == input.len());
             if self.start_parsed(client, &mut run, parser, &input[at..]) == Taken::No {
                 parser.rewind();

@@ -12,6 +12,8 @@
 //! A request that arrives after that point does not run, and a client that repeats nothing gets an error. A pool that
 //! checks its connections with PING avoids that error, because the node closes instead of answering the check.
 //!
+//! Redisson is the one exception: a client that asks for it by its name is sent on with an error.
+//!
 //! The [later phases](Phase) close the connections of clients that never pause, or that wait for a key.
 
 /// A client is quiet after this time without a request. The drain also outlasts its last client by this time.
@@ -50,6 +52,8 @@ pub(crate) enum Drain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Notice,
+    /// The second half of the notice, in which balancers know of it.
+    LateNotice,
     /// The first half of the closing time. Requests wait until their client is quiet.
     ClosingQuiet,
     /// The second half. Requests run at once, and a connection closes when it has all its replies.

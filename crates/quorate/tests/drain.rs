@@ -1,6 +1,7 @@
 //! The drain of real nodes: their ports, their sockets and their signals.
 
 use std::io::ErrorKind;
+use std::time::{Duration, Instant};
 
 use harness::{
     Cluster, Connection, Plan, encode, free_ports, output, poll, quorate, text, wait_until,
@@ -109,6 +110,20 @@ fn a_pipeline_gets_a_reply_for_each_write_that_has_run_and_no_reset() {
         poll("the node exits", || cluster.node_mut(1).exit());
         assert_eq!(text(&cluster.node(2).ask(&["GET", "n"])), count.to_string());
     }
+}
+
+/// On a slow link, the node's exit would destroy the replies that are still in its socket.
+#[test]
+fn a_drain_lasts_to_its_limit_while_a_busy_client_has_not_closed_its_side() {
+    let plan = Plan::of(3).set("shutdown-timeout", "1m");
+    let mut cluster = Cluster::start(&plan.set("drain-time", "500ms"));
+    let mut client = application(&cluster, 1);
+    let began = Instant::now();
+    cluster.node(1).terminate();
+    while client.ask(&["INCR", "n"]).is_ok() {}
+    poll("the node exits", || cluster.node_mut(1).exit());
+    // The notice and the closing take 500 ms each, and the last replies get a second.
+    assert!(began.elapsed() >= Duration::from_secs(2));
 }
 
 #[test]

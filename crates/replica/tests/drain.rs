@@ -300,13 +300,50 @@ fn a_client_whose_move_would_lose_state_gets_no_notice() {
 }
 
 #[test]
-fn the_name_of_a_client_changes_nothing() {
+fn redisson_is_told_to_connect_again_by_a_lone_request_and_never_in_a_batch() {
     let mut world = cluster(3);
     let node = world.follower();
-    let client = world.client(node);
-    assert_eq!(ask(&mut world, client, "CLIENT SETNAME redisson"), "OK");
+    let (redisson, other) = (world.client(node), world.client(node));
+    ask(&mut world, redisson, "CLIENT SETNAME redisson-shop");
     stop(&mut world, node);
-    outlast_notice(&mut world, &[client]);
+    world.run_ms(NOTICE_MS / 2 - 100);
+    assert_eq!(ask(&mut world, redisson, "INCR n"), "1");
+    world.run_ms(100);
+    assert!(ask(&mut world, redisson, "INCR n").starts_with("-WRONGPASS this node is stopping"));
+    assert_eq!(ask(&mut world, redisson, "PING"), "PONG");
+    assert_eq!(ask(&mut world, other, "INCR n"), "2");
+
+    // The last request of each batch finds nothing in flight.
+    for (first, reply) in [
+        (&["INCR", "m"][..], "1"),
+        (&["GET", "n"], "2"),
+        (&["ECHO", "a"], "a"),
+    ] {
+        world.send(redisson, &[first, &["TYPE", "n"]]);
+        world.run_ms(100);
+        assert_eq!(world.replies(redisson), [reply, "string"]);
+    }
+}
+
+#[test]
+fn the_shell_can_prolong_a_drain_up_to_its_limit() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    let (busy, idle) = (world.client(node), world.client(node));
+    stop(&mut world, node);
+    let began_us = world.now.mono_us;
+    world.run_ms(NOTICE_MS - 500);
+    ask(&mut world, busy, "INCR n");
+    assert_eq!(
+        [busy, idle].map(|it| world.replica(node).client_is_busy(it.id)),
+        [true, false]
+    );
+    world.run_until("the stop ends", |it| {
+        it.replica(node).prolong_drain();
+        it.replica(node).shutdown_finished()
+    });
+    let late_ms = (world.now.mono_us - began_us) / 1_000 - NOTICE_MS - CLOSING_MS;
+    assert!((1_000..1_000 + QUIET_MS).contains(&late_ms), "{late_ms}");
 }
 
 /// A connection group of StackExchange.Redis 3.1.31 polls `/readyz`, and sends a heartbeat on each connection. It fails

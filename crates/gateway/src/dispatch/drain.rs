@@ -13,6 +13,8 @@ use crate::session::input::STALLED_BYTES_MAX;
 
 use super::{Run, Taken};
 
+const RECONNECT: &str = "WRONGPASS this node is stopping, nothing was done; connect again";
+
 impl Node<'_> {
     /// Breaks if the request does not run on this node.
     #[cold]
@@ -31,9 +33,13 @@ impl Node<'_> {
             return Break(Taken::No);
         }
         // The rest of a pipeline must run, or the client would repeat its start too.
-        if self.is_alone(client, run) && self.gateway.closes_at(client, spec) {
+        let is_first = run.is_first && self.is_alone(client, run);
+        if is_first && self.gateway.closes_at(client, spec) {
             self.gateway.sessions.quit(client);
             return Break(Taken::Yes);
+        }
+        if is_first && run.is_last && self.gateway.asks_to_reconnect(client, spec) {
+            return Break(self.turn_away(client, run, spec, RECONNECT));
         }
         if let Some(error) = self.redirection(client, spec, args) {
             return Break(self.turn_away(client, run, spec, &error));

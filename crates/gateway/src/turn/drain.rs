@@ -1,6 +1,6 @@
 //! Runs the phases of a [drain](crate::drain), and chooses the connections to close.
 
-use kv::{CommandFlags, CommandSpec};
+use kv::{CommandFlags, CommandSpec, Handler};
 use resp::{Encoder, Protocol};
 use shards::Standing;
 
@@ -45,7 +45,8 @@ impl Gateway {
         let times = self.drain_times;
         let drained_us = self.now.since_us(began_us);
         Some(match drained_us.checked_sub(times.notice_us) {
-            None => Phase::Notice,
+            None if drained_us < times.notice_us / 2 => Phase::Notice,
+            None => Phase::LateNotice,
             Some(us) if us >= times.closing_us => Phase::ClosingAll,
             Some(us) if us >= times.closing_us / 2 => Phase::ClosingAnswered,
             Some(_) => Phase::ClosingQuiet,
@@ -72,6 +73,21 @@ impl Gateway {
         }
     }
 
+    /// Returns true if a client has just sent a request or got a reply.
+    #[doc(hidden)]
+    pub fn client_is_busy(&self, client: ClientId) -> bool {
+        let is_busy = |it: &Session| self.now.since_us(it.heard_us.max(it.active_us)) < QUIET_US;
+        self.sessions.find(client).is_some_and(is_busy)
+    }
+
+    /// Lets the drain go on as if an application were still connected.
+    #[doc(hidden)]
+    pub fn prolong_drain(&mut self) {
+        if let Drain::Running { used_us, .. } = &mut self.drain {
+            *used_us = self.now.mono_us;
+        }
+    }
+
     /// Returns true if a request must wait until its client is quiet.
     pub(crate) fn awaits_quiet(&self, client: ClientId, spec: &CommandSpec) -> bool {
         let may_send_more =
@@ -88,12 +104,21 @@ impl Gateway {
         let is_pooled = |it: &Session| {
             self.now.since_us(it.connected_us) >= QUIET_US && !it.is_in_transaction()
         };
-        // A PING that has waited for other requests belongs to their pipeline.
-        let is_first = |it: &Session| it.heard_us == self.now.mono_us && it.output.is_empty();
-        let session = self.sessions.find(client);
         spec.name == "ping"
             && self.is_closing_clients()
-            && session.is_some_and(|it| is_pooled(it) && is_first(it))
+            && self.sessions.find(client).is_some_and(is_pooled)
+    }
+
+    /// Returns true if a lone request gets `WRONGPASS`, which makes Redisson connect again and repeat it.
+    ///
+    /// Redisson waits for its whole timeout if it sends a request just as the connection closes. Its users ask for this
+    /// error by their client name. A batch would fail on it, so batches stay until their connection closes.
+    pub(crate) fn asks_to_reconnect(&self, client: ClientId, spec: &CommandSpec) -> bool {
+        let is_redisson =
+            |it: &Session| it.name.bytes().starts_with(b"redisson") && !it.is_in_transaction();
+        self.drain_phase() >= Some(Phase::LateNotice)
+            && !matches!(spec.handler, Handler::Session)
+            && self.sessions.find(client).is_some_and(is_redisson)
     }
 
     fn is_quiet(&self, session: &Session) -> bool {
@@ -181,7 +206,9 @@ impl Node<'_> {
         gateway.drain = Drain::Running { began_us, used_us };
         match phase {
             _ if is_busy => {}
-            Phase::Notice => gateway.push_moving(began_us + times.notice_us - now_us),
+            Phase::Notice | Phase::LateNotice => {
+                gateway.push_moving(began_us + times.notice_us - now_us)
+            }
             _ => gateway.close_quiet(phase),
         }
     }

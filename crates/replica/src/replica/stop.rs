@@ -2,6 +2,7 @@
 //!
 //! A node that is being removed sends its clients away too. It then serves until the leader has removed it.
 
+use gateway::ClientId;
 use gateway::internal::DrainTimes;
 use group::Now;
 
@@ -51,6 +52,18 @@ impl Replica {
     #[doc(hidden)]
     pub fn is_closing_clients(&self) -> bool {
         self.gateway.is_closing_clients()
+    }
+
+    /// Returns true if a client has just sent a request or got a reply.
+    #[doc(hidden)]
+    pub fn client_is_busy(&self, client: ClientId) -> bool {
+        self.gateway.client_is_busy(client)
+    }
+
+    /// Keeps the drain going for a client whose replies may still be on their way. The drain's limit stays.
+    #[doc(hidden)]
+    pub fn prolong_drain(&mut self) {
+        self.gateway.prolong_drain();
     }
 
     /// Continues a stop or a removal. Clients need not wait for the end of the lease to go elsewhere.

@@ -10,6 +10,7 @@
 mod connection;
 mod exchange;
 mod io_thread;
+mod lingering;
 mod mailbox;
 mod socket;
 mod threads;
@@ -27,6 +28,7 @@ use tracing::debug;
 
 use self::connection::{Connection, Fate, Owner};
 use self::io_thread::Report;
+use self::lingering::Lingering;
 use self::mailbox::Batch;
 use self::socket::{Change, Input, Opening, ReadFailure, Socket};
 pub(crate) use self::threads::IoThreads;
@@ -59,9 +61,7 @@ pub(crate) struct Clients {
     reports: Batch<(ClientId, Report)>,
     /// Clients that a thread's report or a tick has made ready for a write at the end of this turn.
     due: Vec<ClientId>,
-    /// The sockets that a drain has shut down. If they were closed, a late request would cause a reset. That can
-    /// destroy replies on their way, and their client would then repeat a write.
-    lingering: Vec<Socket>,
+    lingering: Lingering,
     tls: Option<ServerTls>,
     user_field: UserField,
     tls_failures: TlsFailures,
@@ -94,7 +94,7 @@ impl Clients {
             threads,
             reports: Batch::default(),
             due: Vec::new(),
-            lingering: Vec::new(),
+            lingering: Lingering::default(),
             tls,
             user_field,
             tls_failures: TlsFailures::default(),
@@ -236,7 +236,9 @@ impl Clients {
     /// Checks the deadlines of the watched connections, and lets them try to read and write.
     pub(crate) fn tick(&mut self, registry: &Registry, replica: &mut Replica, now: Now) {
         if !replica.is_closing_clients() {
-            self.lingering.clear();
+            self.lingering = Lingering::default();
+        } else if self.lingering.awaits_clients() {
+            replica.prolong_drain();
         }
         for id in std::mem::take(&mut self.watched) {
             let Some(connection) = find(&mut self.connections, id) else {
@@ -428,7 +430,7 @@ impl Clients {
             Owner::Reactor(mut socket) => {
                 socket.shut_down(Some(registry));
                 if replica.is_closing_clients() && !socket.is_read_closed() {
-                    self.lingering.push(socket);
+                    self.lingering.push(socket, connection.was_busy);
                 }
             }
             Owner::Thread(remote) => self.threads.close(id, &remote),

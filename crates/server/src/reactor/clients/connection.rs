@@ -60,6 +60,8 @@ pub(super) struct Connection {
     retry_us: u64,
     /// True while a frozen file system holds the output back.
     awaits_receipt: bool,
+    /// True if the client had recent traffic or unsent replies when the replica closed the connection.
+    pub(super) was_busy: bool,
     /// True if listed in `readable`.
     pub(super) is_queued: bool,
     /// True if listed in `watched`.
@@ -105,6 +107,7 @@ impl Connection {
             probe_until_us: 0,
             retry_us: 0,
             awaits_receipt: false,
+            was_busy: false,
             is_queued: false,
             is_watched: false,
         }
@@ -269,6 +272,7 @@ impl Connection {
 
     /// Notes that the replica closes the connection.
     pub(super) fn begin_close(&mut self, replica: &Replica, now: Now) {
+        self.was_busy = replica.client_is_busy(self.id) || !self.is_flushed(replica);
         let has_quit = replica.client_state(self.id).has_quit;
         let by_us = (!has_quit).then_some(now.mono_us + CLOSE_TIMEOUT_US);
         (self.phase, self.progress_us) = (Phase::Closing { by_us }, now.mono_us);

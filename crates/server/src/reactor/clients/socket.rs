@@ -1,6 +1,6 @@
 //! A client's socket and its readiness. The reactor and the I/O threads read and write it alike.
 
-use std::io;
+use std::io::{self, Read as _};
 use std::net::IpAddr;
 
 use mio::event::Event;
@@ -8,7 +8,8 @@ use mio::{Registry, Token};
 
 use crate::net::transport::Transport;
 
-/// The most output that a broken connection discards. Its requests stop after that.
+/// The most output that a broken connection discards. Its requests stop after that. It is also the most input that
+/// one call discards.
 const DISCARDED_BYTES_MAX: usize = 1 << 20;
 
 /// A client's stream, with the state that edge-triggered events have reported.
@@ -207,6 +208,16 @@ impl Socket {
         self.transport.close();
         if let Some(registry) = registry {
             let _ = self.transport.deregister(registry);
+        }
+    }
+
+    /// Drops some input of a socket that is shut down. Returns true if the client has closed its side too.
+    #[cold]
+    pub(super) fn discard_input(&mut self) -> bool {
+        let mut input = self.transport.socket().take(DISCARDED_BYTES_MAX as u64);
+        match io::copy(&mut input, &mut io::sink()) {
+            Ok(_) => input.limit() > 0,
+            Err(error) => error.kind() != io::ErrorKind::WouldBlock,
         }
     }
 
