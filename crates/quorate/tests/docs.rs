@@ -58,6 +58,8 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
         Test(EXPORT_TEST, "REPLICAOF"),
     ),
     ("for node in 7001 7002 7003", Test(EXPORT_TEST, "DRAIN")),
+    ("keytool ", Needs("the user's Java application")),
+    ("java ", Needs("the user's Java application")),
     ("docker ", Needs("a container engine")),
     ("helm ", Needs("Kubernetes")),
     ("kubectl ", Needs("Kubernetes")),
