@@ -28,7 +28,9 @@ app.conf.broker_transport_options |= {"visibility_timeout": 10, "unacked_restore
                                       "unacked_mutex_expire": 5}
 
 
-@app.task
-def job(number: int) -> None:
+def perform(number: int) -> None:
     with DONE.open("a") as done:
         done.write(f"{number}\n")
+
+
+job = app.task(perform)

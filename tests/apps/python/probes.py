@@ -51,7 +51,7 @@ def redis_py() -> Round:
         pipeline = client.pipeline(transaction=False)
         for _ in range(PIPELINE_LENGTH):
             pipeline.incr(name)
-        return pipeline.execute()[-1]
+        return int(pipeline.execute()[-1])
 
     def commits(name: str, interfere: Callable[[], None]) -> bool:
         with client.pipeline() as transaction:
@@ -73,7 +73,7 @@ def redis_py() -> Round:
 
         def receive() -> bytes | None:
             message = news.get_message(ignore_subscribe_messages=True, timeout=0.05)
-            return message and message["data"]
+            return bytes(message["data"]) if message else None
 
         checks.subscriber(lambda number: client.publish(key("news"), number), receive)
         checks.cache(client.set, connect_redis_py(protocol=3, cache_config=CacheConfig()).get)
@@ -152,7 +152,7 @@ def glide() -> Round:
         batch = Batch(is_atomic=False)
         for _ in range(PIPELINE_LENGTH):
             batch.incr(name)
-        return client.exec(batch, raise_on_error=True)[-1]
+        return int(client.exec(batch, raise_on_error=True)[-1])
 
     def commits(name: str, interfere: Callable[[], None]) -> bool:
         with client.scoped_connection() as scope:
