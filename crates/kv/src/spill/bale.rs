@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::Ordering::{AcqRel, Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -32,6 +32,9 @@ pub(crate) struct Bale {
     decode: fn(Vec<u8>) -> Contents,
     /// The place changes at most once. The slot exists while a reader or the cache holds it.
     state: Mutex<(Place, Weak<Slot>)>,
+    /// True while a read of this bale is queued. That read serves whichever slot the bale has by then. A small cache
+    /// drops slots in every turn, so a request for each new slot would pile up behind a slow disk.
+    is_queued: AtomicBool,
 }
 
 enum Place {
@@ -85,6 +88,7 @@ impl Bale {
             checksum: xxh3_64(&block),
             decode,
             state: Mutex::new((Place::Memory(Arc::new(block[..].to_vec())), Weak::new())),
+            is_queued: AtomicBool::new(false),
         });
         spill.add(&bale, block.len());
         bale
@@ -100,7 +104,7 @@ impl Bale {
     /// Has another thread read the bale, if that is needed. Without the cache, the caller must hold the slot.
     pub(crate) fn request(self: &Arc<Self>, uses_cache: bool) -> Arc<Slot> {
         let slot = self.slot(uses_cache);
-        if slot.prepare_read() {
+        if slot.prepare_read() && !self.is_queued.swap(true, AcqRel) {
             lock(&self.spill.requests).push_back(Arc::downgrade(self));
             self.spill.disk().wake_reader();
         }
@@ -126,6 +130,8 @@ impl Bale {
 
     /// Reads the bale for those who still hold its slot.
     pub(super) fn read_requested(&self) {
+        // The swap also makes visible every slot that was requested while the read was queued.
+        self.is_queued.swap(false, AcqRel);
         let Some(slot) = lock(&self.state).1.upgrade() else {
             return;
         };

@@ -1,5 +1,6 @@
 //! Gives each command that takes many keys or ids more cold ones than one fetch holds, and counts its stalls.
 
+use kv::ReadOutcome;
 use kv_testing::requests::commands;
 
 use super::node::{Pair, numbered, request};
@@ -216,4 +217,35 @@ fn expand(line: &str, numbers: impl Iterator<Item = usize> + Clone) -> String {
         expanded += &(Vec::from_iter(words).join(" ") + rest);
     }
     expanded
+}
+
+/// While the disk hangs, each turn asks again for the bales of the next commands, and the cache drops most of them.
+#[test]
+fn a_bale_is_queued_once_however_often_it_is_requested() {
+    const NEXT_COUNT: usize = 50;
+    let mut pair = filled("SET k# @");
+    let node = &mut pair.cold;
+    node.disk.cool(&mut node.replica);
+    let first: [&[u8]; 2] = [b"GET", b"k500"];
+    node.replica.store.begin_turn(node.replica.steps_per_turn);
+    assert_eq!(
+        node.replica.execute_for_a_turn(&first).1,
+        ReadOutcome::Paused
+    );
+    let (store, get) = (&node.replica.store, spec_of(&first));
+    for _ in 0..10 {
+        let mut prefetch = store
+            .prefetch()
+            .expect("the first command waits for the disk");
+        for number in 1..=NEXT_COUNT {
+            prefetch.add(Some(get), 0, &[b"GET", format!("k{number}").as_bytes()]);
+        }
+    }
+    let queued = std::iter::from_fn(|| store.spill().read_next().then_some(()));
+    // A few of the values stay in memory.
+    let count = queued.count();
+    assert!(
+        (NEXT_COUNT / 2..=1 + NEXT_COUNT).contains(&count),
+        "{count}"
+    );
 }
