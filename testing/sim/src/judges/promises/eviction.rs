@@ -17,6 +17,10 @@ const FREE_RESERVES: u64 = 3;
 /// time. Here a queue can arrive within it, because only the machines are scaled down.
 const UNMEASURED_US: u64 = 50_000;
 
+/// The largest unmeasured growth that a node of the manual's size must take, in percent of its reserve. The node lets
+/// the data grow by half of its free memory above 1.75 reserves, and the limit in the log may be a quarter lower.
+const BURST_PERCENT: u64 = 75;
+
 /// One shard at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Holdings {
@@ -86,7 +90,8 @@ impl Evictions {
         self.sizes.push_back((now_us, holdings.data_bytes));
         let sizes = self.sizes.iter().map(|it| it.1);
         let growth_bytes = holdings.data_bytes - sizes.fold(u64::MAX, u64::min);
-        let unmeasured_bytes = growth_bytes * u64::from(growth_bytes > holdings.reserve_bytes);
+        let is_burst = growth_bytes * 100 > holdings.reserve_bytes * BURST_PERCENT;
+        let unmeasured_bytes = growth_bytes * u64::from(is_burst);
         if was_interrupted || !holdings.fits(unmeasured_bytes) {
             self.explained_us = now_us + REPORT_US;
         }
@@ -139,9 +144,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_sudden_growth_by_over_a_reserve_counts_twice() {
+    fn only_a_sudden_growth_by_most_of_a_reserve_counts_twice() {
         for (growth_bytes, took_us, is_reason) in
-            [(25, 1, true), (25, UNMEASURED_US, false), (10, 1, false)]
+            [(8, 1, true), (25, UNMEASURED_US, false), (7, 1, false)]
         {
             let (mut judge, mut holdings) = (Evictions::default(), holdings(135, 0, 0));
             holdings.data_bytes -= growth_bytes;
