@@ -165,9 +165,14 @@ impl Compaction {
 
     /// Requests a snapshot, unless the delay after a failed one still lasts.
     pub(crate) fn request_after_delay(&mut self, now: Now) {
-        if now.mono_us >= self.retry_at_us {
+        if self.may_retry(now) {
             self.request();
         }
+    }
+
+    /// Returns false during the delay after a failed snapshot.
+    pub(crate) fn may_retry(&self, now: Now) -> bool {
+        now.mono_us >= self.retry_at_us
     }
 
     /// Returns true if a snapshot is requested or being written.

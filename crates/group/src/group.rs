@@ -486,11 +486,11 @@ impl Group {
             }
             Notice::Lineage(lineage) => self.on_lineage(from, lineage),
             Notice::Snapshotting => self.compaction.turns.note_other(self.now.mono_us),
-            Notice::Demand(demand) => self.on_demand(from, demand),
-            Notice::MemorySize(bytes) => self.on_memory_size(from, bytes),
-            Notice::Capacity(capacity) => self.on_capacity(from, capacity),
-            Notice::Overfull(bytes) => self.on_overfull(from, bytes),
-            Notice::Fits(index) => self.on_fits(from, index),
+            Notice::Demand(_)
+            | Notice::MemorySize(_)
+            | Notice::Capacity(_)
+            | Notice::Overfull(_)
+            | Notice::Fits(_) => self.on_memory_notice(from, notice),
             Notice::AwaitedKeys(keys) => {
                 (keys.iter()).for_each(|key| self.store().renew_loan(key, self.due_ms()));
             }

@@ -115,8 +115,13 @@ impl Group {
     /// can serve nothing.
     #[inline]
     pub fn is_behind_on_full_disk(&self) -> bool {
-        self.is_aside()
-            || (self.consensus.disk_full && self.disks.missed_commit > self.raft.commit())
+        self.is_aside() || self.lags_on_full_disk()
+    }
+
+    /// Returns true if this node misses committed entries because its data disk is full.
+    #[inline]
+    pub(super) fn lags_on_full_disk(&self) -> bool {
+        self.consensus.disk_full && self.disks.missed_commit > self.raft.commit()
     }
 
     /// Returns true if a follower reports that it lags on a full disk. Keeping the log for it would

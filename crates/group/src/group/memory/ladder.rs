@@ -128,10 +128,6 @@ struct Marks {
 }
 
 impl Ladder {
-    pub(super) fn pressure(&self) -> Pressure {
-        self.pressure
-    }
-
     pub(super) fn climb(&mut self, sample: MemorySample, holdings: Holdings, now_us: u64) -> Rung {
         if !sample.is_in_force() {
             self.pressure = Pressure::None;

@@ -2,10 +2,7 @@
 //!
 //! A demand is relative to the size of the data, because a member that lags has other data than the leader.
 
-use std::collections::BTreeMap;
-
 use kv::Relief;
-use raft::NodeId;
 
 use crate::notice::Demand;
 
@@ -34,25 +31,34 @@ impl Demand {
     }
 }
 
-/// The leader's memory of the demands.
+/// A member's demand, with the limit that meets it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Claim {
+    demand: Demand,
+    limit_bytes: Option<u64>,
+}
+
+/// The pace at which the leader lowers the limit.
 #[derive(Debug, Default)]
-pub(super) struct Demands {
-    /// Each member's last demand, with the limit that meets it.
-    members: BTreeMap<NodeId, (Demand, Option<u64>)>,
+pub(super) struct Steps {
     next_step_us: u64,
 }
 
-impl Demands {
-    pub(super) fn note(&mut self, from: NodeId, demand: Demand, data_bytes: u64, now_us: u64) {
-        let last = self
-            .members
-            .get(&from)
-            .filter(|(it, _)| it.growth_bytes <= 0);
-        let last_limit = last.and_then(|(_, limit)| *limit).unwrap_or(data_bytes);
+impl Steps {
+    /// Returns the claim that follows a member's `last` one.
+    pub(super) fn meet(
+        &mut self,
+        demand: Demand,
+        last: Option<Claim>,
+        data_bytes: u64,
+        now_us: u64,
+    ) -> Claim {
+        let last = last.filter(|it| it.demand.growth_bytes <= 0);
+        let last_limit = last.and_then(|it| it.limit_bytes).unwrap_or(data_bytes);
         let noise_bytes = noise_bytes(data_bytes);
         let may_step = now_us >= self.next_step_us && data_bytes <= last_limit + noise_bytes;
         let bytes = demand.growth_bytes.unsigned_abs();
-        let limit = match demand.growth_bytes {
+        let limit_bytes = match demand.growth_bytes {
             Demand::GROWTH_BYTES_MAX => None,
             1.. => Some(data_bytes + bytes),
             ..=-1 if may_step => {
@@ -62,20 +68,23 @@ impl Demands {
             // A limit that followed the data closely would sink with each eviction.
             _ => Some(last_limit.min(data_bytes + noise_bytes)),
         };
-        self.members.insert(from, (demand, limit));
+        Claim {
+            demand,
+            limit_bytes,
+        }
     }
+}
 
-    pub(super) fn retain(&mut self, is_kept: impl Fn(&NodeId) -> bool) {
-        self.members.retain(|id, _| is_kept(id));
-    }
-
-    /// Returns the relief that meets all demands. It needs no limit of `useless_bytes` or more.
-    pub(super) fn relief(&self, useless_bytes: u64) -> Option<Relief> {
-        let limit = self.members.values().filter_map(|(_, limit)| *limit).min();
-        let holds = self.members.values().any(|(it, _)| it.holds_producers);
-        (!self.members.is_empty())
-            .then(|| Relief::new(limit.filter(|it| *it < useless_bytes), holds))
-    }
+/// Returns the relief that meets all claims. It needs no limit of `useless_bytes` or more.
+pub(super) fn meeting(claims: impl Iterator<Item = Claim>, useless_bytes: u64) -> Option<Relief> {
+    let reliefs = claims.map(|it| {
+        let limit_bytes = it.limit_bytes.filter(|bytes| *bytes < useless_bytes);
+        Relief::new(limit_bytes, it.demand.holds_producers)
+    });
+    reliefs.reduce(|one, other| {
+        let limit_bytes = one.limit_bytes.into_iter().chain(other.limit_bytes).min();
+        Relief::new(limit_bytes, one.holds_producers || other.holds_producers)
+    })
 }
 
 /// Returns true if a relief is worth an entry. A limit must differ by a quarter of its distance from the data.
@@ -107,11 +116,12 @@ mod tests {
 
     #[test]
     fn a_step_is_bounded_and_awaits_the_effect_of_the_last() {
-        let mut demands = Demands::default();
+        let (mut steps, mut claims) = (Steps::default(), [None; 3]);
         let reports = [(1, 256, 0), (2, 240, 10), (1, 250, 300), (1, 240, 310)];
         let limits = reports.map(|(id, data_bytes, ms)| {
-            demands.note(NodeId(id), Demand::new(-999, false), data_bytes, ms * 1_000);
-            demands.relief(u64::MAX)?.limit_bytes
+            let demand = Demand::new(-999, false);
+            claims[id] = Some(steps.meet(demand, claims[id], data_bytes, ms * 1_000));
+            meeting(claims.into_iter().flatten(), u64::MAX)?.limit_bytes
         });
         assert_eq!(limits, [240, 240, 240, 225].map(Some));
     }

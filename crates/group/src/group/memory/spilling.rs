@@ -1,8 +1,9 @@
 //! The part of spilling that concerns the group: its turns, the node's health, and the room in the log.
 
-use kv::{MemoryRoom, SPILL};
+use kv::SPILL;
 use raft::NodeId;
 
+use super::inputs::needs_renewal;
 use crate::group::Group;
 
 #[doc(hidden)]
@@ -11,7 +12,7 @@ impl Group {
     #[inline]
     pub fn step_spilling(&mut self) {
         if self.machine.store.uses_bales() {
-            let has_room = !self.memories.is_short && !self.pauses_apply();
+            let has_room = !self.memories.conduct.is_short && !self.pauses_apply();
             self.machine.store.step_spilling(has_room);
         }
     }
@@ -38,7 +39,7 @@ impl Group {
         else {
             return 0;
         };
-        let smallest = self.memories.peers.smallest(|id| self.is_limiting(*id));
+        let smallest = (self.memories.control.reports).smallest_bytes(&self.situation());
         let is_smallest = smallest.is_none_or(|bytes| bytes >= sample.total_bytes);
         if baled_bytes == 0 && is_smallest {
             return 0;
@@ -54,29 +55,16 @@ impl Group {
     /// Returns a member whose memory [`Group::bytes_lacking_without_spill`] would count, but does not know.
     pub fn member_of_unknown_memory(&self) -> Option<NodeId> {
         self.memory_sample()?;
-        let mut peers = self
-            .members
-            .keys()
-            .copied()
-            .filter(|id| *id != self.config.node);
-        peers.find(|id| {
-            self.is_limiting(*id) && self.memories.peers.smallest(|it| it == id).is_none()
-        })
+        let (reports, situation) = (&self.memories.control.reports, self.situation());
+        let mut peers = (self.members.keys().copied()).filter(|id| *id != self.config.node);
+        peers.find(|id| self.is_limiting(*id) && reports.of(*id, &situation).size_bytes.is_none())
     }
 
-    pub(super) fn spills(&self) -> bool {
-        self.store().spills()
-    }
-
-    /// Returns true if producers must wait for a new room. Spilling renews it, so no write need be refused.
+    /// Like [`Situation::awaits_room`](super::inputs::Situation::awaits_room), but cheap enough for
+    /// each write.
     #[inline]
     pub(super) fn awaits_room(&self) -> bool {
         let is_used = |room| needs_renewal(room, self.store().data_bytes());
-        self.spills() && self.store().measured_room().is_some_and(is_used)
+        self.store().spills() && self.store().measured_room().is_some_and(is_used)
     }
-}
-
-/// Returns true if little more is left of a room than the half that the gateways' unapplied writes can use.
-pub(super) fn needs_renewal(room: MemoryRoom, data_bytes: u64) -> bool {
-    room.left(data_bytes) < room.bytes / 8 * 5
 }
