@@ -7,6 +7,7 @@ use group::Group;
 use kv::{CONFIGURED_PREFIX, MAXMEMORY, MAXMEMORY_POLICY, SPILL, Setting};
 
 use crate::node::{Gateway, Node};
+use crate::settings::ClusterSetting;
 
 /// The configured values that wait together, for a check or a feature level. One of them alone could evict the
 /// data that another protects.
@@ -51,7 +52,7 @@ impl Refusal {
                     mib(limit_bytes),
                     mib(data_bytes)
                 ),
-                "delete data first, or set that limit with CONFIG SET",
+                "delete data first, configure spill yes beside it, or set that limit with CONFIG SET",
             ),
         }
     }
@@ -93,11 +94,25 @@ impl Node<'_> {
         }
         let changed = self.gateway.changed_settings(self.group);
         changed
-            .filter(|it| store.setting(it.setting) != it.value)
+            .filter(|it| store.setting(it.setting) != it.value && !self.is_intended_limit(it))
             .find_map(|it| {
                 (self.check_setting(it.setting, it.value))
                     .or_else(|| self.check_unattended(it.setting, it.value))
             })
+    }
+
+    /// Returns true for a configured `maxmemory` that is meant for data that spills, and so may evict.
+    ///
+    /// Its configuration says `spill yes` too. If no configuration says that, the value must replace
+    /// the configured limit that is in force. A share also changes with the machine, so it never counts.
+    fn is_intended_limit(&self, limit: &ClusterSetting) -> bool {
+        let store = self.group.store();
+        let replaces_own = store.configured_setting(&SPILL) != Some(1)
+            && (store.configured_setting(&MAXMEMORY))
+                .is_some_and(|old| old != 0 && old == store.setting(&MAXMEMORY));
+        limit.setting.name == MAXMEMORY.name
+            && !limit.is_share()
+            && (self.gateway.configured(&SPILL) == Some(1) || replaces_own)
     }
 
     fn check_setting(&self, setting: &Setting, value: u64) -> Option<Refusal> {
@@ -110,7 +125,7 @@ impl Node<'_> {
     }
 
     /// A configuration takes effect just after a start, and may be older than the data. So it also waits for the
-    /// figures of the check, and never evicts from a store that spills.
+    /// figures of the check, and does not evict from a store that spills.
     fn check_unattended(&self, setting: &Setting, value: u64) -> Option<Refusal> {
         let is_limit = setting.name == MAXMEMORY.name && value != 0;
         let data_bytes = self.shard_bytes_max();

@@ -137,6 +137,11 @@ impl ClusterSetting {
         ClusterSetting { tolerance, ..self }
     }
 
+    /// Returns true if the value follows from the size of this machine.
+    pub(crate) fn is_share(&self) -> bool {
+        self.tolerance > 0
+    }
+
     /// Returns true if the log has this value as the configured one.
     pub(crate) fn matches(&self, logged: Option<u64>) -> bool {
         logged.is_some_and(|it| it.abs_diff(self.value) <= self.tolerance)

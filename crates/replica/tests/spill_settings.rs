@@ -193,13 +193,48 @@ fn a_configured_end_of_spilling_waits_for_the_memory_of_every_member() {
 }
 
 #[test]
-fn only_a_command_sets_a_limit_below_data_that_spills() {
+fn a_first_limit_below_data_that_spills_needs_a_command() {
     let mut machines = Machines::spilled();
     machines.configure_all(&[("maxmemory", "300000")]);
     machines.assert_held("less than the 1 MiB of data");
     assert_eq!(machines.ask("CONFIG SET maxmemory 300000"), "OK");
     machines.run_ms(100);
     assert!(!machines.ask("INFO status").contains("setting_refused"));
+}
+
+#[test]
+fn a_lowered_limit_evicts_data_that_spills() {
+    for spill in [&[("spill", "yes")][..], &[]] {
+        let mut machines = Machines::spilled();
+        for limit in ["2000000", "300000"] {
+            machines.configure_all(&[spill, &[("maxmemory", limit)]].concat());
+            let reply = machines.ask("CONFIG GET maxmemory");
+            assert_eq!(reply, format!("[maxmemory {limit}]"));
+        }
+        machines.run_ms(1_000);
+        assert!(machines.store(1).data_bytes() <= 300_000);
+    }
+}
+
+#[test]
+fn a_limit_waits_if_it_may_not_be_meant_for_data_that_spills() {
+    let setting = |name, text| ClusterSetting::parse(name, text).expect("valid");
+    let (spill, lower) = (setting("spill", "yes"), setting("maxmemory", "300000"));
+    let share = vec![spill, lower.clone().approximate()];
+    let old = [("maxmemory", "2000000"), ("spill", "yes")];
+    for (before, command, after) in [
+        (&old[..], "PING", vec![lower.clone()]),
+        (&old[..1], "CONFIG SET maxmemory 0", vec![lower]),
+        (&old[..], "PING", share),
+    ] {
+        let mut machines = Machines::spilled();
+        machines.configure_all(before);
+        machines.ask(command);
+        (1..=3).for_each(|id| machines.world.replica(id).configure_cluster(after.clone()));
+        machines.run_ms(1_100);
+        assert_eq!(machines.ask("DBSIZE"), "100");
+        assert!(machines.ask("INFO status").contains("setting_refused"));
+    }
 }
 
 #[test]
