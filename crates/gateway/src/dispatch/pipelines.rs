@@ -113,8 +113,8 @@ pub(super) fn pipelining(
     // No loan covers a channel, or the keys that the patterns of SORT name.
     let is_bound = |it: &CommandSpec| it.shard_rule() == ShardRule::Sort || names_channels(it);
     // From this level, the borrower undoes a write that adds too much.
-    let lacks_ceiling = store.feature_level() < levels::PIPELINE_RETURNS;
-    let pads_much = |spec: &CommandSpec, args: &[&[u8]]| lacks_ceiling && pads_much(spec, args);
+    let lacks_growth_cap = store.feature_level() < levels::PIPELINE_RETURNS;
+    let pads_much = |spec: &CommandSpec, args: &[&[u8]]| lacks_growth_cap && pads_much(spec, args);
     let (has_company, may_move) = match request.operation {
         Operation::Command(spec, args) => (
             request.is_joint_read,

@@ -36,7 +36,7 @@ pub(crate) struct Count {
     /// The heads of nested collections, and the indexes of the system database.
     pub(crate) overhead_bytes: u64,
     /// The part of `bytes` that may grow in a full store: scripts and consumer groups.
-    pub(crate) reserve_bytes: u64,
+    pub(crate) rationed_bytes: u64,
     /// The part of `bytes` and `overhead_bytes` that belongs to keys with a time to live.
     pub(crate) volatile_bytes: u64,
     /// The part of `bytes` that belongs to the records of loans.
@@ -123,13 +123,13 @@ impl Count {
         apply(&mut self.loose_bytes, count.loose_bytes);
         apply(&mut self.overhead_bytes, count.overhead_bytes);
         apply(&mut self.loan_bytes, count.loan_bytes);
-        apply(&mut self.reserve_bytes, count.reserve_bytes);
+        apply(&mut self.rationed_bytes, count.rationed_bytes);
         apply(&mut self.volatile_bytes, count.volatile_bytes);
     }
 
     fn of_whole(entry: EntryRef<'_>) -> Count {
         let (key, bytes) = (entry.key, entry_bytes(entry));
-        let (overhead_bytes, reserve_bytes) = match entry.value {
+        let (overhead_bytes, rationed_bytes) = match entry.value {
             ValueRef::Whole(Value::Hash(hash)) if hash.has_times() => {
                 (128 + EXPIRY_BYTES + key.len(), 0)
             }
@@ -148,7 +148,7 @@ impl Count {
             baled_bytes: baled_bytes as u64,
             loose_bytes: loose_bytes as u64,
             overhead_bytes: overhead_bytes as u64,
-            reserve_bytes,
+            rationed_bytes,
             volatile_bytes: entry.expire_at.map_or(0, |_| bytes + overhead_bytes as u64),
             ..Count::default()
         }

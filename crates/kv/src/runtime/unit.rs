@@ -6,6 +6,7 @@ use super::context::Effects;
 use super::feeds;
 use super::journal::Journal;
 use super::loans;
+use super::memory::{Guard, Guards, Step};
 use super::state::State;
 use crate::work::steps;
 
@@ -39,7 +40,7 @@ impl Unit {
 }
 
 impl State {
-    /// Gives a write its budget and its journal, unless it can reach neither a limit nor a ceiling.
+    /// Gives a write its budget and its journal, unless no limit can stop it.
     #[inline(always)]
     pub(crate) fn begin_unit(&mut self, estimate: &Estimate, first_version: u64) {
         let estimate = match self.feeds.is_empty() {
@@ -49,7 +50,7 @@ impl State {
         if let Some(budget) = Budget::of_write(self, &estimate, first_version) {
             self.unit.budget = Some(budget);
             self.begin_journal();
-        } else if loans::has_ceiling(self) {
+        } else if loans::has_growth_cap(self) {
             self.unit.budget = Some(Budget::of_small_write(self));
             self.begin_journal();
         }
@@ -124,12 +125,14 @@ impl State {
         let feeds_give_way = feeds::give_way(self.feature_level());
         let sizes = (self.data_bytes(), self.feeds.staged_bytes(), feeds_give_way);
         budget.check(sizes, journal, is_single)?;
-        if !is_single {
-            self.check_rewrites(budget.new_value_bytes(sizes.0, journal))?;
-        }
-        let after = self.split();
-        let change = budget.split.replace(after).zip(after);
-        change.map_or(Ok(()), |change| self.check_unspillable(spec, change))
+        let step = Step {
+            spec,
+            is_single,
+            data_bytes: sizes.0,
+            budget,
+            journal,
+        };
+        Guards::check(self, &step)
     }
 
     /// Notes a key that is about to change, if the write can be undone.

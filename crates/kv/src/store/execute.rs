@@ -120,8 +120,8 @@ impl Store {
             self.state.count_operations(-operations);
             return WriteOutcome::Paused;
         }
-        if loans::has_ceiling(&self.state)
-            && let Some(error) = loans::ceiling_error(&self.state, (spec, database, args))
+        if loans::has_growth_cap(&self.state)
+            && let Some(error) = loans::growth_cap_error(&self.state, (spec, database, args))
         {
             loans::fence(&mut self.state);
             self.state.loans.has_script_missed.set(true);

@@ -15,17 +15,7 @@ pub(crate) fn counter_of(database: u8) -> Option<RecordCounter> {
 /// Returns true if a record holds the memory limit's own state or the skew, or counts subscribers. No count
 /// includes it.
 pub(crate) fn is_bookkeeping(name: &[u8]) -> bool {
-    tables::MEMORY_ROOM.owns(name)
-        || tables::MEMORY_UNSPILLABLE.owns(name)
-        || tables::MEMORY_SPILL_ROOM.owns(name)
-        || tables::MEMORY_RELIEF.owns(name)
-        || tables::MEMORY_CEILING.owns(name)
-        || tables::MEMORY_ALLOWANCE.owns(name)
-        || tables::MEMORY_INTERIM_LIMIT.owns(name)
-        || tables::VICTIMS.owns(name)
-        || tables::NEXT_VICTIM.owns(name)
-        || tables::HEAT.owns(name)
-        || tables::HAND.owns(name)
+    name.starts_with(tables::MEMORY_PREFIX.as_bytes())
         || tables::SKEW.owns(name)
         || tables::SUBSCRIBERS.owns(name)
 }
@@ -47,7 +37,7 @@ fn count(entry: EntryRef<'_>) -> Option<Count> {
     Some(Count {
         bytes,
         overhead_bytes: meter::free(|| index_bytes(entry.key, record)) as u64,
-        reserve_bytes: if tables::SCRIPTS.owns(entry.key) {
+        rationed_bytes: if tables::SCRIPTS.owns(entry.key) {
             bytes
         } else {
             0

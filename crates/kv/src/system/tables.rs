@@ -29,6 +29,8 @@ pub(crate) const CONFIGURED: Table<Cluster, [u8], Decimal> = Table::new(CONFIGUR
 /// The difference between the wall clocks and the log's time. It exists while there is one.
 pub(crate) const SKEW: Table<Slot, (), Skew> = Table::new("skew");
 
+/// The prefix of all tables of the memory limit. No count includes their records.
+pub(super) const MEMORY_PREFIX: &str = "memory:";
 /// The last measurement of the members' free memory.
 pub(crate) const MEMORY_ROOM: Table<Cluster, (), MemoryRoom> = Table::new("memory:room");
 /// The bytes that could not spill at that time. It exists with a room and `spill yes`.
@@ -38,7 +40,7 @@ pub(crate) const MEMORY_SPILL_ROOM: Table<Cluster, (), u64> = Table::new("memory
 /// The measures that this memory calls for. It exists while there are any.
 pub(crate) const MEMORY_RELIEF: Table<Cluster, (), Relief> = Table::new("memory:relief");
 /// The size that scripts and consumer groups may reach. It exists while the store is full.
-pub(crate) const MEMORY_CEILING: Table<Cluster, (), u64> = Table::new("memory:ceiling");
+pub(crate) const MEMORY_RATION: Table<Cluster, (), u64> = Table::new("memory:ceiling");
 /// The size of the data up to which workers may take jobs. It exists while the store is full.
 pub(crate) const MEMORY_ALLOWANCE: Table<Cluster, (), u64> = Table::new("memory:allowance");
 /// The size of the data above which writes are refused. It exists while eviction catches up with a lowered `maxmemory`.

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use smallvec::SmallVec;
 
 use super::journal::Journal;
-use super::memory::Split;
+use super::memory::{Guard, Guards, Split};
 use super::state::State;
 use crate::data::{EntryRef, rolling};
 use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX};
@@ -136,9 +136,7 @@ impl Budget {
             false => Budget::of_large_write(state, estimate, first_version),
         };
         match budget {
-            None if state.may_exceed_unspillable(estimate.write_count)
-                || state.may_exceed_spill_room(estimate.write_count) =>
-            {
+            None if Guards::may_stop(state, estimate.write_count) => {
                 Some(Budget::of_small_write(state))
             }
             budget => budget,
@@ -150,7 +148,7 @@ impl Budget {
         self.start_bytes
     }
 
-    /// Returns the budget of a write that can reach no limit but [`Limit::Unspillable`] and [`Limit::SpillRoom`].
+    /// Returns the budget of a write that only a [`Guard`] or a borrower's growth cap can stop.
     #[cold]
     pub(super) fn of_small_write(state: &State) -> Budget {
         Budget {

@@ -1,7 +1,7 @@
 //! Keeps the keys of pipelines from filling their borrower.
 //!
 //! No request shows how much it adds. So there is one rule: **a write on such a key is undone if it takes the data above
-//! the *ceiling* of its entry.** It then misses the key, and the relay runs it at the key's home. A full borrower does not
+//! the *growth cap* of its entry.** It then misses the key, and the relay runs it at the key's home. A full borrower does not
 //! even begin it.
 //!
 //! The last two functions have the rule of level 8, with which old logs replay.
@@ -13,7 +13,7 @@ use super::{Loan, Misses, Role, Terms};
 use crate::runtime::routing::{Need, Reach};
 use crate::runtime::{CommandSpec, State};
 
-/// The most bytes between the data before an entry and its ceiling. The replies wait until they have travelled home.
+/// The most bytes between the data before an entry and its growth cap. The replies wait until they have travelled home.
 const ENTRY_BYTES_MAX: u64 = 4 << 20;
 
 /// The most requests of a pipeline that borrow their keys at once.
@@ -22,31 +22,31 @@ const STRETCH_REQUESTS_MAX: u64 = 1_024;
 /// A key that stays for longer has other users than its pipeline.
 const OPTIONAL_LOAN_MS: u64 = 2_000;
 
-/// Sets the ceiling of a relayed batch that begins. It leaves half of the shard's room to its own keys.
+/// Sets the growth cap of a relayed batch that begins. It leaves half of the shard's room to its own keys.
 #[inline]
-pub(crate) fn set_ceiling(state: &mut State) {
+pub(crate) fn set_growth_cap(state: &mut State) {
     let has_keys = state.loans.is_in_use()
         && state.feature_level() >= levels::PIPELINE_RETURNS
         && state.loans.sum(Role::Borrower, |it| it.pipeline_count) > 0;
     let bytes = || rooms(state).fold(ENTRY_BYTES_MAX, |bytes, room| bytes.min(room / 2));
-    state.loans.ceiling_bytes = has_keys.then(|| state.data_bytes() + bytes());
+    state.loans.growth_cap_bytes = has_keys.then(|| state.data_bytes() + bytes());
 }
 
-/// Returns true if the current batch has a ceiling.
+/// Returns true if the current batch has a growth cap.
 #[inline]
-pub(crate) fn has_ceiling(state: &State) -> bool {
-    state.loans.ceiling_bytes.is_some() && state.waits.relayed.is_some()
+pub(crate) fn has_growth_cap(state: &State) -> bool {
+    state.loans.growth_cap_bytes.is_some() && state.waits.relayed.is_some()
 }
 
-/// Returns the miss of a write that has just passed the ceiling with a key of a pipeline.
+/// Returns the miss of a write that has just passed the growth cap with a key of a pipeline.
 #[inline(never)]
-pub(crate) fn ceiling_error(
+pub(crate) fn growth_cap_error(
     state: &State,
     (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
 ) -> Option<String> {
     let floor_bytes = state.budget()?.start_bytes();
-    let ceiling_bytes = state.loans.ceiling_bytes?.max(floor_bytes);
-    if state.data_bytes() <= ceiling_bytes {
+    let growth_cap_bytes = state.loans.growth_cap_bytes?.max(floor_bytes);
+    if state.data_bytes() <= growth_cap_bytes {
         return None;
     }
     let (mut reach, mut misses) = (Reach::default(), Misses::default());
@@ -57,7 +57,7 @@ pub(crate) fn ceiling_error(
 
 /// Adds the keys of pipelines to the misses of a write that needs memory, if this shard is full.
 pub(super) fn check_fullness(state: &State, reach: &Reach<'_>, misses: &mut Misses) {
-    if has_ceiling(state) && (state.exceeds_maxmemory() || state.memory_room() == Some(0)) {
+    if has_growth_cap(state) && (state.exceeds_maxmemory() || state.memory_room() == Some(0)) {
         miss_pipeline_keys(state, reach, misses);
     }
 }

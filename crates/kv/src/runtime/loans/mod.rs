@@ -66,7 +66,9 @@ pub(crate) use self::draws::Attempt;
 pub use self::draws::Draws;
 pub(crate) use self::fences::{begin_chain, fence};
 pub(super) use self::growth::check_growth;
-pub(crate) use self::growth::{ceiling_error, has_ceiling, outgrows_borrower, set_ceiling};
+pub(crate) use self::growth::{
+    growth_cap_error, has_growth_cap, outgrows_borrower, set_growth_cap,
+};
 pub use self::listed::Listing;
 pub(crate) use self::listed::check_counts;
 pub(super) use self::listed::is_listing;
@@ -84,7 +86,7 @@ pub(crate) use self::reopening::{
 };
 pub use self::returned::{ReturnReader, ReturnedKey};
 pub(super) use self::sizes::exempt_bytes;
-pub(crate) use self::sizes::{OPTIONAL_BYTES_MAX, RESERVE_BYTES, loan_bytes, set_credit};
+pub(crate) use self::sizes::{CREDIT_BYTES_MIN, OPTIONAL_BYTES_MAX, loan_bytes, set_credit};
 
 /// A copy of the records of loans in the system database, and this node's knowledge of their use.
 #[derive(Debug, Default)]
@@ -104,7 +106,7 @@ pub(crate) struct Loans {
     fences: Fences,
     contests: Contests,
     /// The size of the data above which the last relayed batch may not take the keys of pipelines. Not part of the state.
-    ceiling_bytes: Option<u64>,
+    growth_cap_bytes: Option<u64>,
     /// No borrowed key that a heavy one has drawn is [held](Terms::held_until_ms) beyond this log time.
     pub(crate) weighted_until_ms: u64,
     listed: Listed,

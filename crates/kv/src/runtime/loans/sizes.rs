@@ -16,7 +16,7 @@ use crate::system::{MAXMEMORY, SYSTEM_DATABASE, tables};
 use crate::work::meter;
 
 /// The bytes of small keys that a home lends beyond any credit. Clients need them to empty a full shard.
-pub(crate) const RESERVE_BYTES: u64 = 1 << 20;
+pub(crate) const CREDIT_BYTES_MIN: u64 = 1 << 20;
 
 /// The size up to which a key moves although no operation needs that.
 pub(crate) const OPTIONAL_BYTES_MAX: u64 = 8 << 10;
@@ -34,7 +34,7 @@ pub(crate) struct Sums {
     /// The sums of [`Loan::bytes`] and of [`Loan::shipped_bytes`].
     pub(crate) bytes: u64,
     pub(crate) shipped_bytes: u64,
-    /// The shipped bytes of the loans that would fit into the reserve.
+    /// The shipped bytes of the loans that are within [`CREDIT_BYTES_MIN`].
     pub(crate) small_bytes: u64,
     /// The bytes of the copies that count.
     kept_bytes: u64,
@@ -60,7 +60,7 @@ impl Sizes {
         apply(&mut sums.bytes, loan.bytes);
         apply(&mut sums.shipped_bytes, shipped_bytes);
         apply(&mut sums.kept_bytes, loan.bytes * u64::from(is_kept));
-        if shipped_bytes <= RESERVE_BYTES {
+        if shipped_bytes <= CREDIT_BYTES_MIN {
             apply(&mut sums.small_bytes, shipped_bytes);
         }
         if sums.key_count == 0 {
@@ -96,7 +96,7 @@ impl Loans {
         if credit.is_suspended() {
             return credit.refusal().map_or(Ok(false), Err);
         }
-        let bytes_max = credit.bytes_max.max(RESERVE_BYTES);
+        let bytes_max = credit.bytes_max.max(CREDIT_BYTES_MIN);
         if bytes > bytes_max {
             return Err(format!(
                 "OOM shard {borrower} cannot borrow the command's keys, because it has room for {bytes_max} bytes \
@@ -105,7 +105,7 @@ impl Loans {
             ));
         }
         let lent = self.sums(Role::Home, borrower);
-        Ok(lent.shipped_bytes + bytes <= bytes_max || lent.small_bytes + bytes <= RESERVE_BYTES)
+        Ok(lent.shipped_bytes + bytes <= bytes_max || lent.small_bytes + bytes <= CREDIT_BYTES_MIN)
     }
 
     pub(crate) fn lent_bytes(&self) -> u64 {
@@ -145,7 +145,7 @@ pub(super) fn full_home<'a>(
     let full = loans.find(|(key, it)| {
         let bytes_max = match state.loans.credit(it.home).growth_bytes_max {
             bytes if state.feature_level() < levels::MOVES => bytes,
-            bytes @ 1.. if only_moves => bytes.max(RESERVE_BYTES),
+            bytes @ 1.. if only_moves => bytes.max(CREDIT_BYTES_MIN),
             Credit::ONLY_MOVES => 0,
             bytes => bytes,
         };

@@ -13,7 +13,7 @@ use super::random_entry;
 use super::usage::KeyHash;
 use crate::data::{Database, EntryRef, Key, Keyspace, Position, Random};
 use crate::runtime::State;
-use crate::system::{Order, Policy, tables};
+use crate::system::{Order, Policy};
 use crate::work::meter;
 
 /// The samples of one *run*.
@@ -53,7 +53,7 @@ impl State {
         policy: Policy,
         random: &mut Random,
     ) -> Option<(u8, Key)> {
-        let mut hand = Position(self.memory.hand.unwrap_or(0));
+        let mut hand = Position(self.memory.logged.hand().unwrap_or(0));
         let (seed, mut coldest) = (self.usage_seed(), None::<(Rank, u8, EntryRef<'_>)>);
         for run in 0..RUNS_MAX {
             let number = self.random_database(random)?;
@@ -82,20 +82,15 @@ impl State {
             }
         }
         let victim = coldest.map(|(_, number, entry)| (number, Key::new(entry.key)));
-        self.set_hand(Some(hand.0));
+        self.store_hand(Some(hand.0));
         victim
     }
 
     /// Removes the hand if the policy has no use for it.
     pub(crate) fn drop_unused_hand(&mut self) {
-        if self.memory.hand.is_some() && !self.lists_victims() {
-            meter::free(|| self.set_hand(None));
+        if self.memory.logged.hand().is_some() && !self.lists_victims() {
+            meter::free(|| self.store_hand(None));
         }
-    }
-
-    fn set_hand(&mut self, hand: Option<u64>) {
-        self.memory.hand = hand;
-        self.set_record(&tables::HAND, &(), hand.as_ref());
     }
 
     /// Returns `None` for a key that the policy may not evict.

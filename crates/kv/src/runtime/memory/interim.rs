@@ -4,13 +4,13 @@
 //! evict for their own growth, and cannot outrun the eviction. That exists from [`levels::INTERIM_LIMIT`].
 
 use crate::runtime::{State, loans};
-use crate::system::{MAXMEMORY, MAXMEMORY_POLICY, tables};
+use crate::system::{MAXMEMORY, MAXMEMORY_POLICY};
 
 impl State {
     /// Returns the size of the data above which writes are refused, or 0 for any size.
     #[inline]
     pub(crate) fn refusal_limit(&self) -> u64 {
-        match (self.data_limit(), self.memory.interim_limit) {
+        match (self.data_limit(), self.memory.logged.interim_limit()) {
             (limit @ 1.., Some(bytes)) if self.needs_eviction() => {
                 limit.max(bytes + loans::exempt_bytes(self))
             }
@@ -43,9 +43,8 @@ impl State {
     fn set_interim_limit(&mut self, bytes: u64) {
         let is_above = (1..self.limited_bytes()).contains(&self.setting(&MAXMEMORY));
         let limit = (is_above && self.needs_eviction()).then_some(bytes);
-        if limit != self.memory.interim_limit {
-            self.memory.interim_limit = limit;
-            self.set_record(&tables::MEMORY_INTERIM_LIMIT, &(), limit.as_ref());
+        if limit != self.memory.logged.interim_limit() {
+            self.store_interim_limit(limit);
         }
     }
 }

@@ -7,7 +7,6 @@
 use crate::data::values::StringValue;
 use crate::runtime::facts::Growth;
 use crate::runtime::{CommandSpec, State};
-use crate::system::tables;
 use crate::work::meter;
 
 /// Room for the locks and events of about ten thousand jobs at a time.
@@ -17,10 +16,11 @@ impl State {
     /// Grants the allowance when the store has become full, and ends it when that is over.
     #[cold]
     pub(super) fn set_allowance(&mut self, is_full: bool) {
-        if self.feature_level() >= levels::MOVES && is_full != self.memory.allowance.is_some() {
+        if self.feature_level() >= levels::MOVES
+            && is_full != self.memory.logged.allowance().is_some()
+        {
             let allowance = is_full.then(|| self.data_bytes() + ALLOWANCE_BYTES);
-            self.memory.allowance = allowance;
-            self.set_record(&tables::MEMORY_ALLOWANCE, &(), allowance.as_ref());
+            self.store_allowance(allowance);
         }
     }
 
@@ -45,12 +45,12 @@ impl State {
 
     /// Returns true if a script's first write depends only on the allowance.
     pub(super) fn is_work_on_job(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
-        self.memory.allowance.is_some()
+        self.memory.logged.allowance().is_some()
             && (spec.is_move() || meter::free(|| self.renews_lock(spec, number, args)))
     }
 
     pub(crate) fn has_spent_allowance(&self) -> bool {
-        (self.memory.allowance).is_some_and(|bytes| self.data_bytes() > bytes)
+        (self.memory.logged.allowance()).is_some_and(|bytes| self.data_bytes() > bytes)
     }
 
     /// Returns true for a SET that changes at most an existing time to live.

@@ -4,6 +4,7 @@
 //! memory leaves. A policy evicts above `maxmemory`, and above the limit of the [`relief`].
 //! While it evicts down to a lowered `maxmemory`, an [`interim`] limit decides whether the store is full.
 //! With `spill yes`, the room also limits the [`unspillable`] bytes, and short disks limit [`rewrites`].
+//! [`logged`] lists the limits that the log sets, and [`guard`] those that can undo a write.
 //!
 //! Every replica must refuse the same writes and evict the same keys. So the count depends only on
 //! the data, never on allocations, and a replica that loads a snapshot arrives at the same number.
@@ -25,13 +26,15 @@ mod candidates;
 mod chooser;
 mod fallback;
 mod groups;
+mod guard;
 mod heat;
 mod interim;
 mod jobs;
 mod keys;
+mod logged;
 mod queue;
+mod ration;
 mod relief;
-mod reserve;
 mod rewrites;
 mod sample;
 mod survey;
@@ -44,6 +47,7 @@ use std::cell::{Cell, RefCell};
 use script::Flags;
 
 use self::heat::HeatMap;
+use self::logged::Logged;
 use self::queue::Queue;
 use self::usage::Usage;
 use self::write_times::WriteTimes;
@@ -55,10 +59,11 @@ use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
     DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
-    Relief, SPILL, System, tables,
+    SPILL, System,
 };
 
 pub use self::chooser::VictimChooser;
+pub(super) use self::guard::{Guard, Guards, Step};
 pub use self::rewrites::spill_room_args;
 pub(super) use self::unspillable::Split;
 pub(crate) use self::usage::StatedUse;
@@ -88,24 +93,9 @@ const SAMPLES_MAX: usize = 4;
 /// The limit's bookkeeping. Snapshots are taken between entries, and keep only the system database.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryLimit {
-    /// A copy of the room in the system database.
-    room: Option<MemoryRoom>,
-    /// A copy of the [`unspillable`] bytes at the time of that room.
-    unspillable_start: Option<u64>,
-    /// A copy of the spill room in the system database: see [`rewrites`].
-    spill_room: Option<u64>,
-    /// A copy of the relief in the system database.
-    relief: Relief,
-    /// A copy of the ceiling in the system database: see [`reserve`].
-    ceiling: Option<u64>,
-    /// A copy of the allowance in the system database: see [`jobs`].
-    allowance: Option<u64>,
-    /// A copy of the interim limit in the system database: see [`interim`].
-    interim_limit: Option<u64>,
+    logged: Logged,
     queue: Queue,
     heat: HeatMap,
-    /// A copy of the hand in the system database: see [`fallback`].
-    hand: Option<u64>,
     /// Exists under an LRM policy.
     write_times: Option<WriteTimes>,
     /// Exists under an LRU or LFU policy.
@@ -129,16 +119,9 @@ pub(crate) struct MemoryLimit {
 impl MemoryLimit {
     pub(crate) fn of(system: System<'_>) -> Self {
         MemoryLimit {
-            room: tables::MEMORY_ROOM.get(system, &()),
-            unspillable_start: tables::MEMORY_UNSPILLABLE.get(system, &()),
-            spill_room: tables::MEMORY_SPILL_ROOM.get(system, &()),
-            relief: tables::MEMORY_RELIEF.get(system, &()).unwrap_or_default(),
-            ceiling: tables::MEMORY_CEILING.get(system, &()),
-            allowance: tables::MEMORY_ALLOWANCE.get(system, &()),
-            interim_limit: tables::MEMORY_INTERIM_LIMIT.get(system, &()),
+            logged: Logged::of(system),
             queue: Queue::of(system),
             heat: HeatMap::of(system),
-            hand: tables::HAND.get(system, &()),
             ..MemoryLimit::default()
         }
     }
@@ -148,30 +131,26 @@ impl State {
     /// Returns the number of keys that hold the limit's state or the skew. Counts of keys omit them,
     /// because no client has made them.
     pub(crate) fn bookkeeping_key_count(&self) -> usize {
-        usize::from(self.memory.room.is_some())
-            + usize::from(self.memory.unspillable_start.is_some())
-            + usize::from(self.memory.spill_room.is_some())
-            + usize::from(self.memory.relief != Relief::default())
-            + usize::from(self.memory.ceiling.is_some())
-            + usize::from(self.memory.allowance.is_some())
-            + usize::from(self.memory.interim_limit.is_some())
+        self.memory.logged.record_count()
             + self.memory.queue.record_count()
             + self.memory.heat.record_count()
-            + usize::from(self.memory.hand.is_some())
             + usize::from(self.skew().end_ms() > 0)
     }
 
     /// Returns the room in the log. Its [`MemoryRoom::left`] also covers the growth of the [`unspillable`] bytes.
     #[inline]
     pub(crate) fn measured_room(&self) -> Option<MemoryRoom> {
-        let (room, start) = (self.memory.room?, self.memory.unspillable_start);
+        let (room, start) = (
+            self.memory.logged.room()?,
+            self.memory.logged.unspillable_start(),
+        );
         Some(start.map_or(room, |start| self.less_unspillable(room, start)))
     }
 
     /// Returns the bytes of that room at the time of the measurement.
     #[inline]
     pub(crate) fn measured_room_bytes(&self) -> Option<u64> {
-        self.memory.room.map(|room| room.bytes)
+        self.memory.logged.room().map(|room| room.bytes)
     }
 
     pub(crate) fn memory_room(&self) -> Option<u64> {
@@ -187,8 +166,7 @@ impl State {
             return false;
         }
         let room = Some(room).filter(|room| room.bytes != MemoryRoom::UNLIMITED_BYTES);
-        self.memory.room = room;
-        self.set_record(&tables::MEMORY_ROOM, &(), room.as_ref());
+        self.store_room(room);
         self.set_unspillable_start(start);
         true
     }
@@ -357,7 +335,8 @@ impl State {
         }
         self.follow_spill_setting();
         let mut events = Vec::new();
-        let interim = (self.memory.interim_limit).map(|limit| (limit, self.limited_bytes()));
+        let interim =
+            (self.memory.logged.interim_limit()).map(|limit| (limit, self.limited_bytes()));
         while self.evict_one(&mut Listed(&mut events)).is_some() {}
         if let Some((limit, bytes_before)) = interim {
             self.lower_interim_limit(limit, bytes_before);

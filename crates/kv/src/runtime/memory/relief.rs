@@ -1,7 +1,7 @@
 //! Eviction for the members' real memory, which can run short before the count reaches `maxmemory`.
 
 use crate::runtime::State;
-use crate::system::{Relief, tables};
+use crate::system::Relief;
 
 /// The count exceeds the real size of a key by at most this, unless its value has zeros or is a copy.
 const OVERCOUNT_BYTES_MAX: u64 = 24;
@@ -9,7 +9,7 @@ const OVERCOUNT_BYTES_MAX: u64 = 24;
 impl State {
     #[inline]
     pub(crate) fn relief(&self) -> Relief {
-        self.memory.relief
+        self.memory.logged.relief().unwrap_or_default()
     }
 
     /// Stores the relief of [`Relief::to_args`]. Returns false for any other QUORATE SET.
@@ -18,16 +18,14 @@ impl State {
         let Some(relief) = relief else {
             return false;
         };
-        self.memory.relief = relief;
-        let record = (relief != Relief::default()).then_some(&relief);
-        self.set_record(&tables::MEMORY_RELIEF, &(), record);
+        self.store_relief((relief != Relief::default()).then_some(relief));
         true
     }
 
     /// Returns the size of the data above which a policy evicts.
     #[inline]
     pub(crate) fn eviction_limit(&self) -> Option<u64> {
-        match (self.data_limit(), self.memory.relief.limit_bytes) {
+        match (self.data_limit(), self.relief().limit_bytes) {
             (0, limit) => limit,
             (maxmemory, limit) => Some(limit.map_or(maxmemory, |it| it.min(maxmemory))),
         }

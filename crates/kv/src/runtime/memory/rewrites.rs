@@ -3,19 +3,38 @@
 //! Its journal keeps each old value until the end, so the new ones need further space, although the data does not grow.
 //! The leader logs the *spill room* for that. Deletions write nothing, and backlogs share their bales with the journal.
 
+use super::guard::{Guard, Step};
 use crate::data::values::ColdValue;
 use crate::runtime::State;
 use crate::runtime::budget::Limit;
-use crate::system::{SPILL, tables};
+use crate::system::SPILL;
 
 /// The word that follows QUORATE SET in the entry of a spill room.
 const NAME: &[u8] = b"spill-room";
+
+/// The guard of the spill room.
+pub(in crate::runtime) struct Rewrites;
+
+impl Guard for Rewrites {
+    #[inline]
+    fn may_stop(state: &State, write_count: u64) -> bool {
+        (state.rewrite_limit()).is_some_and(|it| write_count * *ColdValue::BYTES.end() as u64 > it)
+    }
+
+    fn check(state: &State, step: &Step<'_>) -> Result<(), Limit> {
+        let bytes = || step.budget.new_value_bytes(step.data_bytes, step.journal);
+        match state.rewrite_limit() {
+            Some(limit) if !step.is_single && bytes() > limit => Err(Limit::SpillRoom(limit)),
+            _ => Ok(()),
+        }
+    }
+}
 
 impl State {
     /// Returns the spill room in the log, or `None` if the disks are ample.
     #[inline]
     pub(crate) fn spill_room(&self) -> Option<u64> {
-        self.memory.spill_room
+        self.memory.logged.spill_room()
     }
 
     /// Stores the spill room of [`spill_room_args`]. Returns false for any other QUORATE SET.
@@ -27,31 +46,13 @@ impl State {
             return false;
         }
         let bytes = str::from_utf8(value).ok().and_then(|it| it.parse().ok());
-        self.memory.spill_room = bytes;
-        self.set_record(&tables::MEMORY_SPILL_ROOM, &(), bytes.as_ref());
+        self.store_spill_room(bytes);
         true
-    }
-
-    /// Returns true if a transaction of so many writes needs a journal, because it may be stopped for its rewrites.
-    #[inline]
-    pub(in crate::runtime) fn may_exceed_spill_room(&self, write_count: u64) -> bool {
-        (self.rewrite_limit()).is_some_and(|it| write_count * *ColdValue::BYTES.end() as u64 > it)
-    }
-
-    /// Checks a unit whose new values have this size.
-    pub(in crate::runtime) fn check_rewrites(&self, bytes: u64) -> Result<(), Limit> {
-        match self.rewrite_limit() {
-            Some(limit) if bytes > limit => Err(Limit::SpillRoom(limit)),
-            _ => Ok(()),
-        }
     }
 
     #[inline]
     fn rewrite_limit(&self) -> Option<u64> {
-        let bytes = self
-            .memory
-            .spill_room
-            .filter(|_| self.setting(&SPILL) != 0)?;
+        let bytes = self.spill_room().filter(|_| self.setting(&SPILL) != 0)?;
         Some(bytes.saturating_add(self.measured_room_bytes().unwrap_or(0)))
     }
 }

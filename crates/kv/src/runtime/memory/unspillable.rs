@@ -7,18 +7,54 @@
 //! The rule judges a command by its effect on the counts, so it needs no list of commands. No deletion
 //! enlarges this count, and residency has no part in it.
 
+use super::guard::{Guard, Step};
 use super::jobs::ALLOWANCE_BYTES;
-use super::reserve::OVERDRAFT_BYTES_MAX;
+use super::ration::OVERDRAFT_BYTES_MAX;
 use crate::data::values::ColdValue;
 use crate::runtime::budget::Limit;
-use crate::runtime::{CommandSpec, Group, State};
-use crate::system::{MemoryRoom, SPILL, tables};
+use crate::runtime::{Group, State};
+use crate::system::{MemoryRoom, SPILL};
 
 /// The two parts of the data's size.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runtime) struct Split {
     spillable_bytes: u64,
     unspillable_bytes: u64,
+}
+
+/// The guard of the unspillable bytes.
+pub(in crate::runtime) struct Unspillable;
+
+impl Guard for Unspillable {
+    /// While room is left, a single write passes. It can exceed the limit only by one value.
+    #[inline]
+    fn may_stop(state: &State, write_count: u64) -> bool {
+        state.memory.logged.unspillable_start().is_some()
+            && (state.is_rationed() || state.is_in_transaction())
+            && write_count > 0
+            && state.unspillable_limit().is_some_and(|limit| {
+                state.unspillable_bytes() + write_count * *ColdValue::BYTES.end() as u64 > limit
+            })
+    }
+
+    /// A worker's move takes its job out of a backlog, so lists and streams have an allowance that
+    /// other commands cannot spend.
+    fn check(state: &State, step: &Step<'_>) -> Result<(), Limit> {
+        let after = state.split();
+        let Some((before, after)) = step.budget.split.replace(after).zip(after) else {
+            return Ok(());
+        };
+        let has_converted = after.spillable_bytes < before.spillable_bytes
+            && after.unspillable_bytes > before.unspillable_bytes;
+        let allowance =
+            u64::from(matches!(step.spec.group, Group::List | Group::Stream)) * ALLOWANCE_BYTES;
+        match (state.unspillable_limit()).map(|it| it.saturating_add(allowance)) {
+            Some(limit) if has_converted && after.unspillable_bytes > limit => {
+                Err(Limit::Unspillable(limit))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 impl State {
@@ -29,44 +65,10 @@ impl State {
     /// Returns the present parts, if the unspillable one is limited.
     #[inline]
     pub(in crate::runtime) fn split(&self) -> Option<Split> {
-        self.memory.unspillable_start.map(|_| Split {
+        self.memory.logged.unspillable_start().map(|_| Split {
             spillable_bytes: self.spillable_bytes(),
             unspillable_bytes: self.unspillable_bytes(),
         })
-    }
-
-    /// Returns true if a unit of so many writes needs a journal, because it may be stopped for these bytes.
-    /// While room is left, a single write passes. It can exceed the limit only by one value.
-    #[inline]
-    pub(in crate::runtime) fn may_exceed_unspillable(&self, write_count: u64) -> bool {
-        self.memory.unspillable_start.is_some()
-            && (self.is_rationed() || self.is_in_transaction())
-            && write_count > 0
-            && self.unspillable_limit().is_some_and(|limit| {
-                self.unspillable_bytes() + write_count * *ColdValue::BYTES.end() as u64 > limit
-            })
-    }
-
-    /// Checks a command that has changed the parts from `before` to `after`. A worker's move takes
-    /// its job out of a backlog, so lists and streams have an allowance that other commands cannot spend.
-    pub(in crate::runtime) fn check_unspillable(
-        &self,
-        spec: &CommandSpec,
-        (before, after): (Split, Split),
-    ) -> Result<(), Limit> {
-        let has_converted = after.spillable_bytes < before.spillable_bytes
-            && after.unspillable_bytes > before.unspillable_bytes;
-        let allowance =
-            u64::from(matches!(spec.group, Group::List | Group::Stream)) * ALLOWANCE_BYTES;
-        match self
-            .unspillable_limit()
-            .map(|it| it.saturating_add(allowance))
-        {
-            Some(limit) if has_converted && after.unspillable_bytes > limit => {
-                Err(Limit::Unspillable(limit))
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Returns true if these bytes have used up the room and the overdraft.
@@ -97,23 +99,26 @@ impl State {
 
     /// Takes the count of a new room. The limit is never below the present size, so workers keep their allowance.
     pub(super) fn set_unspillable_start(&mut self, start: Option<u64>) {
-        let room = self.memory.room.filter(|_| self.limits_unspillable());
+        let room = self
+            .memory
+            .logged
+            .room()
+            .filter(|_| self.limits_unspillable());
         let start = room.map(|room| {
             let bytes = self.unspillable_bytes();
             let least = bytes.saturating_sub(room.bytes.saturating_add(OVERDRAFT_BYTES_MAX));
             start.unwrap_or(bytes).max(least)
         });
-        if start != self.memory.unspillable_start {
-            self.memory.unspillable_start = start;
-            self.set_record(&tables::MEMORY_UNSPILLABLE, &(), start.as_ref());
+        if start != self.memory.logged.unspillable_start() {
+            self.store_unspillable_start(start);
         }
     }
 
     /// Begins or ends the limit after a change of `spill` or of the feature level.
     #[inline]
     pub(super) fn follow_spill_setting(&mut self) {
-        let is_due = self.limits_unspillable() && self.memory.room.is_some();
-        if is_due != self.memory.unspillable_start.is_some() {
+        let is_due = self.limits_unspillable() && self.memory.logged.room().is_some();
+        if is_due != self.memory.logged.unspillable_start().is_some() {
             self.set_unspillable_start(None);
         }
     }
@@ -123,7 +128,11 @@ impl State {
     }
 
     fn unspillable_limit(&self) -> Option<u64> {
-        let (start, room) = self.memory.unspillable_start.zip(self.memory.room)?;
+        let (start, room) = self
+            .memory
+            .logged
+            .unspillable_start()
+            .zip(self.memory.logged.room())?;
         Some(start.saturating_add(room.bytes.saturating_add(OVERDRAFT_BYTES_MAX)))
     }
 

@@ -58,7 +58,7 @@ impl Store {
     /// Sets the relay that sent the following commands, and the protocol of their clients.
     pub fn set_relay(&mut self, gateway: u64, protocol: Protocol) {
         (self.state.waits.gateway, self.state.waits.relayed) = (gateway, Some(protocol));
-        crate::runtime::loans::set_ceiling(&mut self.state);
+        crate::runtime::loans::set_growth_cap(&mut self.state);
     }
 
     /// Times out due waits, ordered by (time, id). Call it after [`Store::begin_entry`].

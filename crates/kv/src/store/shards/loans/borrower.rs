@@ -7,7 +7,7 @@ use shards::{ShardId, SlotRange};
 
 use crate::data::{Entry, EntryRef, Key, entry_bytes};
 use crate::runtime::loans::{
-    self, Arrival, Head, Item, Loan, Passage, RESERVE_BYTES, Role, STUB_VERSION, Terms,
+    self, Arrival, CREDIT_BYTES_MIN, Head, Item, Loan, Passage, Role, STUB_VERSION, Terms,
 };
 use crate::runtime::routing::Reach;
 use crate::runtime::{Bound, CommandSpec, Effects};
@@ -297,7 +297,7 @@ impl Store {
                         || loans::outgrows_borrower(&self.state, key, loan)
                 }
             };
-            if !(is_idle || is_spent) || growth_bytes > credit.bytes_max.max(RESERVE_BYTES) {
+            if !(is_idle || is_spent) || growth_bytes > credit.bytes_max.max(CREDIT_BYTES_MIN) {
                 continue;
             }
             (name_bytes, bytes) = (name_bytes + key.len() + 4, bytes + key_bytes);
@@ -315,7 +315,7 @@ impl Store {
 
 fn lease_ms(bytes: u64, is_crowded: bool) -> u64 {
     let lease_ms = LEASE_MS + bytes.saturating_mul(LEASE_MS) / BYTES_PER_LEASE;
-    match is_crowded && bytes <= RESERVE_BYTES {
+    match is_crowded && bytes <= CREDIT_BYTES_MIN {
         true => lease_ms / CROWDED_FACTOR,
         false => lease_ms,
     }

@@ -1,17 +1,16 @@
-//! The growth that a full store still allows, from feature level 5.
+//! The *ration*: the growth that a full store still allows, from feature level 5.
 //!
 //! Workers must be able to drain a queue, although that creates consumers and pending entries, and
-//! may load a script. So these may grow by [`RESERVE_BYTES`] from their size at the moment when the
+//! may load a script. So these may grow by [`RATION_BYTES`] from their size at the moment when the
 //! store became full. An acknowledgement gives its bytes back.
 
 use super::groups::enlarges_group;
 use super::keys::enlarges_key;
 use crate::runtime::budget::Budget;
 use crate::runtime::{CommandSpec, State};
-use crate::system::tables;
 
 /// Room for about 25,000 pending entries.
-const RESERVE_BYTES: u64 = 1 << 20;
+const RATION_BYTES: u64 = 1 << 20;
 
 /// The bytes by which times to live and longer names may exceed the room: enough for about 100,000 keys.
 pub(super) const OVERDRAFT_BYTES_MAX: u64 = 8 << 20;
@@ -26,7 +25,7 @@ impl State {
     /// Returns true if the store was full when the latest write began, and growth is rationed.
     #[inline]
     pub(crate) fn is_rationed(&self) -> bool {
-        self.memory.ceiling.is_some()
+        self.memory.logged.ration_limit().is_some()
     }
 
     /// Returns the number of entries of one stream that a command may make pending.
@@ -37,19 +36,19 @@ impl State {
         }
     }
 
-    /// Returns the error for a new script that does not fit into the reserve.
+    /// Returns the error for a new script that does not fit into the ration.
     pub(crate) fn script_load_refusal(&self, source_bytes: usize) -> Option<&'static str> {
-        self.exceeds_reserve(source_bytes)
+        self.outgrows_ration(source_bytes)
             .then(|| self.memory_error())
     }
 
     /// Returns true if EVAL may store a new script, as clients such as ioredis expect. Nobody has asked for that, so
-    /// half of the reserve stays for the others, and its bytes must never make the budget stop the script.
+    /// half of the ration stays for the others, and its bytes must never make the budget stop the script.
     pub(crate) fn may_keep_script(&self, source_bytes: usize) -> bool {
         !self.is_rationed()
             || (self.feature_level() >= levels::MOVES
-                && !self.exceeds_reserve(source_bytes + RESERVE_BYTES as usize / 2)
-                && self.data_bytes() + RESERVE_BYTES <= Budget::ceiling_bytes(self))
+                && !self.outgrows_ration(source_bytes + RATION_BYTES as usize / 2)
+                && self.data_bytes() + RATION_BYTES <= Budget::ceiling_bytes(self))
     }
 
     /// Returns the error for a change of a user's size. `before` is `None` for a new user.
@@ -61,38 +60,36 @@ impl State {
     /// Returns true if a command that a full store runs would add more than that allows.
     pub(super) fn exceeds_ration(&self, spec: &CommandSpec, number: u8, args: &[&[u8]]) -> bool {
         let database = self.database(number);
-        (enlarges_group(spec, args, database, self.time_ms()) && self.exceeds_reserve(0))
+        (enlarges_group(spec, args, database, self.time_ms()) && self.outgrows_ration(0))
             || (self.is_overdrawn() && enlarges_key(spec, args, database))
             || self.exceeds_allowance(spec, number, args)
     }
 
     /// Returns true if the data has grown far beyond the room. `maxmemory` alone never refuses a time to live.
     fn is_overdrawn(&self) -> bool {
-        let room = (self.memory.room).filter(|_| self.feature_level() >= levels::RELIEF);
+        let room = (self.memory.logged.room()).filter(|_| self.feature_level() >= levels::RELIEF);
         room.is_some_and(|it| {
             self.data_bytes().saturating_sub(it.data_bytes)
                 > it.bytes.saturating_add(OVERDRAFT_BYTES_MAX)
         }) || self.exceeds_unspillable()
     }
 
-    /// Sets the ceiling when the store has become full, and removes it when that is over.
+    /// Begins the ration when the store has become full, and ends it when that is over.
     #[cold]
     pub(super) fn set_rationed(&mut self, is_full: bool) {
         if self.feature_level() < levels::RESERVE || is_full == self.is_rationed() {
             return;
         }
-        self.memory.ceiling = is_full.then(|| self.reserve_bytes() + RESERVE_BYTES);
-        let ceiling = self.memory.ceiling;
-        self.set_record(&tables::MEMORY_CEILING, &(), ceiling.as_ref());
+        self.store_ration_limit(is_full.then(|| self.rationed_bytes() + RATION_BYTES));
     }
 
-    fn exceeds_reserve(&self, added_bytes: usize) -> bool {
-        let ceiling = self.memory.ceiling;
-        ceiling.is_some_and(|ceiling| self.reserve_bytes() + added_bytes as u64 > ceiling)
+    fn outgrows_ration(&self, added_bytes: usize) -> bool {
+        let limit = self.memory.logged.ration_limit();
+        limit.is_some_and(|limit| self.rationed_bytes() + added_bytes as u64 > limit)
     }
 
-    fn reserve_bytes(&self) -> u64 {
+    fn rationed_bytes(&self) -> u64 {
         let databases = self.databases().iter();
-        databases.map(|it| it.keys().count().reserve_bytes).sum()
+        databases.map(|it| it.keys().count().rationed_bytes).sum()
     }
 }
