@@ -26,6 +26,11 @@
 //! two backlogs, rules for databases, and a move in a full store. Their shards spill too, and have lent keys to each
 //! other. Those with `regions` have version 3 of the members, after two switchovers and a failover from node 1 to node 2.
 //!
+//! Release 0.7.0 (c936aac6) wrote those with a 9. All of them spill, and the directories have the
+//! files `UPGRADE` and `LAST-BACKUP`. The log of their one state has a write during the eviction to
+//! a lowered `maxmemory`, and a script that must not count a forbidden database. Their shards and
+//! regions have the history of those with an 8, and the feed's numbers have leapt at the failover.
+//!
 //! `fixtures/data-1` is in the format of release 0.1.0. It holds an identity, a snapshot, and a log
 //! that continues after it. Never rewrite it. When a disk format changes, add a new directory.
 //! `QUORATE_WRITE_FIXTURES=1` creates a missing one.
@@ -35,6 +40,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
+    time::UNIX_EPOCH,
 };
 
 use harness::{
@@ -345,20 +351,57 @@ fn a_backup_and_an_archive_of_level_8_give_their_state() {
     restore_each("backup-8.snapshot", "archive-8", check_level_8);
 }
 
-/// The nodes get new ports here, so each one knows of the failover from its own files alone.
+fn check_level_9(data: &Path) {
+    check_level("9", data, include_str!("fixtures/data-9.txt"), "1419150");
+}
+
+#[test]
+fn a_data_directory_of_level_9_gives_its_state() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    copy(&fixture().with_file_name("data-9"), directory.path());
+    check_level_9(directory.path());
+}
+
+#[test]
+fn a_backup_and_an_archive_of_level_9_give_their_state() {
+    restore_each("backup-9.snapshot", "archive-9", check_level_9);
+}
+
+/// The program poses as one of level 9, because a newer release begins a new upgrade.
+#[test]
+fn a_data_directory_of_level_9_keeps_the_times_of_its_backup_and_its_upgrade() {
+    const UPGRADE_MS: u128 = 1_799_059_535_990;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    copy(&fixture().with_file_name("data-9"), directory.path());
+    let plan = plan()
+        .set("feature-level-hold", "yes")
+        .set("test-feature-level", "9");
+    // A time in the future is replaced with the present.
+    let is_past = UNIX_EPOCH.elapsed().expect("a clock").as_millis() > UPGRADE_MS;
+    let cluster = start_on(directory.path(), &plan);
+    let status = text(&cluster.node(1).ask(&["INFO", "status"]));
+    assert!(status.contains("\nlast_backup:1799059539\r"), "{status}");
+    let line = fs::read_to_string(directory.path().join("UPGRADE")).expect("the file");
+    assert!(!is_past || line == format!("9 2 {UPGRADE_MS}\n"), "{line}");
+}
+
 #[test]
 fn regions_of_level_8_remember_their_failover() {
+    check_regions("data-8-regions", check_failover);
+}
+
+#[test]
+fn regions_of_level_9_remember_their_failover() {
+    check_regions("data-9-regions", check_failover_with_leap);
+}
+
+/// The nodes get new ports here, so each one knows of the failover from its own files alone.
+fn check_regions(name: &str, check_west: fn(&Node)) {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let [east, west] = [(1, "east"), (2, "west")].map(|(id, region)| {
-        start_stored(
-            "data-8-regions",
-            id,
-            directory.path(),
-            plan().set("region", region),
-        )
-    });
+    let [east, west] = [(1, "east"), (2, "west")]
+        .map(|(id, region)| start_stored(name, id, directory.path(), plan().set("region", region)));
     wait_until("the west serves", || west.is_ready());
-    check_failover(&west);
+    check_west(&west);
     let refusal = poll("the east answers", || {
         Connection::open(east.port)
             .and_then(|mut it| it.ask(&["GET", "before"]))
@@ -381,6 +424,27 @@ fn a_backup_and_an_archive_of_regions_of_level_8_give_the_new_era() {
     restore_each("backup-8-regions.snapshot", "archive-8-regions", |data| {
         check_failover(start_on(data, &plan()).node(1));
     });
+}
+
+#[test]
+fn a_backup_and_an_archive_of_regions_of_level_9_give_the_new_era() {
+    restore_each("backup-9-regions.snapshot", "archive-9-regions", |data| {
+        check_failover_with_leap(start_on(data, &plan()).node(1));
+    });
+}
+
+fn check_failover_with_leap(node: &Node) {
+    check_failover(node);
+    let entries = node.ask(&["XRANGE", "changes", "-", "+"]);
+    let entries = entries.as_slice().expect("entries").iter();
+    let ids = Vec::from_iter(entries.map(|it| text(&it.as_slice().expect("an entry")[0])));
+    let expected = [
+        "1799059554054-1",
+        "1799059554689-2",
+        "1799059554689-1099511627780",
+        "1799059557853-1099511627781",
+    ];
+    assert_eq!(ids, expected);
 }
 
 fn check_failover(node: &Node) {
@@ -452,6 +516,11 @@ fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
 #[test]
 fn shards_of_level_8_return_the_keys_that_they_have_lent_each_other() {
     check_loans("data-8-shards", [("spill", "yes"), ("redis-mode", "plain")]);
+}
+
+#[test]
+fn shards_of_level_9_return_the_keys_that_they_have_lent_each_other() {
+    check_loans("data-9-shards", [("spill", "yes"), ("read-lease", "200ms")]);
 }
 
 fn check_loans(name: &str, settings: [(&str, &str); 2]) {
@@ -527,6 +596,12 @@ fn a_backup_and_an_archive_of_shards_of_level_7_give_their_lent_keys() {
 fn a_backup_and_an_archive_of_shards_of_level_8_give_their_lent_keys() {
     check_import("backup-8-shards");
     check_import("archive-8-shards");
+}
+
+#[test]
+fn a_backup_and_an_archive_of_shards_of_level_9_give_their_lent_keys() {
+    check_import("backup-9-shards");
+    check_import("archive-9-shards");
 }
 
 fn check_import(name: &str) {
