@@ -137,6 +137,9 @@ fn charges_are_those_of_each_feature_level() {
     (5..=kv::FEATURE_LEVEL).for_each(check_charges);
 }
 
+/// The highest level of the last release. The charges up to it are never written again.
+const RELEASED_LEVEL: u32 = 9;
+
 /// Replicas of different releases must stop a write at the same point.
 fn check_charges(level: u32) {
     let mut found = String::new();
@@ -158,7 +161,7 @@ fn check_charges(level: u32) {
     }
     let name = format!("tests/fixtures/charges-{level}.txt");
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
-    if level == kv::FEATURE_LEVEL && std::env::var_os("QUORATE_TEST_WRITE_CHARGES").is_some() {
+    if level > RELEASED_LEVEL && std::env::var_os("QUORATE_TEST_WRITE_CHARGES").is_some() {
         std::fs::write(&path, &found).expect("a writable fixture");
     }
     let pinned = std::fs::read_to_string(&path).expect("the fixture");
@@ -169,7 +172,7 @@ fn check_charges(level: u32) {
     assert!(
         changed.is_empty(),
         "{changed:?} differ from {}; a released charge may change only with the feature level; \
-         for a new command, set QUORATE_TEST_WRITE_CHARGES",
+         at an unreleased level, set QUORATE_TEST_WRITE_CHARGES",
         path.display()
     );
 }
