@@ -1,7 +1,8 @@
 //! Measures the memory that the machine, the cgroups and the resource limits leave to this process.
 
+use std::cell::LazyCell;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, getrlimit};
 
@@ -12,6 +13,9 @@ struct Version {
     root: &'static str,
     /// The kernel kills or throttles a process above these.
     limits: &'static [&'static str],
+    /// The field of `memory.stat` with the lowest limit of a cgroup and all its parents, including
+    /// those that a container cannot see. Version 2 has no such field.
+    inherited_limit: Option<&'static str>,
     usage: &'static str,
     /// The fields of `memory.stat` that the kernel reclaims before it kills a process. They exclude
     /// tmpfs and shared memory.
@@ -21,6 +25,7 @@ struct Version {
 const VERSION_1: Version = Version {
     root: "/sys/fs/cgroup/memory",
     limits: &["memory.limit_in_bytes"],
+    inherited_limit: Some("hierarchical_memory_limit"),
     usage: "memory.usage_in_bytes",
     reclaimable: &["total_active_file", "total_inactive_file"],
 };
@@ -28,6 +33,7 @@ const VERSION_1: Version = Version {
 const VERSION_2: Version = Version {
     root: "/sys/fs/cgroup",
     limits: &["memory.max", "memory.high"],
+    inherited_limit: None,
     usage: "memory.current",
     reclaimable: &["active_file", "inactive_file", "slab_reclaimable"],
 };
@@ -153,27 +159,58 @@ fn cgroups(bytes_max: u64, read: &impl Fn(&Path) -> Option<String>) -> Vec<Limit
             }
             _ => continue,
         };
-        for group in Path::new(group).ancestors() {
-            let file = |name: &str| read(&Path::new(version.root).join(group).join(name));
-            let number = |name: &str| file(name)?.trim().parse::<u64>().ok();
-            let lowest = version.limits.iter().filter_map(|name| number(name)).min();
-            let Some(total_bytes) = lowest.filter(|it| *it < bytes_max) else {
-                continue;
-            };
-            let statistics = file("memory.stat").unwrap_or_default();
-            let fields = statistics.lines().filter_map(|line| line.split_once(' '));
-            let reclaimable: u64 = fields
-                .filter(|(name, _)| version.reclaimable.contains(name))
-                .filter_map(|(_, bytes)| bytes.parse::<u64>().ok())
-                .sum();
-            let used_bytes = number(version.usage).unwrap_or(0);
-            limits.push(Limit {
-                total_bytes,
-                free_bytes: total_bytes.saturating_sub(used_bytes.saturating_sub(reclaimable)),
-            });
-        }
+        let group = version.locate(Path::new(group), read);
+        let parents = group.ancestors();
+        limits.extend(parents.filter_map(|it| version.limit(it, bytes_max, read)));
     }
     limits
+}
+
+impl Version {
+    /// Returns the path of a cgroup below the mount. A container's mount may begin at any parent,
+    /// so the path is the longest end of the full path that exists.
+    fn locate(&self, group: &Path, read: &impl Fn(&Path) -> Option<String>) -> PathBuf {
+        let mut ends =
+            (0..group.iter().count()).map(|at| PathBuf::from_iter(group.iter().skip(at)));
+        // A cgroup without the memory controller has only the second file.
+        let exists = |end: &PathBuf| {
+            let folder = Path::new(self.root).join(end);
+            let mut files = [self.limits[0], "cgroup.controllers"].into_iter();
+            files.any(|name| read(&folder.join(name)).is_some())
+        };
+        ends.find(exists).unwrap_or_else(|| group.to_owned())
+    }
+
+    /// Returns a cgroup's limit if it is below `bytes_max`.
+    ///
+    /// The top of a container's mount also stands for the hidden parents. Their use of memory is
+    /// hidden too, so only the use of that top counts against their limit.
+    fn limit(
+        &self,
+        group: &Path,
+        bytes_max: u64,
+        read: &impl Fn(&Path) -> Option<String>,
+    ) -> Option<Limit> {
+        let file = |name: &str| read(&Path::new(self.root).join(group).join(name));
+        let number = |name: &str| file(name)?.trim().parse::<u64>().ok();
+        let statistics = LazyCell::new(|| file("memory.stat").unwrap_or_default());
+        let field = |name: &str| {
+            let mut fields = statistics.lines().filter_map(|line| line.split_once(' '));
+            fields.find(|it| it.0 == name)?.1.parse::<u64>().ok()
+        };
+        // Only the machine's root has `release_agent`. Its statistics can be slow to read.
+        let hides_parents = || group.as_os_str().is_empty() && file("release_agent").is_none();
+        let inherited = self.inherited_limit.filter(|_| hides_parents());
+        let own = self.limits.iter().filter_map(|name| number(name));
+        let lowest = own.chain(inherited.and_then(field)).min();
+        let total_bytes = lowest.filter(|it| *it < bytes_max)?;
+        let reclaimable: u64 = self.reclaimable.iter().filter_map(|name| field(name)).sum();
+        let used_bytes = number(self.usage).unwrap_or(0);
+        Some(Limit {
+            total_bytes,
+            free_bytes: total_bytes.saturating_sub(used_bytes.saturating_sub(reclaimable)),
+        })
+    }
 }
 
 #[cfg(test)]
@@ -204,6 +241,93 @@ mod tests {
         };
         let limits = cgroups(1 << 40, &read).into_iter();
         limits.map(|it| (it.total_bytes, it.free_bytes)).collect()
+    }
+
+    /// Returns the total and free bytes that a process in `group` finds with these files.
+    fn tightest(group: &str, files: &[(&str, &str)]) -> Option<(u64, u64)> {
+        let read = |path: &Path| match path.strip_prefix("/sys/fs/cgroup") {
+            Ok(name) => Some(
+                files
+                    .iter()
+                    .find(|it| name == Path::new(it.0))?
+                    .1
+                    .to_owned(),
+            ),
+            Err(_) => Some(group.to_owned()),
+        };
+        let limit = cgroups(1 << 40, &read).into_iter().reduce(Limit::within)?;
+        Some((limit.total_bytes, limit.free_bytes))
+    }
+
+    const UNLIMITED: &str = "9223372036854771712\n";
+
+    #[test]
+    fn a_container_of_version_1_finds_the_limit_of_a_hidden_parent() {
+        for (own, inherited, expected) in [
+            (UNLIMITED, "1000", Some((1000, 750))),
+            ("2000\n", "1000", Some((1000, 750))),
+            ("600\n", "600", Some((600, 350))),
+            (UNLIMITED, UNLIMITED.trim(), None),
+        ] {
+            let statistics = format!(
+                "hierarchical_memsw_limit 1\nhierarchical_memory_limit {inherited}\n\
+                 total_inactive_file 50\n"
+            );
+            let files = [
+                ("memory/memory.limit_in_bytes", own),
+                ("memory/memory.usage_in_bytes", "300\n"),
+                ("memory/memory.stat", &statistics),
+            ];
+            for group in ["4:memory:/ecs/task/container\n", "4:memory:/\n"] {
+                assert_eq!(tightest(group, &files), expected, "{group} {own}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_siblings_in_a_visible_parent_reduce_the_free_memory() {
+        let inherited = "hierarchical_memory_limit 1000\n";
+        let files = [
+            ("memory/task/own/memory.limit_in_bytes", UNLIMITED),
+            ("memory/task/own/memory.usage_in_bytes", "100\n"),
+            ("memory/task/own/memory.stat", inherited),
+            ("memory/task/memory.limit_in_bytes", "1000\n"),
+            ("memory/task/memory.usage_in_bytes", "900\n"),
+            ("task/own/memory.max", "500\n"),
+            ("task/own/memory.current", "100\n"),
+            ("task/memory.max", "1000\n"),
+            ("task/memory.current", "900\n"),
+        ];
+        assert_eq!(tightest("4:memory:/task/own\n", &files), Some((1000, 100)));
+        assert_eq!(tightest("0::/task/own\n", &files), Some((500, 100)));
+    }
+
+    #[test]
+    fn a_mount_that_begins_at_a_parent_shows_the_limits_below_it() {
+        let files = [
+            ("memory/slice/unit/memory.limit_in_bytes", UNLIMITED),
+            ("memory/slice/memory.limit_in_bytes", "400\n"),
+            ("memory/slice/memory.usage_in_bytes", "100\n"),
+            ("memory/memory.limit_in_bytes", "1000\n"),
+            ("slice/unit/cgroup.controllers", "\n"),
+            ("slice/memory.max", "400\n"),
+            ("slice/memory.current", "100\n"),
+            ("memory.max", "1000\n"),
+        ];
+        for version in ["4:memory", "0:"] {
+            let group = format!("{version}:/docker/id/slice/unit\n");
+            assert_eq!(tightest(&group, &files), Some((400, 300)), "{group}");
+        }
+    }
+
+    #[test]
+    fn a_machine_without_limits_reads_no_statistics() {
+        let read = |path: &Path| {
+            assert!(!path.ends_with("memory.stat"), "{path:?}");
+            let is_list = path.starts_with("/proc");
+            Some(if is_list { "4:memory:/a\n" } else { UNLIMITED }.to_owned())
+        };
+        assert_eq!(cgroups(1 << 40, &read), []);
     }
 
     #[test]
