@@ -103,6 +103,10 @@ impl kv::Allocator for Allocator {
         live::bytes()
     }
 
+    fn thread_bytes(&self) -> i64 {
+        live::of_this_thread() as i64
+    }
+
     fn waste_bytes(&self) -> i64 {
         purge::waste_bytes()
     }

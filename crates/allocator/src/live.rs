@@ -48,8 +48,9 @@ pub(super) fn bytes() -> u64 {
     counts.fold(0, isize::wrapping_add).max(0) as u64
 }
 
-#[cfg(test)]
+/// Returns the bytes that this thread has allocated, minus those that it has freed. A thread without a counter of its
+/// own gets the count of all threads.
 pub(super) fn of_this_thread() -> isize {
     add(0);
-    OWN.get().expect("a counter of its own").0.load(Relaxed)
+    (OWN.get()).map_or_else(|| bytes() as isize, |own| own.0.load(Relaxed))
 }

@@ -119,6 +119,8 @@ points! {
     OneNotedKeyPerTurn;
     /// `replica`: a step of upkeep uses up the turn's time.
     UpkeepSlow;
+    /// `kv`: the copies of a write use up the allowance, so apply waits for the next sample of the memory.
+    AllowanceUsed;
 }
 
 #[cfg(test)]

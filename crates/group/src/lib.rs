@@ -78,4 +78,5 @@ pub mod internal {
     pub use crate::entry::fork::Fork;
     pub use crate::group::{ChangeRefusal, DiskSample, Obstacle, RegionRole, StandbyLag};
     pub use crate::notice::{Capacity, Demand, Lineage, Received};
+    pub use crate::state::snapshot::GAVE_WAY;
 }

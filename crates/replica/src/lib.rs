@@ -96,7 +96,7 @@ pub mod internal {
         AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, RegionReport, Rejoin,
         SpillReport, StandbyReport,
     };
-    pub use group::internal::{ChangeRefusal, DiskSample, Fork, RegionRole};
+    pub use group::internal::{ChangeRefusal, DiskSample, Fork, GAVE_WAY, RegionRole};
 
     pub use crate::failover::{
         Failover, FailoverError, Region, check_switchover, fail_over, parse_report,

@@ -183,6 +183,9 @@ impl Source {
             Stage::Marked(name) | Stage::Released(name) => *name,
             Stage::Asked { .. } => return None,
             Stage::Void => return Some(Answer::Void),
+            Stage::Frozen(pieces) if pieces.frozen.lease().is_revoked() => {
+                return Some(Answer::Void);
+            }
             Stage::Frozen(pieces) => {
                 let time_ms = pieces.frozen.time_ms();
                 return self.is_asked.then_some(Answer::Confirmed { time_ms });
@@ -219,6 +222,9 @@ impl Pieces {
 
     /// Returns the next piece, or the last one again. Returns `None` for any other number.
     fn piece(&mut self, number: u64) -> Option<Answer> {
+        if self.frozen.lease().is_revoked() {
+            return None;
+        }
         if number == self.next_number {
             self.fill();
             let rest = &self.encoded[self.sent_bytes..];

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use kv::export::{BlockKeys, Contents, Export, KeyReader, Survey};
-use kv::{Frozen, Spill};
+use kv::{Frozen, Spill, ViewLease};
 
 use crate::all_shards::{BLOCK_HEAD_BYTES, Cut};
 
@@ -22,7 +22,9 @@ impl Origin {
     /// Makes the first pass.
     pub(super) fn survey(&self, contents: Contents, fetch: Fetch<'_>) -> Result<Survey, String> {
         let (cut, spill) = match self {
-            Origin::Own(frozen) => return Ok(Survey::of(contents, frozen)),
+            Origin::Own(frozen) => {
+                return unless_revoked(Survey::of(contents, frozen), &frozen.lease());
+            }
             Origin::Shards(cut, spill) => (cut, spill),
         };
         let mut survey = Survey::new(contents, cut.time_ms);
@@ -44,7 +46,10 @@ impl Origin {
         fetch: Fetch<'_>,
     ) -> Result<ControlFlow<()>, String> {
         let (cut, spill) = match self {
-            Origin::Own(frozen) => return Ok(export.add_frozen(frozen)),
+            Origin::Own(frozen) => {
+                let lease = frozen.lease();
+                return unless_revoked(export.add_frozen(frozen), &lease);
+            }
             Origin::Shards(cut, spill) => (cut, spill),
         };
         for _ in cut.parts {
@@ -54,6 +59,14 @@ impl Origin {
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+}
+
+/// Returns the result of a pass, unless the pass may have missed keys.
+fn unless_revoked<T>(result: T, lease: &ViewLease) -> Result<T, String> {
+    match lease.is_revoked() {
+        true => Err("this node has run short of memory".to_owned()),
+        false => Ok(result),
     }
 }
 

@@ -11,6 +11,10 @@ use snapshot::Unloadable;
 use crate::state::Machine;
 use crate::state::head::{Head, HeadError};
 
+/// The reason why a snapshot fails if its blocks end early.
+pub const GAVE_WAY: &str = "writes changed more data during the snapshot than this node's free memory could keep, so the \
+    node gave the snapshot up and will try again; if this repeats, add memory or use a faster disk";
+
 /// The frozen state after one entry, which a background thread writes.
 ///
 /// Write `head`, then the blocks of `frozen`; [`SnapshotLoader`] expects that order. Report the

@@ -34,6 +34,13 @@ pub trait Allocator: Debug + Sync + RefUnwindSafe {
     /// Returns the bytes of the live blocks of all threads, rounded up to their size classes.
     fn live_bytes(&self) -> u64;
 
+    /// Returns a count that follows the allocations and frees of this thread. The store reads it after each write
+    /// that may have copied shared data, so it should be cheap.
+    #[doc(hidden)]
+    fn thread_bytes(&self) -> i64 {
+        self.live_bytes().cast_signed()
+    }
+
     /// Returns the resident bytes minus the live bytes, after the last return of free memory.
     /// Untouched blocks can make that negative.
     fn waste_bytes(&self) -> i64;

@@ -5,6 +5,7 @@
 //! | `command` | the type of a row, its facts, its builder, and the index of rows |
 //! | `context`, `tables` | a handler's access to keys and to system tables |
 //! | `state` | the databases, and the caches of system tables |
+//! | `views` | the frozen views of the keys, which the store can revoke |
 //! | `local` | this node's search workers and statistics, which no write can read |
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
 //! | `memory` | the memory limit, eviction, and the use of keys |
@@ -51,6 +52,7 @@ mod unit;
 mod unpacked;
 mod upgrade;
 pub mod users;
+mod views;
 mod waits;
 
 pub use self::budget::Estimate;
@@ -80,5 +82,7 @@ pub(crate) use self::scripts::{Limits, Run, Runner};
 pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Flush};
 pub(crate) use self::state::{State, VERSION_OPERATION_BITS, empty_databases};
 pub use self::trace::Trace;
+pub use self::views::ViewLease;
+pub(crate) use self::views::{Rest, View};
 pub(crate) use self::waits::{Cursor, Lane};
 pub use self::waits::{Pop, PopId, ReadWait, WAIT_NOTE, WaitEvent, WaitingClient};

@@ -19,6 +19,7 @@ use super::scripts::PausedScript;
 use super::trace::Trace;
 use super::unit::Unit;
 use super::users::{Acting, HiddenDatabases, Users};
+use super::views::Views;
 use super::waits::Waits;
 use crate::data::{
     Allocator, Database, DefragPass, Expiries, Garbage, Key, KeyEvent, Keyspace, Mover, Placement,
@@ -36,6 +37,9 @@ const FREED_NODES_MAX: usize = 2_000;
 
 /// The maximum number of segments whose patches one [`State::tidy`] merges.
 const SETTLED_SEGMENTS_MAX: usize = 4;
+
+/// The segments of revoked views that one step releases.
+const RELEASED_SEGMENTS_MAX: usize = 16;
 
 /// The bits of a version that count commands within an entry.
 pub(crate) const VERSION_OPERATION_BITS: u32 = 20;
@@ -84,10 +88,13 @@ pub(crate) struct State {
     operation: u64,
     feature_level: u32,
     commands: &'static CommandTable,
-    /// Cloned by each frozen view, so the reference count shows whether any exists.
-    views: Arc<()>,
-    /// The first database and position that may still have patches left by a frozen view.
+    pub(crate) views: Views,
+    /// The place of the pass that merges the patches which frozen views have left.
     unsettled: Option<(u8, Position)>,
+    /// True if a view has existed since that pass began, so that another must follow.
+    needs_settling: bool,
+    /// True while the node waits for that pass.
+    is_settling_hurried: bool,
     pub(super) recorder: Recorder,
     settings: SettingValues,
     scripts: RefCell<Scripts>,
@@ -153,8 +160,10 @@ impl State {
             operation: 0,
             feature_level: FEATURE_LEVEL,
             commands,
-            views: Arc::default(),
+            views: Views::default(),
             unsettled: None,
+            needs_settling: false,
+            is_settling_hurried: false,
             recorder: Recorder::default(),
             scripts: RefCell::default(),
             functions: RefCell::default(),
@@ -267,7 +276,9 @@ impl State {
         let mut nodes_max = FREED_NODES_MAX;
         let mut databases = self.databases.iter_mut();
         let has_garbage = databases.any(|database| database.free_garbage(&mut nodes_max));
-        self.scratch.get_mut().free(&mut nodes_max) || has_garbage || !is_settled
+        let has_more = self.scratch.get_mut().free(&mut nodes_max) || has_garbage || !is_settled;
+        self.is_settling_hurried &= has_more;
+        has_more
     }
 
     /// See [`Store::defrag`](crate::Store::defrag).
@@ -277,7 +288,7 @@ impl State {
         pass: &mut DefragPass,
         work: usize,
     ) -> bool {
-        pass.has_met_snapshot |= self.has_views() || self.unsettled.is_some();
+        pass.has_met_snapshot |= self.keeps_old_values();
         let mut mover = Mover::new(allocator, pass, work);
         mover.each(&mut self.databases);
         mover.has_stopped()
@@ -286,8 +297,12 @@ impl State {
     /// Merges some patches, starting at [`State::unsettled`]. Returns true if none remain.
     fn settle_patches(&mut self) -> bool {
         if self.has_views() {
+            self.needs_settling = true;
+            if self.free_revoked() {
+                return false;
+            }
+        } else if std::mem::take(&mut self.needs_settling) {
             self.unsettled = Some((0, Position::FIRST));
-            return true;
         }
         for _ in 0..SETTLED_SEGMENTS_MAX {
             let Some((number, position)) = self.unsettled else {
@@ -301,6 +316,23 @@ impl State {
             };
         }
         self.unsettled.is_none()
+    }
+
+    /// Releases some segments of revoked views. Returns true if there were any.
+    fn free_revoked(&mut self) -> bool {
+        let revoked = self.views.revoked();
+        let Some(rest) = revoked.last_mut() else {
+            return false;
+        };
+        for _ in 0..RELEASED_SEGMENTS_MAX {
+            let Some(segment) = rest.take_segment() else {
+                revoked.pop();
+                break;
+            };
+            let garbage = self.scratch.get_mut();
+            segment.free(|value| garbage.append(value.into_garbage()));
+        }
+        true
     }
 
     /// Removes all keys of some databases, except the streams of feeds and borrowed keys. A small data set is
@@ -392,7 +424,22 @@ impl State {
     }
 
     pub(crate) fn has_views(&self) -> bool {
-        Arc::strong_count(&self.views) > 1
+        self.views.exist()
+    }
+
+    /// Returns true while a view exists, and until its patches are merged.
+    pub(crate) fn keeps_old_values(&self) -> bool {
+        self.has_views() || self.needs_settling || self.unsettled.is_some()
+    }
+
+    /// Begins a pass over the patches at once. It skips those that a view still needs.
+    pub(crate) fn hurry_settling(&mut self) {
+        self.unsettled.get_or_insert((0, Position::FIRST));
+        self.is_settling_hurried = true;
+    }
+
+    pub(crate) fn is_settling_hurried(&self) -> bool {
+        self.is_settling_hurried
     }
 
     /// Refills the caches of the system tables that a command can change.
@@ -402,11 +449,6 @@ impl State {
         self.reload_sources();
         self.indexes.catalogue.reload(System::of(&self.databases));
         *self.functions.get_mut() = Catalogue::default();
-    }
-
-    /// Returns a token for a frozen view. Shared data stays patched while a token lives.
-    pub(crate) fn view_token(&self) -> Arc<()> {
-        Arc::clone(&self.views)
     }
 
     /// Keeps an intermediate result of a read until [`State::tidy`] has freed it.

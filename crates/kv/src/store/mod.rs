@@ -31,6 +31,7 @@ mod stamps;
 mod subscribers;
 mod unit;
 mod users;
+mod views;
 mod waits;
 
 use std::cell::{Cell, RefCell};
@@ -230,13 +231,11 @@ impl Store {
         let databases = self.databases().iter();
         let frozen = databases.map(|database| database.keys().freeze());
         let level = self.feature_level();
-        let view = self.state.view_token();
         Frozen::new(
             self.applied(),
             self.time_ms(),
             (level, self.setting(&SPILL) != 0, self.baled_bytes() > 0),
-            frozen.collect(),
-            view,
+            self.state.views.open(frozen.collect()),
         )
     }
 

@@ -1,6 +1,7 @@
 //! Takes the keys out of a store that a snapshot will replace.
 
 use crate::data::Database;
+use crate::runtime::Rest;
 use crate::store::Store;
 use crate::system::{DATABASE_COUNT, TRANSIT_DATABASE};
 
@@ -8,6 +9,8 @@ use crate::system::{DATABASE_COUNT, TRANSIT_DATABASE};
 #[derive(Debug, Default)]
 pub struct OldKeys {
     _databases: Vec<Database>,
+    /// Revoked views share those keys.
+    _views: Vec<Rest>,
 }
 
 impl Store {
@@ -22,6 +25,7 @@ impl Store {
         let taken = numbers.map(|number| self.state.database_mut(number).take_contents());
         OldKeys {
             _databases: taken.collect(),
+            _views: std::mem::take(self.state.views.revoked()),
         }
     }
 }

@@ -86,6 +86,18 @@ impl Store {
         workers.take_jobs(&self.state, is_wanted, taken);
     }
 
+    /// Adds the jobs that free unloaded indexes. Call it instead of [`Store::take_search_jobs`] while a command is paused.
+    #[doc(hidden)]
+    pub fn take_last_search_jobs(&self, jobs: &mut Vec<SearchJob>) {
+        self.local.workers.borrow_mut().take_last_jobs(jobs);
+    }
+
+    /// Unloads the indexes whose documents a paused write has changed, because they keep the old ones alive.
+    #[doc(hidden)]
+    pub fn unload_changed_indexes(&self) {
+        (self.local.workers.borrow_mut()).unload_changed(&self.state);
+    }
+
     /// Takes a job that has run. Returns the reply to its query, if it has one.
     pub fn end_search_job(&self, now_ms: u64, job: SearchJob) -> Vec<(QueryTicket, Vec<u8>)> {
         let mut answers = Vec::new();

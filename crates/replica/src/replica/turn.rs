@@ -79,6 +79,10 @@ impl Replica {
         if !self.is_busy() {
             self.node().take_search_jobs(&mut output.searches);
             self.gateway.close_answered();
+        } else {
+            self.group
+                .store()
+                .take_last_search_jobs(&mut output.searches);
         }
         output.collect(&mut self.gateway, &mut self.group);
     }

@@ -182,6 +182,9 @@ impl Writing {
                 });
             }
             Err(Failure::Stopped) => {}
+            Err(Failure::GaveWay) => self.outbox.complete(Completion::WriteFailed {
+                reason: replica::internal::GAVE_WAY.to_owned(),
+            }),
             Err(Failure::File(error)) => {
                 error!(index = last.index.0, "no snapshot was written: {error}");
                 self.outbox.complete(Completion::WriteFailed {
@@ -242,6 +245,9 @@ impl Writing {
         };
         in_background(|| write_while(&|| !self.urgency.lifts_priority.load(Ordering::Relaxed)))?;
         write_while(&|| true)?;
+        if !blocks.is_complete() {
+            return Err(Failure::GaveWay);
+        }
         drop(blocks);
         let found = writer.finish()?;
         let uncompressed_bytes = found.bytes + saved_bytes;
@@ -280,6 +286,8 @@ fn in_background<T: Send>(mut work: impl FnMut() -> T + Send) -> T {
 
 enum Failure {
     Stopped,
+    /// The node has revoked the snapshot's view.
+    GaveWay,
     File(SnapshotError),
 }
 

@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use raft::{EntryId, SnapshotMeta};
+use replica::internal::GAVE_WAY;
 use replica::{LoadedSnapshot, Snapshot, SnapshotLoader, Spill};
 use snapshot::{CheckedFiles, Directory, Found, Meta, Position, SnapshotError, Writer};
 use vfs::Vfs;
@@ -97,6 +98,7 @@ impl Snapshots {
     pub(super) fn copied_bytes(&self) -> u64 {
         self.writing
             .as_ref()
+            .filter(|it| !it.blocks.lease().is_revoked())
             .map_or(0, |it| it.logged_bytes.min(it.resident_bytes) / 2)
     }
 }
@@ -197,6 +199,10 @@ impl World {
             return;
         };
         let directory = process.snapshots.directory.clone();
+        if writing.blocks.lease().is_revoked() && !writing.blocks.is_complete() {
+            drop(writing);
+            return self.input(node, |replica, now| replica.snapshot_failed(now, GAVE_WAY));
+        }
         if writing.is_last_step() {
             self.arm_crash_in_snapshot(node);
         }

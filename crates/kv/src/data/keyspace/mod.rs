@@ -513,6 +513,16 @@ impl FrozenSegment {
     pub(crate) fn entry(&self, rank: usize) -> EntryRef<'_> {
         self.0.entry(rank)
     }
+
+    /// Returns true if all entries are records, which bounds the segment's memory.
+    pub(crate) fn has_only_records(&self) -> bool {
+        self.0.has_only_records()
+    }
+
+    /// See [`DetachedSegment::free`].
+    pub(crate) fn free(self, take: impl FnMut(StoredValue)) {
+        DetachedSegment(self.0).free(take);
+    }
 }
 
 #[cfg(test)]

@@ -94,6 +94,10 @@ impl Segment {
         self.places.len()
     }
 
+    pub(super) fn has_only_records(&self) -> bool {
+        self.entries.len() == 0
+    }
+
     /// Returns `Ok` with the key's rank, or `Err` with its insertion point. `range` is the
     /// segment's range of positions and only improves the first estimate.
     #[inline]

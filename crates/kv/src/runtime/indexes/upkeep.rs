@@ -9,7 +9,8 @@ use super::answer::{Answering, Input, Query};
 use super::changes::{Changes, note_size};
 use super::document::{covers, to_document};
 use super::job::QueryTicket;
-use crate::data::{Entry, FrozenKeyspace, FrozenSegment, Key};
+use crate::data::{Entry, Key};
+use crate::runtime::{State, View as KeysView};
 use crate::system::scripts::guard;
 
 /// A job begins no further change after this many steps, about 2 ms. So queries and progress do not wait long.
@@ -42,7 +43,7 @@ pub(super) struct Upkeep {
     pub(super) budget: Budget,
     /// True if the free memory has lowered them. A document that exceeds them then ends the job.
     pub(super) is_short_of_memory: bool,
-    /// The bytes that such a document was allowed.
+    /// The bytes that such a document was allowed, or 0 if the build has lost its keys. The index is then unloaded.
     pub(super) exceeded_bytes: Option<u64>,
     /// The size of the recent documents.
     pub(super) usual_bytes: u64,
@@ -83,46 +84,48 @@ pub(super) struct ViewCount(Arc<()>);
 /// The keys that a new index has not seen yet.
 #[derive(Debug)]
 pub(super) struct Build {
-    keys: FrozenKeyspace,
-    /// The segments of the current shelf, and the rank of the next key in the first.
-    segments: VecDeque<FrozenSegment>,
-    rank: usize,
+    view: KeysView,
+    key_count: usize,
     passed_count: usize,
-    _view: Arc<()>,
+}
+
+/// One step of a build.
+enum Built {
+    /// The index covers this key.
+    Document(Entry),
+    Skipped,
+    Done,
+    /// The node has taken the keys back for lack of memory.
+    Revoked,
 }
 
 impl Build {
-    pub(super) fn new(keys: FrozenKeyspace, view: Arc<()>) -> Build {
+    pub(super) fn new(state: &State, database: u8) -> Build {
+        let keys = state.database(database).keys().freeze();
         Build {
-            keys,
-            segments: VecDeque::new(),
-            rank: 0,
+            key_count: keys.key_count(),
+            view: state.views.open([keys].into()),
             passed_count: 0,
-            _view: view,
         }
     }
 
     /// Returns the share of the keys that are done.
     pub(super) fn progress(&self) -> f64 {
-        self.passed_count as f64 / self.keys.key_count().max(1) as f64
+        self.passed_count as f64 / self.key_count.max(1) as f64
     }
 
-    /// Passes one key, and returns its entry if the index covers it. Returns `None` at the end.
-    fn next(&mut self, definition: &Definition) -> Option<Option<Entry>> {
-        loop {
-            match self.segments.front() {
-                None => self.segments = self.keys.take_shelf()?,
-                Some(segment) if self.rank == segment.len() => {
-                    self.segments.pop_front();
-                    self.rank = 0;
-                }
-                Some(segment) => {
-                    let entry = segment.entry(self.rank);
-                    (self.rank, self.passed_count) = (self.rank + 1, self.passed_count + 1);
-                    return Some(covers(definition, entry).then(|| entry.to_stored()));
-                }
-            }
-        }
+    /// Passes one key.
+    fn next(&mut self, definition: &Definition) -> Built {
+        let next = self.view.with(|rest| {
+            let Some(entry) = rest.peek() else {
+                return Built::Done;
+            };
+            self.view.lease().note_passed(1 + entry.key.len());
+            let document = covers(definition, entry).then(|| entry.to_stored());
+            (rest.rank, self.passed_count) = (rest.rank + 1, self.passed_count + 1);
+            document.map_or(Built::Skipped, Built::Document)
+        });
+        next.unwrap_or(Built::Revoked)
     }
 }
 
@@ -167,11 +170,16 @@ impl Upkeep {
             let (time_ms, is_query) = (*time_ms, task.ticket().is_some());
             let change = match task {
                 Task::Build(build) => match build.next(&self.definition) {
-                    Some(None) => {
+                    Built::Document(it) => Some((it.key.clone(), Some(it))),
+                    Built::Skipped => {
                         steps += 1;
                         continue;
                     }
-                    next => next.flatten().map(|it| (it.key.clone(), Some(it))),
+                    Built::Done => None,
+                    Built::Revoked => {
+                        self.exceeded_bytes = Some(0);
+                        break;
+                    }
                 },
                 Task::Changes(changes) => changes.pop(),
                 Task::Query(..) => None,
@@ -270,5 +278,10 @@ impl ViewCount {
     /// Returns true if a further view must wait for the end of a query.
     pub(super) fn is_full(&self) -> bool {
         Arc::strong_count(&self.0) > VIEW_COUNT_MAX
+    }
+
+    /// Like [`ViewCount::is_full`], before a job begins. The job counts as a view too.
+    pub(super) fn is_full_with_job(&self) -> bool {
+        Arc::strong_count(&self.0) >= VIEW_COUNT_MAX
     }
 }

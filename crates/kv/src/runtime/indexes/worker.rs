@@ -73,8 +73,7 @@ impl Worker {
         (name, definition): (&IndexName, &Arc<Definition>),
         all_changes: &Tally,
     ) -> Worker {
-        let keys = state.database(name.database()).keys().freeze();
-        let build = Task::Build(Build::new(keys, state.view_token()));
+        let build = Task::Build(Build::new(state, name.database()));
         // No write has this version, so no client sees a number that is drawn from this seed.
         let index = Index::with_secret(Arc::clone(definition), state.seed(u64::MAX, 0));
         Worker {
@@ -148,22 +147,42 @@ impl Worker {
         };
         let mut tickets = self.queue.iter().filter_map(|(_, task)| task.ticket());
         let is_last = self.is_retired && !tickets.any(is_wanted);
-        // The job counts as a view too.
-        let views = self.views.clone();
         let count = match self.queue.front() {
             _ if is_last => self.queue.len(),
-            Some((_, Task::Query(..))) if views.is_full() => 0,
+            Some((_, Task::Query(..))) if self.views.is_full_with_job() => 0,
             _ => self.queue.len().min(JOB_TASKS_MAX),
         };
         if count == 0 && !self.needs_tending && !is_last {
             return None;
         }
+        Some(self.job_of(
+            id,
+            (count, is_last),
+            (budget, is_short_of_memory),
+            is_wanted,
+        ))
+    }
+
+    /// Returns the job that frees an unloaded index. The queue stays, so that its queries get their refusal.
+    pub(super) fn take_last_job(&mut self, id: u64) -> Option<Box<Upkeep>> {
+        let is_due = self.refusal.is_some() && matches!(self.place, Place::Here(_));
+        is_due.then(|| self.job_of(id, (0, true), (Budget::UNLIMITED, false), &|_| false))
+    }
+
+    /// Moves the index, which must be here, and the first `count` tasks into a job.
+    fn job_of(
+        &mut self,
+        id: u64,
+        (count, is_last): (usize, bool),
+        (budget, is_short_of_memory): (Budget, bool),
+        is_wanted: &dyn Fn(QueryTicket) -> bool,
+    ) -> Box<Upkeep> {
         let Place::Here(index) = std::mem::replace(&mut self.place, Place::InJob) else {
             unreachable!("the index was here");
         };
         let is_loading = count > 0 && self.is_loading();
         let tasks = self.queue.drain(..count);
-        Some(Box::new(Upkeep {
+        Box::new(Upkeep {
             worker: id,
             definition: Arc::clone(&self.definition),
             index: Some(index),
@@ -173,7 +192,7 @@ impl Worker {
             } else {
                 self.moment.take()
             },
-            views,
+            views: self.views.clone(),
             tasks: (tasks.filter(|(_, task)| task.ticket().is_none_or(is_wanted))).collect(),
             is_loading,
             budget,
@@ -185,7 +204,7 @@ impl Worker {
             figures: Figures::default(),
             needs_tending: self.needs_tending,
             lacks_partitions: false,
-        }))
+        })
     }
 
     /// Takes the index back, with the tasks that the job has left.

@@ -455,6 +455,24 @@ impl Workers {
         }
     }
 
+    /// Unloads the indexes that keep the old documents of a paused write. They cannot take its changes before it ends.
+    pub(crate) fn unload_changed(&mut self, state: &State) {
+        let is_changed = |name: &IndexName| state.database(name.database()).noted().len() > 0;
+        let changed = self.current.iter().filter(|(name, _)| is_changed(name));
+        for id in Vec::from_iter(changed.map(|(_, id)| *id)) {
+            let predecessor = self.all[&id].predecessor;
+            (predecessor.into_iter().chain([id])).for_each(|it| self.unload(state, it, 0));
+        }
+    }
+
+    /// Like [`Workers::take_jobs`], while a command is paused. It only frees the unloaded indexes.
+    pub(crate) fn take_last_jobs(&mut self, jobs: &mut Vec<SearchJob>) {
+        for id in &self.woken {
+            let job = self.all.get_mut(id).and_then(|it| it.take_last_job(*id));
+            jobs.extend(job.map(|it| SearchJob(Work::Upkeep(it))));
+        }
+    }
+
     /// Retires a worker at once. Its index needs `extra_bytes` beyond its own size.
     #[expect(clippy::disallowed_methods, reason = "one number is not zero")]
     fn unload(&mut self, state: &State, id: u64, extra_bytes: u64) {

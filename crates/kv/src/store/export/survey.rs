@@ -1,6 +1,7 @@
 //! The first pass of an export.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use rdb::{SearchIndex, Target};
 
@@ -134,9 +135,10 @@ impl Survey {
 
     /// Adds the keys of a state.
     pub fn add_frozen(&mut self, frozen: &Frozen) {
-        for (database, entry) in frozen.entries() {
+        let _ = frozen.clone().consume(|database, entry| {
             self.add(database, entry);
-        }
+            ControlFlow::Continue(())
+        });
     }
 
     /// Adds the keys of a snapshot's block.

@@ -5,14 +5,14 @@
 //! keys may change during a round. Only the last round must be exact, and its keys have departed.
 //!
 //! A small value is sent whole. A large one is sent as edits: first against a blank value, and later against a
-//! clone of the value as it was sent.
+//! clone of the value as it was sent. If the node has dropped that clone for lack of memory, the value begins again.
 
 use std::collections::VecDeque;
 
 use shards::{Chunk, Digest, SlotRange};
 
 use super::entries_of;
-use super::held::{Bin, Held};
+use super::held::{Bin, Held, Kept};
 use super::patch::{ARRIVING_VERSION, push_deletion, push_edits, push_key, push_piece};
 use crate::data::values::{Compared, Cursor, Edits};
 use crate::data::{EntryRef, Key, Keyspace, Position, Value, fetch_cold};
@@ -49,7 +49,7 @@ struct Sent {
     /// Covers the changes that keep the version, such as those of consumer groups.
     hash: u64,
     /// The value, if it is large.
-    value: Option<Box<Held>>,
+    value: Option<Box<Kept>>,
 }
 
 /// A value that may take several calls.
@@ -64,8 +64,8 @@ enum Sending {
 struct Comparison {
     key: Key,
     expire_at: Option<u64>,
-    old: Held,
-    new: Held,
+    old: Kept,
+    new: Kept,
     cursor: Cursor,
 }
 
@@ -151,7 +151,12 @@ impl RangeCopy {
                         next.map(|mark| Sending::Pieces(value, mark))
                     }
                     Sending::Edits(mut comparison) => {
-                        let is_done = self.continue_edits(&mut comparison, call);
+                        let Some(is_done) = self.continue_edits(&mut comparison, call) else {
+                            // The next call finds the key again, and takes it for a new one.
+                            push_deletion(&comparison.key, &mut self.encoded);
+                            self.passed.pop();
+                            return false;
+                        };
                         (!is_done).then_some(Sending::Edits(comparison))
                     }
                 };
@@ -203,14 +208,15 @@ impl RangeCopy {
             return self.passed.push(unchanged);
         }
         let value = entry.value.unpack();
-        let (hold, bytes) = (|| call.bin.hold(Value::clone(&value)), value.data_bytes());
+        let (keep, bytes) = (|| call.bin.keep(Value::clone(&value)), value.data_bytes());
         let is_large = bytes >= call.full_bytes / LARGE_VALUES_PER_CHUNK
             && entry.key.len() <= EDITED_KEY_BYTES_MAX
             && value.is_editable()
             && !(call.spills && value.is_eligible());
         if is_large {
             let old = known.and_then(|it| it.value);
-            let old = match old.filter(|old| old.data_bytes() / SHRUNK_FACTOR <= bytes) {
+            let is_near = |old: Held| old.data_bytes() / SHRUNK_FACTOR <= bytes;
+            let old = match old.filter(|old| old.get().is_some_and(is_near)) {
                 Some(old) => *old,
                 None => self.begin_again(entry.key, &value, call),
             };
@@ -218,53 +224,55 @@ impl RangeCopy {
                 key: Key::new(entry.key),
                 expire_at: entry.expire_at(),
                 old,
-                new: hold(),
+                new: keep(),
                 cursor: Cursor::default(),
             })));
         } else {
             push_key(entry, value.kind(), &mut self.encoded);
             let room = self.room(call, &Edits::default()).max(1);
             let next = push_piece(&value, 0, room, &mut self.encoded);
-            self.sending = next.map(|mark| Sending::Pieces(hold(), mark));
+            self.sending =
+                next.map(|mark| Sending::Pieces(call.bin.hold(Value::clone(&value)), mark));
         }
         self.passed.push(Sent {
             position,
             key: Key::new(entry.key),
             version,
             hash,
-            value: is_large.then(|| Box::new(hold())),
+            value: is_large.then(|| Box::new(keep())),
         });
     }
 
-    /// Encodes the next edits of a value. Returns true after the last.
-    fn continue_edits(&mut self, it: &mut Comparison, call: &mut Call<'_>) -> bool {
+    /// Encodes the next edits of a value. Returns true after the last, and `None` if the clones are gone.
+    fn continue_edits(&mut self, it: &mut Comparison, call: &mut Call<'_>) -> Option<bool> {
+        let (mut old, new) = (it.old.get()?, it.new.get()?);
         let (mut edits, mut is_done) = (Edits::default(), false);
         while !is_done && call.work_left > 0 && self.room(call, &edits) > 0 {
             let mut work = STEP_WORK;
-            match it.new.compare(&it.old, &mut it.cursor, &mut edits) {
+            match new.compare(&old, &mut it.cursor, &mut edits) {
                 Compared::Part(read_bytes) => work += read_bytes / READ_BYTES_PER_WORK,
                 Compared::All => is_done = true,
                 Compared::Unrelated => {
-                    it.old = self.begin_again(&it.key, &it.new, call);
-                    it.cursor = Cursor::default();
+                    it.old = self.begin_again(&it.key, &new, call);
+                    (old, it.cursor) = (it.old.get()?, Cursor::default());
                 }
             }
             call.work_left = call.work_left.saturating_sub(work);
         }
         // The last item may have no edits, since the expiry may be the only change.
         if is_done || edits.count() > 0 {
-            let (kind, out) = (it.new.kind(), &mut self.encoded);
+            let (kind, out) = (new.kind(), &mut self.encoded);
             push_edits(&it.key, kind, it.expire_at, edits.bytes(), out);
             self.edit_count += edits.count();
         }
-        is_done
+        Some(is_done)
     }
 
     /// Deletes a key at the target, and returns the value from which its edits begin there.
-    fn begin_again(&mut self, key: &[u8], value: &Value, call: &Call<'_>) -> Held {
+    fn begin_again(&mut self, key: &[u8], value: &Value, call: &Call<'_>) -> Kept {
         push_deletion(key, &mut self.encoded);
         let blank = Value::blank(value.kind());
-        call.bin.hold(blank.expect("the value is editable"))
+        call.bin.keep(blank.expect("the value is editable"))
     }
 
     fn end_round(&mut self) -> Digest {

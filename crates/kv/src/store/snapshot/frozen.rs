@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use super::block::{BlockWriter, Encoding, compress};
 use crate::data::tree::AHEAD_BYTES;
-use crate::data::{Compressor, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, state_hash};
+use crate::data::{
+    Compressor, Entry, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, state_hash,
+};
+use crate::runtime::{Rest, View, ViewLease};
 use crate::spill::{Fetch, Slot};
 
 /// The bytes of cold values that are read ahead. The values of a bale lie anywhere in their segment, so
@@ -15,6 +18,9 @@ const COLD_AHEAD_BYTES: usize = 2 * AHEAD_BYTES;
 
 /// The most entries in that window.
 const ENTRIES_AHEAD_MAX: usize = 4_096;
+
+/// A visitor takes entries out of its view until they have this many bytes.
+const PORTION_BYTES: usize = 64 << 10;
 
 /// An immutable view of all keys at one log position. See [`Store::freeze`](crate::Store::freeze).
 ///
@@ -28,9 +34,8 @@ pub struct Frozen {
     /// The value of `spill`.
     spills: bool,
     has_bales: bool,
-    databases: VecDeque<FrozenKeyspace>,
-    /// Tells the store that there is a view.
-    view: Arc<()>,
+    key_count: usize,
+    view: View,
 }
 
 impl Frozen {
@@ -38,16 +43,16 @@ impl Frozen {
         applied: u64,
         time_ms: u64,
         (feature_level, spills, has_bales): (u32, bool, bool),
-        databases: VecDeque<FrozenKeyspace>,
-        view: Arc<()>,
+        view: View,
     ) -> Self {
+        let key_count = view.with(|it| it.databases.iter().map(FrozenKeyspace::key_count).sum());
         Frozen {
             applied,
             time_ms,
             feature_level,
             spills,
             has_bales,
-            databases,
+            key_count: key_count.unwrap_or(0),
             view,
         }
     }
@@ -64,124 +69,164 @@ impl Frozen {
 
     /// The number of keys in all databases.
     pub fn key_count(&self) -> usize {
-        let databases = self.databases.iter();
-        databases.map(FrozenKeyspace::key_count).sum()
+        self.key_count
+    }
+
+    /// Returns the record that says whether the store has revoked this view.
+    #[doc(hidden)]
+    pub fn lease(&self) -> ViewLease {
+        self.view.lease().clone()
     }
 
     /// Computes the [`Store::state_hash`](crate::Store::state_hash) of this view, reading all keys.
     pub fn state_hash(&self) -> u64 {
-        state_hash(self.applied, self.time_ms, self.entries())
+        let hash = self.view.with(|rest| {
+            let databases = (0..).zip(&rest.databases);
+            let entries =
+                databases.flat_map(|(number, it)| it.entries().map(move |it| (number, it)));
+            state_hash(self.applied, self.time_ms, entries)
+        });
+        hash.unwrap_or(0)
     }
 
-    /// Returns all entries, each with its database.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
-        let databases = (0..).zip(&self.databases);
-        databases.flat_map(|(number, database)| {
-            let entries = database.entries();
-            entries.map(move |entry| (number, entry))
-        })
-    }
-
-    /// Visits the entries until `visit` breaks, and releases each segment after its last entry.
+    /// Visits the entries until `visit` breaks, and releases each segment after its last entry. It also breaks if
+    /// the view is revoked.
+    ///
+    /// `visit` may wait for long, so it holds only a [`Portion`] of the view.
     pub(crate) fn consume(
-        mut self,
+        self,
         mut visit: impl FnMut(u8, EntryRef<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        for (number, database) in (0..).zip(&mut self.databases) {
-            for segment in std::iter::from_fn(|| database.take_shelf()).flatten() {
-                (0..segment.len()).try_for_each(|rank| visit(number, segment.entry(rank)))?;
+        while let Some(next) = self.view.with(Portion::take) {
+            let Some((number, portion)) = next else {
+                return ControlFlow::Continue(());
+            };
+            let mut bytes = 0;
+            let mut visit = |entry: EntryRef<'_>| {
+                bytes += entry.key.len() + entry.value.data_bytes();
+                visit(number, entry)
+            };
+            match portion {
+                Portion::Records(it) => (0..it.len()).try_for_each(|rank| visit(it.entry(rank)))?,
+                Portion::Entries(it) => it.iter().try_for_each(|entry| visit(entry.view()))?,
             }
+            self.view.lease().note_passed(bytes);
         }
-        ControlFlow::Continue(())
+        ControlFlow::Break(())
     }
 
     /// Returns uncompressed blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for
     /// [`SnapshotLoader::block`](crate::SnapshotLoader::block) in the same order. At least one.
     pub fn blocks(self) -> Blocks {
         let encoding = Encoding::of_level(self.feature_level, self.spills);
-        Blocks {
+        let encoder = BlockEncoder {
             block: Some(BlockWriter::new(encoding, 0, false)),
             encoding,
             compressor: None,
             saved_bytes: 0,
-            database: 0,
-            rank: 0,
             mark: None,
             keys_left: self.key_count(),
             has_bales: self.has_bales,
             window: Window::default(),
             backlog_ahead: Fetch::default(),
-            segments: VecDeque::new(),
-            databases: self.databases,
-            _view: self.view,
-        }
+        };
+        let view = self.view;
+        Blocks { view, encoder }
     }
 
     /// Like [`Frozen::blocks`], but compresses the blocks that shrink, if the feature level allows it.
     pub fn compressed_blocks(self) -> Blocks {
         let compressor = (self.feature_level >= levels::COMPRESSION).then(Compressor::default);
-        Blocks {
-            compressor,
-            ..self.blocks()
+        let mut blocks = self.blocks();
+        blocks.encoder.compressor = compressor;
+        blocks
+    }
+}
+
+/// The next entries of one database. They take little memory, unless the last is large.
+enum Portion {
+    Records(FrozenSegment),
+    Entries(Vec<Entry>),
+}
+
+impl Portion {
+    /// Returns the next portion with its database, or `None` at the end.
+    fn take(rest: &mut Rest) -> Option<(u8, Portion)> {
+        rest.peek()?;
+        let (number, segment) = (rest.database, &rest.segments[0]);
+        if segment.has_only_records() {
+            return Some((number, Portion::Records(rest.take_segment()?)));
         }
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while rest.rank < segment.len() && bytes < PORTION_BYTES {
+            let entry = segment.entry(rest.rank);
+            bytes += entry.key.len() + entry.value.data_bytes();
+            entries.push(entry.to_stored());
+            rest.rank += 1;
+        }
+        Some((number, Portion::Entries(entries)))
     }
 }
 
 /// The blocks of a [`Frozen`]. Each segment is released when its last key is in a block.
 #[derive(Debug)]
 pub struct Blocks {
+    view: View,
+    encoder: BlockEncoder,
+}
+
+impl Blocks {
+    /// Returns the number of keys that are not encoded yet.
+    pub fn keys_left(&self) -> usize {
+        self.encoder.keys_left
+    }
+
+    /// Returns the bytes that compression has saved so far.
+    pub fn saved_bytes(&self) -> u64 {
+        self.encoder.saved_bytes
+    }
+
+    /// See [`Frozen::lease`].
+    #[doc(hidden)]
+    pub fn lease(&self) -> ViewLease {
+        self.view.lease().clone()
+    }
+
+    /// Returns true after the last block. The blocks of a revoked view end before that.
+    #[doc(hidden)]
+    pub fn is_complete(&self) -> bool {
+        self.encoder.block.is_none()
+    }
+}
+
+#[derive(Debug)]
+struct BlockEncoder {
     /// The block being filled, or `None` after the last.
     block: Option<BlockWriter>,
     encoding: Encoding,
     compressor: Option<Compressor>,
     saved_bytes: u64,
-    /// The number of the first of `databases`.
-    database: u8,
-    /// The remaining segments of the current shelf.
-    segments: VecDeque<FrozenSegment>,
-    /// The rank of the next entry in the first of them.
-    rank: usize,
-    /// The position within that entry, if it is partly encoded.
+    /// The position within the next entry, if it is partly encoded.
     mark: Option<u64>,
     keys_left: usize,
     has_bales: bool,
     window: Window,
     /// The next bales of a list or stream.
     backlog_ahead: Fetch,
-    databases: VecDeque<FrozenKeyspace>,
-    _view: Arc<()>,
 }
 
-impl Blocks {
-    /// Returns the number of keys that are not encoded yet.
-    pub fn keys_left(&self) -> usize {
-        self.keys_left
-    }
-
-    /// Returns the bytes that compression has saved so far.
-    pub fn saved_bytes(&self) -> u64 {
-        self.saved_bytes
-    }
-
-    /// Returns the next segment of the current database.
-    fn segment(&mut self) -> Option<&FrozenSegment> {
-        if self.segments.is_empty() {
-            self.segments = self.databases.front_mut()?.take_shelf()?;
-        }
-        self.segments.front()
-    }
-
-    fn read_ahead(&mut self) {
-        self.segment();
-        let mut skipped = self.rank + self.window.entries.len();
-        self.window.extend(self.segments.iter().flat_map(|segment| {
+impl BlockEncoder {
+    fn read_ahead(&mut self, rest: &mut Rest) {
+        rest.segment();
+        let mut skipped = rest.rank + self.window.entries.len();
+        self.window.extend(rest.segments.iter().flat_map(|segment| {
             let first = skipped.min(segment.len());
             skipped -= first;
             (first..segment.len()).map(|rank| segment.entry(rank))
         }));
         let mut fetch = Fetch::for_scan();
-        if let Some(segment) = self.segments.front().filter(|it| self.rank < it.len())
-            && let ValueRef::Whole(value) = segment.entry(self.rank).value
+        if let Some(segment) = rest.segments.front().filter(|it| rest.rank < it.len())
+            && let ValueRef::Whole(value) = segment.entry(rest.rank).value
             && let Some(backlog) = value.backlog()
         {
             backlog.fetch_pieces(self.mark.unwrap_or(0), AHEAD_BYTES, &mut fetch);
@@ -189,14 +234,14 @@ impl Blocks {
         self.backlog_ahead = fetch;
     }
 
-    fn encode_next(&mut self) -> Option<Vec<u8>> {
+    fn encode_next(&mut self, rest: &mut Rest) -> Option<Vec<u8>> {
         let mut block = self.block.take()?;
         if self.has_bales {
-            self.read_ahead();
+            self.read_ahead(rest);
         }
-        while !self.databases.is_empty() {
-            let (mut rank, mut mark) = (self.rank, self.mark);
-            while let Some(segment) = self.segment() {
+        while !rest.databases.is_empty() {
+            let (mut rank, mut mark) = (rest.rank, self.mark);
+            while let Some(segment) = rest.segment() {
                 let first = rank;
                 while rank < segment.len() && !block.is_full() {
                     mark = block.push(segment.entry(rank), mark);
@@ -206,20 +251,19 @@ impl Blocks {
                 self.keys_left -= rank - first;
                 self.window.pass(rank - first);
                 if !is_written {
-                    (self.rank, self.mark) = (rank, mark);
-                    let next = BlockWriter::new(self.encoding, self.database, mark.is_some());
+                    (rest.rank, self.mark) = (rank, mark);
+                    let next = BlockWriter::new(self.encoding, rest.database, mark.is_some());
                     self.block = Some(next);
                     return Some(block.finish());
                 }
                 rank = 0;
-                self.segments.pop_front();
+                rest.segments.pop_front();
             }
-            (self.rank, self.mark) = (0, None);
-            self.databases.pop_front();
-            self.database += 1;
-            let next = self.databases.front();
+            self.mark = None;
+            rest.next_database();
+            let next = rest.databases.front();
             if next.is_some_and(|database| database.key_count() > 0) {
-                let next = BlockWriter::new(self.encoding, self.database, false);
+                let next = BlockWriter::new(self.encoding, rest.database, false);
                 let filled = std::mem::replace(&mut block, next);
                 if !filled.is_empty() {
                     self.block = Some(block);
@@ -264,11 +308,13 @@ impl Iterator for Blocks {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let mut block = self.encode_next()?;
-        if let Some(compressor) = &mut self.compressor {
+        let encoder = &mut self.encoder;
+        let mut block = self.view.with(|rest| encoder.encode_next(rest))??;
+        self.view.lease().note_passed(block.len());
+        if let Some(compressor) = &mut encoder.compressor {
             let before = block.len();
             compress(&mut block, compressor);
-            self.saved_bytes += (before - block.len()) as u64;
+            encoder.saved_bytes += (before - block.len()) as u64;
         }
         Some(block)
     }
