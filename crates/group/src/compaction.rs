@@ -104,6 +104,8 @@ struct Running {
     last: EntryId,
     cut: Cut,
     started: Now,
+    /// See [`Compaction::is_needed`].
+    is_needed: bool,
 }
 
 impl Compaction {
@@ -156,6 +158,7 @@ impl Compaction {
     /// [`Compaction::has_ended`].
     pub(crate) fn request(&mut self) -> Option<u64> {
         if self.is_running() {
+            self.running.iter_mut().for_each(|it| it.is_needed = true);
             return None;
         }
         self.is_wanted = true;
@@ -165,19 +168,19 @@ impl Compaction {
 
     /// Requests a snapshot, unless the delay after a failed one still lasts.
     pub(crate) fn request_after_delay(&mut self, now: Now) {
-        if self.may_retry(now) {
+        if now.mono_us >= self.retry_at_us {
             self.request();
         }
-    }
-
-    /// Returns false during the delay after a failed snapshot.
-    pub(crate) fn may_retry(&self, now: Now) -> bool {
-        now.mono_us >= self.retry_at_us
     }
 
     /// Returns true if a snapshot is requested or being written.
     pub fn is_running(&self) -> bool {
         self.is_wanted || self.running.is_some()
+    }
+
+    /// Returns true if somebody has asked for the snapshot that is being written, or if the last one has failed.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.running.is_some_and(|it| it.is_needed)
     }
 
     /// Returns true if the snapshot with this number has succeeded or failed.
@@ -249,13 +252,13 @@ impl Compaction {
     /// Records the start of a snapshot, which satisfies any pending request.
     pub(crate) fn begin(&mut self, last: EntryId, now: Now) {
         self.turns.end_wait();
-        if !std::mem::take(&mut self.is_wanted) {
-            self.begun += 1;
-        }
+        let is_wanted = std::mem::take(&mut self.is_wanted);
+        self.begun += u64::from(!is_wanted);
         self.running = Some(Running {
             last,
             cut: self.cut_now(),
             started: now,
+            is_needed: is_wanted || self.retry_us > 0,
         });
     }
 
@@ -266,7 +269,8 @@ impl Compaction {
             return None;
         }
         self.begin(last, now);
-        self.running.as_mut()?.cut.place = self.places.behind(last.index);
+        let running = self.running.as_mut()?;
+        (running.cut.place, running.is_needed) = (self.places.behind(last.index), true);
         Some(self.begun)
     }
 

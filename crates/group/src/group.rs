@@ -490,6 +490,7 @@ impl Group {
             | Notice::MemorySize(_)
             | Notice::Capacity(_)
             | Notice::Overfull(_)
+            | Notice::ViewPace(_)
             | Notice::Fits(_) => self.on_memory_notice(from, notice),
             Notice::AwaitedKeys(keys) => {
                 (keys.iter()).for_each(|key| self.store().renew_loan(key, self.due_ms()));

@@ -24,6 +24,7 @@ const SNAPSHOTTING: u8 = 5;
 const CAPACITY: u8 = 6;
 const OVERFULL: u8 = 7;
 const FITS: u8 = 8;
+const VIEW_PACE: u8 = 9;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -87,6 +88,10 @@ pub enum Notice {
     /// The leader answers that its snapshots from this entry on are small enough. The index is a little-endian `u64`.
     #[doc(hidden)]
     Fits(LogIndex),
+    /// A voter repeats this while its last snapshot has crowded its memory. The bytes per second at which that snapshot
+    /// advanced are a little-endian `u64`.
+    #[doc(hidden)]
+    ViewPace(u64),
 }
 
 /// The data that a member's disks can still take, and its need for a pause.
@@ -186,6 +191,7 @@ impl Notice {
             [TAG, SNAPSHOTTING] => Some(Notice::Snapshotting),
             [TAG, CAPACITY, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Capacity),
             [TAG, OVERFULL, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Overfull),
+            [TAG, VIEW_PACE, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::ViewPace),
             [TAG, FITS, rest @ ..] => Some(Notice::Fits(LogIndex(borsh::from_slice(rest).ok()?))),
             [TAG, LINEAGE, rest @ ..] => {
                 let lineage: Lineage = borsh::from_slice(rest).ok()?;
@@ -254,6 +260,10 @@ impl From<Notice> for PeerMessage {
                     .serialize(&mut out)
                     .expect("a vector takes all bytes");
             }
+            Notice::ViewPace(pace) => {
+                out.extend([TAG, VIEW_PACE]);
+                out.extend(pace.to_le_bytes());
+            }
             Notice::Overfull(bytes) => {
                 out.extend([TAG, OVERFULL]);
                 out.extend(bytes.to_le_bytes());
@@ -317,6 +327,7 @@ mod tests {
     fn the_notices_about_an_overfull_standby_have_fixed_bytes() {
         for (notice, bytes) in [
             (Notice::Overfull(2), b"\xff\x07\x02\0\0\0\0\0\0\0"),
+            (Notice::ViewPace(4), b"\xff\x09\x04\0\0\0\0\0\0\0"),
             (Notice::Fits(LogIndex(3)), b"\xff\x08\x03\0\0\0\0\0\0\0"),
         ] {
             let message = PeerMessage::from(notice.clone());

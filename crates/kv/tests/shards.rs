@@ -332,6 +332,21 @@ fn a_new_stream_may_give_the_old_numbers_to_other_names() {
 }
 
 #[test]
+fn a_move_goes_on_without_the_values_that_it_has_kept() {
+    let mut moving = Move::new(&LIST, 0);
+    // The first chunk ends within the value.
+    let chunk = (moving.source.store).next_chunk(&mut moving.copy, all_slots(), moving.piece_bytes);
+    moving.target.patch(&chunk.bytes, false);
+    for _ in 0..2 {
+        moving.change(LIST.changes);
+        assert!(moving.source.store.keeps_old_values());
+        moving.source.store.revoke_stalled_views();
+        assert!(!moving.source.store.keeps_old_values());
+        assert!(moving.last_round() > 60_000);
+    }
+}
+
+#[test]
 fn a_dropped_copy_is_freed_in_steps() {
     let (mut source, mut copy) = (Replica::new(), RangeCopy::default());
     let line = format!("RPUSH k {}", "x".repeat(1_100));

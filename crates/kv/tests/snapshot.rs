@@ -495,3 +495,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_revoked_view_frees_its_old_values_although_its_consumer_lives() {
+    let mut replica = Replica::new();
+    let write = |replica: &mut Replica, byte: u8| {
+        for number in 0..200 {
+            replica.run_args(&[b"SET", format!("{number}").as_bytes(), &[byte; 10_000]]);
+        }
+    };
+    write(&mut replica, b'a');
+    let frozen = replica.store.freeze();
+    let (mut blocks, meter) = (frozen.clone().blocks(), crate::allocations::Meter::start());
+    assert!(blocks.next().is_some());
+    write(&mut replica, b'b');
+    assert!(
+        !replica.store.revoke_stalled_views(),
+        "the first call only notes the progress"
+    );
+    assert!(blocks.next().is_some() && !replica.store.revoke_stalled_views());
+    assert!(meter.bytes() > 2_000_000);
+
+    assert!(replica.store.revoke_stalled_views());
+    while replica.store.tidy() {}
+    assert!(meter.bytes() < 1_000_000, "{}", meter.bytes());
+    assert!(!replica.store.keeps_old_values() && frozen.lease().is_revoked());
+    assert!(blocks.next().is_none() && !blocks.is_complete());
+}

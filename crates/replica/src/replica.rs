@@ -59,6 +59,8 @@ pub struct Replica {
     lookahead: Option<early_reads::Lookahead>,
     /// True from a tick until its turn looks for reads that wait for a commit. Busy turns then pay nothing for that.
     has_ticked: bool,
+    /// True from a wait for views that this node needs until it has caught up.
+    lags_for_views: bool,
     upkeep: Upkeep,
     apply_position: ApplyPosition,
     /// The time of the last search for idle clients.

@@ -2,6 +2,7 @@
 
 mod disks;
 mod standbys;
+mod views;
 
 use crate::common::{TICK_MS, World};
 use replica::{FeatureLevels, MemorySample};

@@ -84,6 +84,13 @@ impl Group {
             self.disks.next_hand_over_us = now_us + self.patience_us();
             self.hand_over_for_disk("spill disk is too slow", |group, id| group.serves(id));
         }
+        if self.raft.is_leader()
+            && now_us >= self.disks.next_hand_over_us
+            && self.waits_alone_for_views()
+        {
+            self.disks.next_hand_over_us = now_us + self.patience_us();
+            self.hand_over_for_disk("memory waits for a snapshot", |group, id| group.serves(id));
+        }
         if self.raft.is_leader() && self.is_aside() {
             self.hand_over_for_disk("spill disk takes no writes", |group, id| group.serves(id));
         }

@@ -49,6 +49,7 @@ impl Group {
             return OldKeys::default();
         }
         self.keys = Keys::Loading;
+        self.revoke_views_for_load();
         self.machine.store.take_keys()
     }
 

@@ -16,9 +16,10 @@ mod relief;
 mod reports;
 mod spilling;
 mod standby;
+mod views;
 mod window;
 
-use kv::{MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, Relief};
+use kv::{Allocator, MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, Relief, ViewLease};
 use raft::{EntryId, Message, NodeId};
 
 use crate::notice::Notice;
@@ -27,6 +28,7 @@ use self::control::Control;
 use self::data_disk::Contents;
 use self::inputs::{Input, Readings, Role, Situation, SpillDisk};
 use self::orders::{Chores, Conduct, Limits};
+use self::views::{Purpose, Revocation, ViewReadings, ViewWait};
 use super::Group;
 use super::disks::without_entries;
 
@@ -41,6 +43,11 @@ pub(crate) struct Memories {
     conduct: Conduct,
     limits: Limits,
     disk_sample: Option<DiskSample>,
+    allocator: Option<&'static dyn Allocator>,
+    /// False if the shell would take the blocks of a revoked view for a whole snapshot.
+    may_revoke_views: bool,
+    /// The view of the last snapshot that this node has begun.
+    pub(super) snapshot_view: Option<ViewLease>,
 }
 
 impl Group {
@@ -65,6 +72,35 @@ impl Group {
     #[doc(hidden)]
     pub fn set_disk_sample(&mut self, sample: DiskSample) {
         self.memories.disk_sample = Some(sample);
+    }
+
+    /// Lends the allocator, which counts the copies that writes make between two samples.
+    #[doc(hidden)]
+    pub fn set_allocator(&mut self, allocator: &'static dyn Allocator) {
+        self.memories.allocator = Some(allocator);
+    }
+
+    /// Lets views give way if the memory runs short. The shell must then check [`kv::Blocks::is_complete`].
+    #[doc(hidden)]
+    pub fn allow_revocation(&mut self) {
+        self.memories.may_revoke_views = true;
+    }
+
+    /// Does a step of freeing old values, if the memory waits for that.
+    #[doc(hidden)]
+    #[inline]
+    pub fn free_passed_values(&mut self) {
+        if self.machine.store.is_freeing_passed_values() {
+            self.machine.store.tidy();
+        }
+    }
+
+    /// Revokes the views that would keep the keys alive through the load of a snapshot. The load waits for this node's
+    /// own snapshot.
+    pub(super) fn revoke_views_for_load(&mut self) {
+        if self.memories.may_revoke_views {
+            (self.machine.store).revoke_views(self.memories.snapshot_view.as_ref());
+        }
     }
 
     /// Takes the number of a [`PeerMessage::MemoryRoom`](crate::PeerMessage::MemoryRoom), which may
@@ -127,7 +163,8 @@ impl Group {
     pub fn wants_memory_sample(&self) -> bool {
         let have_indexes_worked = self.store().have_indexes_worked();
         self.machine.feature_level() >= MEMORY_ROOM_LEVEL
-            && (self.memories.control).wants_sample(&self.situation(), have_indexes_worked)
+            && (self.store().has_used_half_allowance()
+                || (self.memories.control).wants_sample(&self.situation(), have_indexes_worked))
     }
 
     /// Returns true if this node's own memory is nearly full.
@@ -166,7 +203,26 @@ impl Group {
     #[doc(hidden)]
     #[inline]
     pub fn pauses_apply(&self) -> bool {
-        self.memories.conduct.pauses_apply
+        self.memories.conduct.pauses_apply || self.waits_for_views()
+    }
+
+    /// Returns true if not even the rest of an entry may be applied, because it would copy more for views.
+    #[doc(hidden)]
+    #[inline]
+    pub fn waits_for_views(&self) -> bool {
+        self.memories.conduct.view_wait.is_some() || self.store().has_used_allowance()
+    }
+
+    /// Returns true if that wait lasts for as long as the views advance.
+    #[doc(hidden)]
+    pub fn waits_for_needed_views(&self) -> bool {
+        let wait = self.memories.conduct.view_wait;
+        wait.is_some_and(|it| it != ViewWait::Brief)
+    }
+
+    /// Returns true if a majority needs no such wait.
+    pub(super) fn waits_alone_for_views(&self) -> bool {
+        self.memories.conduct.view_wait == Some(ViewWait::Alone)
     }
 
     /// Returns true if this node serves nobody, because its memory is full and only its own spill
@@ -250,6 +306,24 @@ impl Group {
             self.raft.release_cache();
         }
         let store = &mut self.machine.store;
+        store.allow_copies(self.memories.allocator, chores.allowance_bytes);
+        let has_revoked = match chores.revocation.filter(|_| self.memories.may_revoke_views) {
+            Some(Revocation::Stalled) => store.revoke_stalled_views(),
+            Some(Revocation::All) => store.revoke_views(None),
+            None => false,
+        };
+        if has_revoked {
+            tracing::warn!(
+                "this node gives up a snapshot, a copy or the build of an index, because the old values that it kept \
+                 have filled the memory; no data is lost"
+            );
+        }
+        if chores.frees_passed_values {
+            store.free_passed_values();
+        }
+        if chores.unloads_changed_indexes {
+            store.unload_changed_indexes();
+        }
         store.fit_indexes(chores.index_room_bytes);
         if store.uses_bales() {
             store.spill().size_cache(chores.drops_disposable);
@@ -294,6 +368,23 @@ impl Group {
         }
     }
 
+    fn view_readings(&self, builds_index: bool) -> ViewReadings {
+        let (store, view) = (self.store(), self.memories.snapshot_view.as_ref());
+        let writes_snapshot = view.is_some_and(|it| it.is_held() && !it.is_revoked());
+        ViewReadings {
+            exist: store.keeps_old_values(),
+            passed_bytes: store.passed_bytes(),
+            purpose: if builds_index || (writes_snapshot && self.compaction.is_needed()) {
+                Purpose::Needed
+            } else if writes_snapshot {
+                Purpose::Snapshot
+            } else {
+                Purpose::Reader
+            },
+            has_used_allowance: store.has_used_allowance(),
+        }
+    }
+
     fn readings(
         &self,
         sample: MemorySample,
@@ -312,7 +403,7 @@ impl Group {
             sample,
             held_bytes,
             is_compacting,
-            has_views: store.has_views(),
+            views: self.view_readings(indexes.building_count > 0),
             filled_bytes_min: store.filled_bytes_min(),
             index_bytes: indexes.bytes,
             wanted_bytes: indexes.wanted_bytes,
@@ -329,7 +420,6 @@ impl Group {
                 writes_snapshot: self.compaction.is_running(),
                 sends_snapshot: !self.sending.is_empty(),
             },
-            may_begin_snapshot: self.compaction.may_retry(self.now),
             is_emptied: self.is_emptied(),
             is_replaying: store.is_catching_up(),
             is_settled_standby: self.is_settled_standby(),

@@ -107,6 +107,12 @@ impl Group {
 
     /// Takes a snapshot if one is due. Called at the end of a turn, between two entries.
     pub fn cut_snapshot(&mut self) -> Option<Snapshot> {
+        let snapshot = self.cut_due_snapshot()?;
+        self.memories.snapshot_view = Some(snapshot.frozen.lease());
+        Some(snapshot)
+    }
+
+    fn cut_due_snapshot(&mut self) -> Option<Snapshot> {
         let now = self.now;
         if self.has_unwritten_mark() && self.fatal.is_none() {
             return self.advance_mark();

@@ -210,6 +210,11 @@ impl Views {
         })
     }
 
+    pub(crate) fn passed_bytes(&self) -> u64 {
+        let leases = self.leases.borrow();
+        leases.iter().map(|it| it.0.passed_bytes()).sum()
+    }
+
     /// Returns true while a view shares keys with the store.
     #[inline]
     pub(crate) fn exist(&self) -> bool {

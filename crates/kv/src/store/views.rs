@@ -46,6 +46,11 @@ impl Store {
         self.state.keeps_old_values() || self.has_sent_values()
     }
 
+    /// Returns the bytes that the present views have passed.
+    pub fn passed_bytes(&self) -> u64 {
+        self.state.views.passed_bytes()
+    }
+
     /// Returns true if no write may begin or go on before the next [`Store::allow_copies`].
     #[inline]
     pub fn has_used_allowance(&self) -> bool {

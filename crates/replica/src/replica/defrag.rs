@@ -6,9 +6,11 @@ use kv::Allocator;
 use super::Replica;
 
 impl Replica {
-    /// Lends the process's allocator. A replica without one does not compact its memory.
+    /// Lends the process's allocator. A replica without one does not compact its memory, and notices the copies of
+    /// its writes only at its samples.
     pub fn set_allocator(&mut self, allocator: &'static dyn Allocator) {
         self.gateway.set_allocator(allocator);
+        self.group.set_allocator(allocator);
     }
 
     /// Does a short step of compaction if one is due. Call it after each turn's replies are sent.

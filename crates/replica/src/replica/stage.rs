@@ -50,18 +50,17 @@ impl Replica {
         matches!(self.stage, Stage::Entry { .. })
     }
 
-    /// Returns true if paused work waits for this node's spill disk. Unlike a long command, that holds up no other replica.
+    /// Returns true if paused work waits for this node's spill disk or its memory. Unlike a long command, that holds up no other replica.
     pub(super) fn awaits_spill_disk(&self) -> bool {
         self.group.store().awaits_bales() || self.holds_entry()
     }
 
-    /// Returns true if the rest of an entry must wait until spilling has freed memory.
+    /// Returns true if the rest of an entry must wait until spilling or a view has freed memory.
     fn holds_entry(&self) -> bool {
         let store = self.group.store();
         self.group.pauses_apply()
             && self.is_within_entry()
-            && store.may_sweep()
-            && store.can_spill_more()
+            && (self.group.waits_for_views() || (store.may_sweep() && store.can_spill_more()))
     }
 
     /// Begins a turn: resumes the paused command, then applies the entries after it.
@@ -101,7 +100,14 @@ impl Replica {
     /// Fails overdue requests and resends lost batches. Writes do not time out while a command is paused.
     /// Reads get BUSY when a script exceeds `busy-reply-threshold`.
     pub(super) fn check_deadlines(&mut self) {
+        let consensus = self.group.consensus();
+        self.lags_for_views = self.group.waits_for_needed_views()
+            || (self.lags_for_views && consensus.applied < consensus.commit);
         let failed = match self.stage {
+            // A view that advances ends, and the requests then succeed.
+            Stage::Ready if self.lags_for_views => {
+                return self.gateway.resend_lost();
+            }
             Stage::Ready => self
                 .gateway
                 .take_overdue(|token| self.group.read_index(token)),

@@ -45,6 +45,8 @@ pub struct Startup<'a> {
     pub upgraded_ms: Option<u64>,
     /// The shell's protection of the client ports.
     pub protection: Protection,
+    /// True if the shell fails a snapshot whose blocks end early. Views then give way if the memory runs short.
+    pub handles_revocation: bool,
 }
 
 impl Replica {
@@ -76,6 +78,7 @@ impl Replica {
             holds_feature_level: false,
             upgraded_ms: None,
             protection: Protection::None,
+            handles_revocation: false,
         })
     }
 
@@ -102,6 +105,7 @@ impl Replica {
             holds_feature_level,
             upgraded_ms,
             protection,
+            handles_revocation,
         } = startup;
         if let Some(snapshot) = &snapshot {
             let is_same = Arc::ptr_eq(snapshot.store().spill(), &spill);
@@ -114,6 +118,9 @@ impl Replica {
         group.set_region(region);
         group.recover_regions(memberships);
         group.log_recovered(places);
+        if handles_revocation {
+            group.allow_revocation();
+        }
         gateway.configure_cluster(cluster_settings);
         gateway.configure_node(output_limits, parameters);
         gateway.set_drain_times(drain_times);
@@ -126,6 +133,7 @@ impl Replica {
             stage: Stage::Ready,
             lookahead: None,
             has_ticked: false,
+            lags_for_views: false,
             upkeep: Upkeep::default(),
             apply_position: ApplyPosition::default(),
             clients_checked_us: now.mono_us,

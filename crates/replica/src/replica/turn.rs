@@ -114,6 +114,9 @@ impl Replica {
 
     /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
+        if self.group.store().is_freeing_passed_values() {
+            return true;
+        }
         if self.group.is_emptied() || self.awaits_spill_disk() {
             return self.gateway.has_work_besides_reads() || self.group.store().has_spill_work();
         }

@@ -82,6 +82,7 @@ impl Replica {
     /// Gives the rest of the budget to spilling, and then to compaction.
     #[inline]
     pub(super) fn end_upkeep(&mut self) {
+        self.group.free_passed_values();
         if self.group.store().uses_bales() && self.upkeep.admit(Job::Spilling) {
             self.charge_upkeep(|it| it.group.step_spilling());
         }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, NodeId, SendSnapshot, SnapshotMeta};
-use replica::internal::{DrainTimes, Startup};
+use replica::internal::{DrainTimes, GAVE_WAY, Startup};
 use replica::{
     ClientId, ClientInfo, Config, Disconnect, FeatureLevels, LoadedSnapshot, Now, Output,
     OutputLimits, PeerInfo, PeerMessage, Placement, Replica, Snapshot, SnapshotLoader, Spill,
@@ -127,6 +127,7 @@ fn open(
         holds_feature_level: false,
         upgraded_ms: None,
         protection: Protection::None,
+        handles_revocation: true,
     })
 }
 
@@ -636,6 +637,10 @@ impl World {
         let requests = std::mem::take(&mut output.send_snapshots);
         self.transfers
             .extend(requests.into_iter().map(|request| (id, request)));
+        let has_given_way = |it: &mut Snapshot| it.frozen.lease().is_revoked();
+        if !node.snapshots_stalled && node.writing.take_if(has_given_way).is_some() {
+            replica.snapshot_failed(now, GAVE_WAY);
+        }
         if !node.snapshots_stalled
             && let Some(snapshot) = node.writing.take()
         {

@@ -408,6 +408,7 @@ impl Run {
         let state = storage.snapshots.choice.state;
         let loaded = state.as_ref().map(|state| (state.meta.last, state.bytes));
         let mut replica = Replica::open(Startup {
+            handles_revocation: true,
             config: replica_config,
             now: clock.now(),
             spill: Arc::clone(self.spill.spill()),

@@ -56,7 +56,7 @@ impl World {
         let resident_bytes_max = self.spilling(node).and_then(|it| it.resident_bytes_max);
         let (reserve_bytes, free_bytes) = match (self.nodes[node].spare_bytes, resident_bytes_max) {
             // The copies beneath a snapshot take a part of the reserve.
-            (0, _) if group.compaction().is_running() => (RESERVE_BYTES, RESERVE_BYTES / 2),
+            (0, _) if group.store().has_views() => (RESERVE_BYTES, RESERVE_BYTES / 2),
             // A node spills while fewer than three reserves are free.
             (SPARE_BYTES, Some(0)) => (SPILLING_RESERVE_BYTES, SPILLING_RESERVE_BYTES / 4 * 11),
             (SPARE_BYTES, Some(bytes_max)) => {

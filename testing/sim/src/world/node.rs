@@ -337,6 +337,7 @@ impl Node {
         let snapshot = loaded.as_ref().map(|loaded| loaded.meta.last);
         let lease = super::leases::draw(config.node.0, swarm, tape);
         let startup = Startup {
+            handles_revocation: true,
             now,
             spill,
             snapshot: loaded,

@@ -14,11 +14,12 @@ use crate::notice::{Capacity, Demand, Notice};
 use super::data_disk::{DataDisk, Outlook};
 use super::gauge::MemorySample;
 use super::inputs::{Input, Readings, Situation, needs_renewal};
-use super::ladder::{Holdings, Ladder, Pressure};
+use super::ladder::{Crowding, Holdings, Ladder, Pressure};
 use super::orders::{Chores, Conduct, Limits, Orders};
 use super::relief::{self, Steps};
 use super::reports::Reports;
 use super::standby::Shortage;
+use super::views::Views;
 
 /// The longest time between two samples.
 pub(super) const SAMPLE_INTERVAL_US: u64 = 1_000_000;
@@ -55,6 +56,8 @@ pub(super) struct Control {
     pub(super) conduct: Conduct,
     pub(super) last: Option<LastSample>,
     is_sample_due: bool,
+    /// True while views crowd the memory.
+    is_crowded: bool,
     /// True if this node asks all gateways to stop their producers.
     pub(super) stops_producers: bool,
     /// The last tick in which producers could write.
@@ -73,6 +76,7 @@ pub(super) struct Control {
     /// The term that this node leads, and the time at which it began to collect reports.
     leading: Option<(Term, u64)>,
     steps: Steps,
+    views: Views,
 }
 
 /// The circumstances of this node's last sample.
@@ -118,6 +122,7 @@ impl Control {
             || (elapsed_us >= HOLD_US && situation.relief.holds_producers)
             || last.leader != (situation.term, situation.leader)
             || self.conduct.pauses_apply
+            || self.is_crowded
             || self.stops_producers
             || situation.awaits_room()
             // The others use up the room of a member that lags.
@@ -129,8 +134,12 @@ impl Control {
         let sample = readings.sample;
         self.is_sample_due = false;
         orders.wants_snapshot = self.judge_data_disk(situation, readings);
-        let holdings = self.holdings(situation, readings, orders.wants_snapshot);
+        let holdings = self.holdings(situation, readings);
         let rung = self.ladder.climb(sample, holdings, situation.now_us);
+        let crowding = (rung.crowding, holdings.may_slow_for_views);
+        let (view_wait, revocation) = self.views.judge(situation, readings.views, crowding);
+        self.views.announce(situation, orders);
+        self.is_crowded = rung.crowding > Crowding::None;
         let waits = holdings.spills && (rung.pauses_apply || self.conduct.is_aside);
         self.set_aside(waits && readings.spill_fault().is_some());
         let disk_stops = (self.disk_limit(situation)).is_some_and(|it| it.stops_producers);
@@ -141,6 +150,7 @@ impl Control {
             pressure: rung.pressure,
             window_bytes: window_bytes(situation, bytes),
             pauses_apply: rung.pauses_apply,
+            view_wait,
             is_short: rung.is_short,
             spares_cache: drops_disposable || (holdings.spills && sample.calls_for_spilling()),
             ..self.conduct
@@ -152,6 +162,11 @@ impl Control {
                 _ => rung.room_bytes.max(1),
             },
             spare_bytes: rung.spare_bytes,
+            allowance_bytes: rung.allowance_bytes,
+            frees_passed_values: self.is_crowded,
+            revocation,
+            unloads_changed_indexes: rung.pressure == Pressure::Unload
+                && readings.views.has_used_allowance,
         });
         let data_bytes = situation.data_bytes;
         self.last = Some(LastSample {
@@ -181,12 +196,7 @@ impl Control {
         self.report_overfull(situation, readings, orders);
     }
 
-    fn holdings(
-        &self,
-        situation: &Situation,
-        readings: &Readings,
-        wants_snapshot: bool,
-    ) -> Holdings {
+    fn holdings(&self, situation: &Situation, readings: &Readings) -> Holdings {
         let sample = readings.sample;
         let resident_bytes = Some(sample.resident_bytes).filter(|bytes| *bytes > 0);
         let held_bytes = readings.held_bytes.or(resident_bytes).unwrap_or(u64::MAX);
@@ -194,9 +204,6 @@ impl Control {
         let spilled_bytes = readings.spilled_bytes * u64::from(situation.spills);
         let spills = situation.spills
             && (readings.spill_fault()).is_none_or(|it| self.may_step_aside(situation, it, sample));
-        let has_views = readings.has_views
-            || readings.contents.writes_snapshot
-            || (wants_snapshot && readings.may_begin_snapshot);
         // Even a deletion can warm a value. Waiting for a failed disk is then better than dying at
         // each replay.
         let is_last_resort = situation.spills && sample.free_bytes <= sample.reserve_bytes() / 2;
@@ -216,7 +223,12 @@ impl Control {
             wanted_bytes: readings.wanted_bytes,
             queued_bytes: readings.queued_bytes,
             is_compacting: readings.is_compacting,
-            has_views,
+            has_views: readings.views.exist,
+            may_slow_for_views: (self.views).may_slow_producers(
+                situation,
+                &self.reports,
+                readings.views,
+            ),
             spilled_bytes,
             spills,
             can_spill_more: (spills || is_last_resort) && readings.can_spill_more,
@@ -267,6 +279,9 @@ impl Control {
             }
             Notice::Overfull(bytes) if is_member => {
                 self.on_overfull(situation, from, bytes, orders);
+            }
+            Notice::ViewPace(pace) if is_member => {
+                self.reports.row(from).view_pace = Some((pace, situation.now_us));
             }
             Notice::Fits(index) => self.on_fits(situation, from, index),
             _ => {}

@@ -7,6 +7,7 @@ use crate::notice::Notice;
 
 use super::data_disk::{Contents, DiskSample};
 use super::gauge::MemorySample;
+use super::views::ViewReadings;
 
 /// The occasion of one step.
 #[derive(Debug)]
@@ -84,8 +85,7 @@ pub(super) struct Readings {
     /// The most memory that the data can be holding, if the allocator tells that.
     pub(super) held_bytes: Option<u64>,
     pub(super) is_compacting: bool,
-    /// True while a snapshot or an export keeps old values alive.
-    pub(super) has_views: bool,
+    pub(super) views: ViewReadings,
     /// The least memory that the data takes once its zeros and copies are written.
     pub(super) filled_bytes_min: u64,
     /// The memory of the indexes, including the changes that wait for them.
@@ -104,8 +104,6 @@ pub(super) struct Readings {
     pub(super) spill_disk: Option<SpillDisk>,
     pub(super) data_disk: Option<DiskSample>,
     pub(super) contents: Contents,
-    /// False during the delay after a failed snapshot.
-    pub(super) may_begin_snapshot: bool,
     /// True if the node has freed its keys for a snapshot.
     pub(super) is_emptied: bool,
     /// True until the node has caught up after a load.

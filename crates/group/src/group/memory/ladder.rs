@@ -8,6 +8,9 @@
 //! Eviction destroys data, so it goes by the *lasting* free memory: the amount that will be free once snapshots, bursts
 //! and spilling have ended. All other steps go by the memory that is free now. A passing shortage therefore holds
 //! producers back, and then stops them. It may use a quarter of the reserve before any write is refused.
+//!
+//! The copies of [views](super::views) are passing too, but the node can free them by itself. So the steps that the
+//! cluster takes count them as free, except that a majority with such copies may hold producers back.
 
 use kv::MemoryRoom;
 
@@ -66,8 +69,9 @@ pub(super) struct Holdings {
     /// The changes that wait for indexes. They keep evicted documents alive.
     pub(super) queued_bytes: u64,
     pub(super) is_compacting: bool,
-    /// True while a snapshot or an export keeps old values alive.
+    /// True while views keep old values alive, and true if their copies may hold producers back.
     pub(super) has_views: bool,
+    pub(super) may_slow_for_views: bool,
     /// The part of the data that takes no memory, because it is compressed or on the disk.
     pub(super) spilled_bytes: u64,
     /// True if new data can go to the disk, and true if some of the present data still can.
@@ -98,6 +102,19 @@ pub(super) struct Rung {
     pub(super) stops_producers: bool,
     /// True if apply must wait for work that is freeing memory.
     pub(super) pauses_apply: bool,
+    pub(super) crowding: Crowding,
+    /// The bytes that writes may copy before the next sample.
+    pub(super) allowance_bytes: u64,
+}
+
+/// The part of the free memory that the copies of views have taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Crowding {
+    /// They leave half of the margin, or are too small to matter.
+    None,
+    Margin,
+    /// They have reached the reserve.
+    Full,
 }
 
 #[derive(Debug, Default)]
@@ -105,8 +122,6 @@ pub(super) struct Ladder {
     gauge: Gauge,
     pressure: Pressure,
     leanest: Window<Footprint>,
-    /// The size of the process at the last sample without a view.
-    plain_resident_bytes: u64,
 }
 
 /// The size of the process without its loose values, and the counted size of the data that must stay in it.
@@ -133,7 +148,7 @@ impl Ladder {
             self.pressure = Pressure::None;
             return Rung::UNLIMITED;
         }
-        let is_outrun = self.is_outrun(sample, holdings);
+        let is_outrun = is_outrun(sample, holdings);
         let sample = sample.with_promised(holdings.promised_bytes);
         let (reserve, was_full) = (sample.reserve_bytes(), self.pressure >= Pressure::Refuse);
         let marks @ Marks {
@@ -143,24 +158,31 @@ impl Ladder {
             goal,
         } = Marks::of(reserve, was_full, holdings);
         let resident_data_bytes = holdings.data_bytes.saturating_sub(holdings.spilled_bytes);
-        let measured = self.gauge.usable_bytes(sample, resident_data_bytes);
+        let present = self.gauge.usable_bytes(sample, resident_data_bytes);
         let passing_bytes = self.passing_bytes(sample, holdings, marks, now_us);
+        let view_bytes = passing_bytes * u64::from(holdings.has_views);
+        let measured = present.max(sample.free_bytes.saturating_add(view_bytes));
         let lasting = match holdings.spills && holdings.can_spill_more {
             true => u64::MAX,
-            false => measured.max(sample.free_bytes.saturating_add(passing_bytes)),
+            false => present.max(sample.free_bytes.saturating_add(passing_bytes)),
         };
         let is_passing = lasting >= full + band / 2;
         let lent_bytes = u64::from(is_passing) * reserve / 4;
         // This node waits for its own disk, and asks nothing of the cluster unless it is full already.
-        let awaits_disk = holdings.can_spill_more && measured < full + margin;
-        let usable = match awaits_disk && measured + lent_bytes > full {
+        let awaits_disk = holdings.can_spill_more && present < full + margin;
+        let unless_spilling = |bytes: u64| match awaits_disk && bytes + lent_bytes > full {
             true => full + margin,
-            false => measured,
+            false => bytes,
+        };
+        let usable = unless_spilling(measured);
+        let paced = match holdings.may_slow_for_views {
+            true => unless_spilling(present),
+            false => usable,
         };
         let steps = [
             (Pressure::Unload, usable <= reserve / 4 * 3),
             (Pressure::Refuse, usable <= full - lent_bytes),
-            (Pressure::Hold, usable < full + band / 2),
+            (Pressure::Hold, paced < full + band / 2),
             (Pressure::Evict, lasting < goal),
             (
                 Pressure::Drop,
@@ -177,10 +199,10 @@ impl Ladder {
         // New data fills the gaps. If it does not, they stop counting before the costly steps begin.
         let kept_bytes = match self.pressure <= Pressure::Compact {
             true => sample.free_bytes.saturating_add(self.gauge.gap_bytes),
-            false => measured,
+            false => present,
         };
         let wanted_bytes = (SPILL_RESERVES * reserve).saturating_add(holdings.wanted_bytes);
-        let demand = self.demand((usable, lasting), marks, holdings);
+        let demand = self.demand((paced, lasting), marks, holdings);
         Rung {
             pressure: self.pressure,
             room_bytes: match is_full {
@@ -191,22 +213,12 @@ impl Ladder {
             spare_bytes: 0_i64
                 .saturating_add_unsigned(kept_bytes)
                 .saturating_sub_unsigned(wanted_bytes),
-            is_short: usable < goal,
-            stops_producers: is_passing && !is_full && usable < full + band / 4,
+            is_short: unless_spilling(present) < goal,
+            stops_producers: is_passing && !is_full && paced < full + band / 4,
             pauses_apply: awaits_disk || is_outrun,
+            crowding: marks.crowding(present, view_bytes, reserve),
+            allowance_bytes: (present.saturating_sub(reserve) / 2).max(reserve / 32),
         }
-    }
-
-    /// Returns true if catching up is using the reserve, for copies or gaps that will soon be freed.
-    fn is_outrun(&mut self, sample: MemorySample, holdings: Holdings) -> bool {
-        let reserve = sample.reserve_bytes();
-        if !holdings.has_views {
-            self.plain_resident_bytes = sample.resident_bytes;
-        }
-        let has_copies = sample.resident_bytes > self.plain_resident_bytes + reserve / 8;
-        holdings.catches_up
-            && sample.free_bytes <= reserve / 4 * 3
-            && (has_copies || holdings.is_compacting)
     }
 
     /// Estimates the memory that will return without any eviction. It needs no list of holders: the process could
@@ -278,6 +290,8 @@ impl Rung {
         is_short: false,
         stops_producers: false,
         pauses_apply: false,
+        crowding: Crowding::None,
+        allowance_bytes: u64::MAX,
     };
 }
 
@@ -308,6 +322,24 @@ impl Marks {
             goal,
         }
     }
+
+    fn crowding(self, usable: u64, view_bytes: u64, reserve: u64) -> Crowding {
+        // A full node needs some room for the copies too, or its snapshots would stop even deletions.
+        if view_bytes <= reserve / 8 || usable >= self.full + self.band / 2 {
+            Crowding::None
+        } else if usable > reserve {
+            Crowding::Margin
+        } else {
+            Crowding::Full
+        }
+    }
+}
+
+/// Returns true if catching up is using the reserve, for gaps that compaction will soon free.
+fn is_outrun(sample: MemorySample, holdings: Holdings) -> bool {
+    holdings.catches_up
+        && holdings.is_compacting
+        && sample.free_bytes <= sample.reserve_bytes() / 4 * 3
 }
 
 /// Limits a demand to the growth that this process would be allowed in the smallest member's memory.

@@ -6,6 +6,7 @@ use raft::{LogIndex, NodeId};
 use crate::message::PeerMessage;
 
 use super::ladder::Pressure;
+use super::views::{Revocation, ViewWait};
 
 /// The outcome of one input.
 #[derive(Debug, Default)]
@@ -31,6 +32,8 @@ pub(super) struct Conduct {
     /// A limit for the bytes of this node's unapplied writes. The count misses their memory.
     pub(super) window_bytes: Option<usize>,
     pub(super) pauses_apply: bool,
+    /// Exists while apply waits for views, also within an entry.
+    pub(super) view_wait: Option<ViewWait>,
     /// True if the node has stepped aside: see [`capacity`](super::capacity).
     pub(super) is_aside: bool,
     /// True if no value should return from the disk.
@@ -48,6 +51,13 @@ pub(super) struct Chores {
     pub(super) index_room_bytes: u64,
     /// The memory that the data may take before it spills. It is negative if that much must spill.
     pub(super) spare_bytes: i64,
+    /// The bytes that writes may copy before the next sample.
+    pub(super) allowance_bytes: u64,
+    /// True if the old values that the views have passed must be freed at once.
+    pub(super) frees_passed_values: bool,
+    pub(super) revocation: Option<Revocation>,
+    /// True if the indexes must give up the old documents of the write that waits for this sample.
+    pub(super) unloads_changed_indexes: bool,
 }
 
 /// The limits that must replace those in the log. `None` keeps a limit as it is.

@@ -17,6 +17,9 @@ const ROOM_KEPT_US: u64 = 10 * SAMPLE_INTERVAL_US;
 /// The time after which a request to stop producers expires, because its retraction may be lost.
 const STOP_KEPT_US: u64 = 2 * SAMPLE_INTERVAL_US;
 
+/// A member that no longer needs to slow producers for its snapshots just stops saying so.
+const PACE_KEPT_US: u64 = 3 * SAMPLE_INTERVAL_US;
+
 /// After a longer gap between a standby's reports, the data may have been too large in between.
 const FITTING_KEPT_US: u64 = 3 * SAMPLE_INTERVAL_US;
 
@@ -31,6 +34,8 @@ pub(super) struct Report {
     pub(super) capacity: Option<Capacity>,
     /// Exists while a peer wants producers to stop.
     pub(super) stop_us: Option<u64>,
+    /// Exists while a peer's last snapshot has crowded its memory: see [`views`](super::views).
+    pub(super) view_pace: Option<(u64, u64)>,
     /// On the leader, the entry since which the data fits an overfull standby.
     pub(super) fitting: Option<(LogIndex, u64)>,
 }
@@ -91,6 +96,7 @@ impl Report {
             // The disks of a member that is down count as they last were, so its restart evicts nothing.
             capacity: self.capacity,
             stop_us: (self.stop_us).filter(|it| may_stop && is_recent(*it, STOP_KEPT_US)),
+            view_pace: (self.view_pace).filter(|it| is_recent(it.1, PACE_KEPT_US)),
             fitting: (self.fitting)
                 .filter(|(index, at_us)| index.0 > matched && is_recent(*at_us, FITTING_KEPT_US)),
         }

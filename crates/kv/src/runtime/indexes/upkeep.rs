@@ -120,7 +120,9 @@ impl Build {
             let Some(entry) = rest.peek() else {
                 return Built::Done;
             };
-            self.view.lease().note_passed(1 + entry.key.len());
+            self.view
+                .lease()
+                .note_passed(entry.key.len() + entry.value.data_bytes() + 1);
             let document = covers(definition, entry).then(|| entry.to_stored());
             (rest.rank, self.passed_count) = (rest.rank + 1, self.passed_count + 1);
             document.map_or(Built::Skipped, Built::Document)

@@ -73,29 +73,42 @@ fn a_node_that_can_spill_waits_for_its_disk_and_evicts_only_when_it_cannot() {
 }
 
 #[test]
-fn a_follower_pauses_only_for_memory_that_will_be_freed() {
-    let pauses = |before_mib, catches_up, has_views, is_compacting| {
-        let mut ladder = Ladder::default();
-        ladder.climb(sample(before_mib), cache(400), 0);
-        ladder
-            .climb(
-                sample(600),
-                Holdings {
-                    catches_up,
-                    has_views,
-                    is_compacting,
-                    ..cache(400)
-                },
-                0,
-            )
+fn a_follower_pauses_for_compaction() {
+    let pauses = |catches_up, is_compacting| {
+        let holdings = Holdings {
+            catches_up,
+            is_compacting,
+            ..cache(400)
+        };
+        Ladder::default()
+            .climb(sample(600), holdings, 0)
             .pauses_apply
     };
-    assert!(pauses(500, true, true, false) && pauses(600, true, false, true));
-    assert!(
-        !pauses(600, true, true, false)
-            && !pauses(500, true, false, false)
-            && !pauses(500, false, true, true)
-    );
+    assert!(pauses(true, true) && !pauses(true, false) && !pauses(false, true));
+}
+
+#[test]
+fn the_copies_of_one_node_crowd_its_memory_and_ask_nothing_of_the_cluster() {
+    for (before_mib, resident_mib, crowding) in [
+        (500, 540, Crowding::None),
+        (500, 560, Crowding::Margin),
+        (500, 576, Crowding::Full),
+        (500, 639, Crowding::Full),
+        (570, 577, Crowding::None),
+    ] {
+        let mut ladder = Ladder::default();
+        let plain = ladder.climb(sample(before_mib), cache(400), 0);
+        let holdings = Holdings {
+            has_views: true,
+            ..cache(400)
+        };
+        let rung = ladder.climb(sample(resident_mib), holdings, 1);
+        assert_eq!(rung.crowding, crowding, "{resident_mib}");
+        if before_mib == 500 {
+            let asked = |it: Rung| (it.room_bytes, it.demand, it.stops_producers);
+            assert_eq!(asked(rung), asked(plain), "{resident_mib}");
+        }
+    }
 }
 
 #[test]
@@ -147,6 +160,7 @@ fn conduct<const COUNT: usize>(
     history.map(|(seconds, resident_mib, data_mib, has_views)| {
         let holdings = Holdings {
             has_views,
+            may_slow_for_views: true,
             ..cache(data_mib)
         };
         let rung = ladder.climb(sample(resident_mib), holdings, seconds * 1_000_000);
@@ -161,7 +175,7 @@ fn conduct<const COUNT: usize>(
 }
 
 #[test]
-fn the_copies_of_a_snapshot_delay_producers_and_evict_nothing() {
+fn the_copies_of_a_majority_delay_producers_and_evict_nothing() {
     let history = [
         (0, 500, false),
         (9, 540, true),
@@ -178,7 +192,7 @@ fn the_copies_of_a_snapshot_delay_producers_and_evict_nothing() {
             ("drop", 14, ""),
             ("hold", 14, "hold"),
             ("hold", 14, "stop"),
-            ("refuse", 14, "hold"),
+            ("hold", 14, "stop"),
             ("hold", 10, "stop"),
             ("compact", 14, ""),
         ]
@@ -202,6 +216,7 @@ fn rewritten_values_that_will_spill_evict_nothing() {
         let holdings = Holdings {
             spills: true,
             has_views: seconds > 0,
+            may_slow_for_views: true,
             loose_bytes: loose_mib << 20,
             fixed_bytes: 200 << 20,
             ..cache(900)
