@@ -110,8 +110,8 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the faults of the node's files and ports. A node serves while the archive's store is
-/// away, so that is only a warning: scripts start the node only if the check passes.
+/// Returns the faults of the node's files, ports and archive. A node serves while the archive's
+/// store is away, so an outage is only a warning: scripts start the node only if the check passes.
 fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure> {
     let (config, may_join) = (arguments.load_for_serving()?, arguments.join.may_join());
     let mut errors = server::check(&config);
@@ -123,7 +123,9 @@ fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure
     let unfinished = at_start::check_unfinished(&config, may_join);
     lines.extend(unfinished.err().map(Failure::into_line));
     match server::check_archive(&config) {
-        Err(error) if arguments.require_archive => lines.push(error.to_string()),
+        Err(error) if arguments.require_archive || error.is_archive_mistake() => {
+            lines.push(error.to_string());
+        }
         Err(error) => eprintln!("quorate: warning: {error}"),
         // A node that only joins ignores the archive.
         Ok(()) if !lines.is_empty() || (may_join && config.cluster.is_empty()) => {}

@@ -127,7 +127,7 @@ impl Args for ServeArguments {
                     .action(ArgAction::SetTrue)
                     .requires("check")
                     .help(
-                        "Make `serve --check` fail if the archive's store does, or if restore-from lacks its point",
+                        "Make `serve --check` fail also if the archive's store is away or full, or if restore-from lacks its point",
                     ),
             )
             .arg(

@@ -201,6 +201,41 @@ fn a_check_of_the_settings_tries_the_store() {
     assert_eq!(check(&["--require-archive", "--archive", "./new"]).code, 0);
     assert!(!place.path().join("new").exists());
     let absent = "--archive=/dev/null/archive";
-    assert_eq!(check(&[absent]).code, 0);
+    assert_eq!(check(&[absent]).code, 2);
     assert_eq!(check(&[absent, "--require-archive"]).code, 2);
+}
+
+#[test]
+fn a_check_fails_for_a_mistake_in_the_archive_and_only_warns_of_an_outage() {
+    let Some(mut store) = Store::start() else {
+        return;
+    };
+    let place = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(place.path().join("file"), "").expect("written");
+    let variables = store.s3.variables();
+    let check = |archive: &str, changes: &[(&str, &str)]| {
+        let mut command = quorate();
+        command.args([
+            "serve",
+            "--check",
+            "--bind=127.0.0.1:0",
+            "--archive",
+            archive,
+        ]);
+        command.envs(variables.clone()).envs(changes.to_vec());
+        output(command.current_dir(place.path()))
+    };
+    for (run, words) in [
+        (check("./file/archive", &[]), "file/archive"),
+        (check("s3://mistyped/orders", &[]), "no such bucket"),
+        (
+            check(&store.address, &[("AWS_SECRET_ACCESS_KEY", "wrong")]),
+            "credentials",
+        ),
+    ] {
+        assert!(run.code == 2 && run.stderr.contains(words), "{run:?}");
+    }
+    store.s3.stop();
+    let run = check(&store.address, &[]);
+    assert!(run.code == 0 && run.stderr.contains("warning"), "{run:?}");
 }

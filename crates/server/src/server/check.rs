@@ -86,7 +86,8 @@ pub(crate) fn check_first(config: &Config) -> Result<Option<Bucket>, ServeError>
 /// Tries the requests that a leader sends to the archive's store.
 ///
 /// # Errors
-/// Fails if the store refuses one, or does not answer.
+/// Fails if the store refuses one, or does not answer. [`ServeError::is_archive_mistake`] tells a
+/// mistake from an outage.
 #[doc(hidden)]
 pub fn check_archive(config: &Config) -> Result<(), ServeError> {
     // `check` reports the faults of the variables.
@@ -107,11 +108,32 @@ pub fn check_archive(config: &Config) -> Result<(), ServeError> {
         })?
 }
 
+impl ServeError {
+    /// Returns true if this fault of [`check_archive`] lasts until somebody corrects the address,
+    /// the variables or the rights. A store that is away or full needs no change to the node.
+    #[doc(hidden)]
+    pub fn is_archive_mistake(&self) -> bool {
+        use bucket::ErrorKind::{Denied, NoSuchBucket, Settings};
+        use io::ErrorKind::{InvalidFilename, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+        match self {
+            ServeError::Archive(error) => matches!(error.kind(), Denied | NoSuchBucket | Settings),
+            ServeError::System { source, .. } => matches!(
+                source.kind(),
+                InvalidFilename | NotADirectory | PermissionDenied | ReadOnlyFilesystem
+            ),
+            _ => false,
+        }
+    }
+}
+
 fn try_store(bucket: &Bucket) -> Result<(), ServeError> {
     // A folder that root's check created would lock the node out.
     if let Some(path) = bucket.address().directory() {
-        let with_path = |error| io::Error::other(format!("{}: {error}", path.display()));
-        return check_writable(path)
+        let with_path =
+            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+        // A broken mount would otherwise look absent, and the folder above it would be judged.
+        return (path.try_exists())
+            .and_then(|_| check_writable(path))
             .map_err(with_path)
             .map_err(ServeError::system("write into the archive"));
     }
