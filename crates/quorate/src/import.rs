@@ -113,6 +113,9 @@ pub(crate) struct ImportArguments {
     /// Exit with 0 even if data is skipped, such as values of modules or an unsupported search index.
     #[arg(long)]
     allow_skipped: bool,
+    /// Exit with 1 if the cluster refuses a change feed of the source, or a feed's group.
+    #[arg(long, conflicts_with_all = ["from", "allow_skipped"])]
+    require_feeds: bool,
     /// Exit with 0 even if the source is written to meanwhile, so that the copy is not exact.
     #[arg(long)]
     allow_writes: bool,
@@ -146,6 +149,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     target.selection = selection.clone();
     target.preview = arguments.dry_run.then(|| Preview::new(arguments.format));
     target.tally.is_preview = arguments.dry_run;
+    target.tally.requires_feeds = arguments.require_feeds;
     let started = match (&arguments.file, &origin) {
         (Some(path), _) => from_path(path, arguments, &selection, &mut target)?,
         (None, Some(origin)) => {

@@ -45,11 +45,6 @@ impl Selection {
             && (self.patterns.is_empty() || self.patterns.iter().any(matches))
     }
 
-    /// Returns true if a pattern picks this key out. `*` takes all keys, and so picks none out.
-    pub(super) fn picks(&self, key: &[u8]) -> bool {
-        (self.patterns.iter()).any(|it| it != b"*" && kv::glob::matches(it, key))
-    }
-
     pub(super) fn patterns(&self) -> &[Vec<u8>] {
         &self.patterns
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use kv::export::{SavedFeed, Setup, Survey};
+use kv::glob;
 use rdb::SearchIndex;
 use resp::Value;
 
@@ -26,8 +27,9 @@ pub(super) fn skipped_streams(
     survey: &Survey,
 ) -> Result<BTreeMap<Vec<u8>, &'static str>, Failure> {
     let mut skipped = BTreeMap::new();
-    for name in survey.setup().feeds.keys() {
-        if target.selection.renames() || (target.selection.picks(name) && !has_feed(target, name)?)
+    for (name, feed) in &survey.setup().feeds {
+        if target.selection.renames()
+            || (asks_for_entries(survey, name, feed) && !has_feed(target, name)?)
         {
             continue;
         }
@@ -36,6 +38,20 @@ pub(super) fn skipped_streams(
         skipped.insert(name.clone(), if is_loss { FEED_IN_PLACE } else { FEED });
     }
     Ok(skipped)
+}
+
+/// Returns true if a pattern is the feed's name, or matches it and aims only at feeds.
+///
+/// A pattern such as `shop:*` moves an application, whose reader creates the feed again. It matches
+/// ordinary keys too, or the keys that the feed would show.
+fn asks_for_entries(survey: &Survey, name: &[u8], feed: &SavedFeed) -> bool {
+    survey.match_counts().any(|(pattern, key_count)| {
+        let matches = |text: &[u8]| glob::matches(pattern, text);
+        let feed_count = survey.setup().feeds.keys().filter(|it| matches(it)).count();
+        let covers_feed = (feed.options.windows(2)).any(|it| it[0] == b"MATCH" && matches(&it[1]));
+        let takes_data = pattern == b"*" || key_count > feed_count as u64 || covers_feed;
+        pattern == name || (matches(name) && !takes_data)
+    })
 }
 
 /// Sends or names all that a state has beside its keys. Call it after the keys.
@@ -60,6 +76,7 @@ pub(super) fn send(
                 name,
                 feed,
                 groups.get(name).map_or(&[], Vec::as_slice),
+                asks_for_entries(survey, name, feed),
             )?;
         }
     }
@@ -102,6 +119,7 @@ fn send_feed(
     name: &[u8],
     feed: &SavedFeed,
     groups: &[Vec<u8>],
+    is_asked_for: bool,
 ) -> Result<(), Failure> {
     let what = format!("the change feed \"{}\"", name.escape_ascii());
     let exists = has_feed(target, name)?;
@@ -109,7 +127,7 @@ fn send_feed(
         return Ok(());
     }
     if (feed.is_limited && !exists) || !target.selection.takes_whole_databases() {
-        let is_stream = target.selection.picks(name) && !target.selection.renames();
+        let is_stream = is_asked_for && !target.selection.renames();
         let reason = match feed.is_limited {
             _ if is_stream => {
                 "its entries are an ordinary stream; rename or delete that before you create the feed"
@@ -124,9 +142,12 @@ fn send_feed(
     let mut words: Vec<&[u8]> = vec![b"QUORATE", b"FEED", b"CREATE", name];
     words.extend(feed.options.iter().map(Vec::as_slice));
     if !exists && let Answer::Refused(reason) = target.define(&words)? {
-        match reason.starts_with("BUSYKEY") && target.existing() == Existing::Keep {
-            true => target.tally.leave_out(format!("{what}: {reason}")),
-            false => target.tally.omit(format!("{what}: {reason}")),
+        let line = format!("{what}: {reason}");
+        match (reason.starts_with("BUSYKEY"), target.existing()) {
+            (true, Existing::Keep) => target.tally.leave_out(line),
+            // The name keeps a value that the import should have replaced.
+            (true, _) => target.tally.omit(line),
+            (false, _) => target.tally.refuse_feed(line),
         }
         return Ok(());
     }
@@ -137,7 +158,7 @@ fn send_feed(
                 let group = group.escape_ascii();
                 target
                     .tally
-                    .omit(format!("the group \"{group}\" of {what}: {reason}"));
+                    .refuse_feed(format!("the group \"{group}\" of {what}: {reason}"));
             }
             _ => {}
         }

@@ -115,6 +115,55 @@ fn a_pattern_brings_the_entries_of_a_deleted_feed() {
 }
 
 #[test]
+fn a_pattern_for_an_application_leaves_room_for_its_feed() {
+    let live = Archived::start();
+    let (node, archive) = (live.node(), live.path("archive"));
+    // The shop has a key, and the blog has only the entries of its feed.
+    let feeds =
+        "QUORATE FEED CREATE shop:changes; QUORATE FEED CREATE blog:changes MATCH blog:post:*";
+    live.write(feeds);
+    let (_, noon) = just_after(live.write("SET shop:1 v; SET blog:post:1 v; DEL blog:post:1"));
+    let delete = "QUORATE FEED DELETE shop:changes; QUORATE FEED DELETE blog:changes; FLUSHALL";
+    live.write(delete);
+    let source = [path(&archive), "--time", &noon];
+    let flags = [&source[..], &["--match=shop:*", "--match=blog:*"]].concat();
+    good(import(node, &flags));
+    assert_eq!(keys(node, "0"), ["shop:1"]);
+    live.write(feeds);
+
+    live.write(delete);
+    let named = ["--match=shop:changes", "--match=blog:ch*"];
+    good(import(node, &[&flags[..], &named].concat()));
+    assert_eq!(keys(node, "0"), ["blog:changes", "shop:1", "shop:changes"]);
+}
+
+#[test]
+fn a_refused_feed_or_group_fails_an_import_only_if_feeds_are_required() {
+    let live = Archived::start();
+    let (node, archive) = (live.node(), live.path("archive"));
+    let writes = "QUORATE FEED CREATE changes; XGROUP CREATE changes readers 0; SET k v";
+    let (_, noon) = just_after(live.write(writes));
+    live.write("QUORATE FEED DELETE changes; FLUSHALL");
+    let url = format!("redis://loader:pw@127.0.0.1:{}", node.port);
+    let source = ["import", path(&archive), "--time", &noon, "--replace"];
+    for (rules, what) in [
+        ("-@dangerous +restore +info", "the change feed"),
+        ("-xgroup", "the group \"readers\""),
+    ] {
+        live.write(&format!("ACL SETUSER loader on >pw ~* +@all {rules}"));
+        for (flags, code, word) in [
+            (&[][..], 0, "left out "),
+            (&["--require-feeds"], 1, "skipped  "),
+        ] {
+            let said = output(quorate().args(source).args(flags).args(["-u", &url]));
+            let has_line = said.stdout.contains(&format!("{word} {what}"));
+            assert!(said.code == code && has_line, "{said:?}");
+            assert_eq!(text(&node.ask(&["GET", "k"])), "v");
+        }
+    }
+}
+
+#[test]
 fn an_import_fails_if_a_feed_and_other_data_need_the_same_name() {
     let live = Archived::start();
     let (node, archive) = (live.node(), live.path("archive"));

@@ -19,6 +19,8 @@ pub struct Survey {
     time_ms: u64,
     /// The file holds only keys that match one of these, if there are any.
     patterns: Vec<Vec<u8>>,
+    /// The number of keys that each pattern matches.
+    match_counts: Vec<u64>,
     counts: [Counts; DATABASE_COUNT as usize],
     /// The source of each library, by name.
     libraries: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -67,6 +69,7 @@ impl Survey {
             contents,
             time_ms,
             patterns: Vec::new(),
+            match_counts: Vec::new(),
             counts: Default::default(),
             libraries: BTreeMap::new(),
             indexes: BTreeMap::new(),
@@ -97,7 +100,18 @@ impl Survey {
     /// Leaves out the keys that match none of these patterns, unless there is no pattern. Call it
     /// before any key is added.
     pub fn matching(self, patterns: Vec<Vec<u8>>) -> Self {
-        Survey { patterns, ..self }
+        Survey {
+            match_counts: vec![0; patterns.len()],
+            patterns,
+            ..self
+        }
+    }
+
+    /// Returns each pattern, with the number of keys that it matches in all databases.
+    #[doc(hidden)]
+    pub fn match_counts(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        let patterns = self.patterns.iter().map(Vec::as_slice);
+        patterns.zip(self.match_counts.iter().copied())
     }
 
     /// Begins the keys of a shard. Only the first part gives libraries. See [`shards::Share`] for the
@@ -324,6 +338,9 @@ impl Survey {
         let database = self.database_in_file(self.parts.len(), database);
         if !self.is_exported(database, entry) {
             return;
+        }
+        for (pattern, count) in self.patterns.iter().zip(&mut self.match_counts) {
+            *count += u64::from(glob::matches(pattern, entry.key));
         }
         let counts = &mut self.counts[usize::from(database)];
         counts.keys += 1;
