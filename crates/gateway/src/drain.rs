@@ -3,11 +3,14 @@
 //! First the node gives *notice*. It is unready, Sentinels name another master, and it tells the clients that can be
 //! told. It still serves all others. Then it closes the remaining connections, by one rule:
 //!
-//! **A connection closes when its client has sent nothing for [`QUIET_US`], and has all its replies.**
+//! **A connection closes when its client has all its replies, and is not within a pipeline.**
 //!
-//! A busy client is never that quiet, so the node holds its requests back. The client sends the rest of its pipeline,
-//! and waits. Then the node runs the whole pipeline, answers it, and closes. A client that repeats a failed pipeline
-//! would otherwise double the writes at its start. An open transaction is neither held back nor closed.
+//! A client that waits for each reply is served at once, and closed after a reply. A pipeline may
+//! arrive in pieces, so it has ended only when its client has sent nothing for [`QUIET_US`]. A busy
+//! client is never that quiet, so the node holds its requests back. The client sends the rest of
+//! its pipeline, and waits. Then the node runs the whole pipeline, answers it, and closes. A client
+//! that repeats a failed pipeline would otherwise double the writes at its start. [`Held`] says
+//! which requests count as a pipeline. An open transaction is neither held back nor closed.
 //!
 //! A request that arrives after that point does not run, and a client that repeats nothing gets an error. A pool that
 //! checks its connections with PING avoids that error, because the node closes instead of answering the check.
@@ -22,11 +25,23 @@ pub(crate) const QUIET_US: u64 = 250_000;
 /// The time for the last replies, after the closing time.
 const LAST_REPLIES_US: u64 = 1_000_000;
 
+/// The requests that wait until their client is quiet, because more of their pipeline may follow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Held {
+    Nothing,
+    /// The requests of a client that has just sent one before it had the reply to another.
+    #[default]
+    Pipelines,
+    All,
+}
+
 /// The lengths of the phases of a drain. Without a notice, a node does not drain.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DrainTimes {
     pub notice_us: u64,
     pub closing_us: u64,
+    /// The requests that wait during the first half of the closing time.
+    pub held: Held,
 }
 
 impl DrainTimes {
@@ -54,7 +69,7 @@ pub(crate) enum Phase {
     Notice,
     /// The second half of the notice, in which balancers know of it.
     LateNotice,
-    /// The first half of the closing time. Requests wait until their client is quiet.
+    /// The first half of the closing time. [`Held`] requests wait until their client is quiet.
     ClosingQuiet,
     /// The second half. Requests run at once, and a connection closes when it has all its replies.
     ClosingAnswered,

@@ -119,7 +119,7 @@ pub mod internal {
 
     pub use crate::audit::{AuditEvent, AuditKind, Outcome as AuditOutcome};
     pub use crate::commands::{RegionReport, StandbyReport};
-    pub use crate::drain::DrainTimes;
+    pub use crate::drain::{DrainTimes, Held};
     pub use crate::metrics::AllMetrics;
     pub use crate::region_step::{RegionStep, Rejoin};
     pub use crate::spilling::SpillReport;

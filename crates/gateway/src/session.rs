@@ -64,6 +64,8 @@ pub(crate) struct Session {
     pub(crate) active_us: u64,
     /// The time at which the client's last bytes arrived.
     pub(crate) heard_us: u64,
+    /// The value of `heard_us` when the client last sent a pipeline. Only a drain sets it.
+    pub(crate) pipelined_us: Option<u64>,
     /// The last command, for CLIENT LIST.
     pub(crate) last_command: Option<&'static CommandSpec>,
     /// RESP version, by HELLO.

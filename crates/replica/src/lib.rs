@@ -93,7 +93,7 @@ pub use replica::Replica;
 pub mod internal {
     pub use gateway::internal::follows_other_slots;
     pub use gateway::internal::{
-        AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, RegionReport, Rejoin,
+        AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
         SpillReport, StandbyReport,
     };
     pub use group::internal::{ChangeRefusal, DiskSample, Fork, GAVE_WAY, RegionRole};

@@ -1,6 +1,6 @@
 //! A node that stops or is removed sends its clients to other nodes first.
 
-use replica::internal::DrainTimes;
+use replica::internal::{DrainTimes, Held};
 use replica::{ClientPort, ClusterSetting, FeatureLevels};
 
 use crate::common::{Client, World, show};
@@ -13,10 +13,15 @@ const QUIET_MS: u64 = 300;
 
 /// Makes all nodes drain, and lets them become ready.
 pub(crate) fn set_times(world: &mut World) {
+    set_times_holding(world, Held::default());
+}
+
+fn set_times_holding(world: &mut World, held: Held) {
     for replica in world.nodes.iter_mut().flat_map(|it| &mut it.replica) {
         replica.set_drain_times(DrainTimes {
             notice_us: NOTICE_MS * 1_000,
             closing_us: CLOSING_MS * 1_000,
+            held,
         });
     }
 }
@@ -183,6 +188,58 @@ fn a_pipeline_that_arrives_in_pieces_runs_whole_before_its_connection_closes() {
     assert!(is_closed(&mut world, client));
     let replies = (1..=6).flat_map(|count| [count.to_string(), "PONG".to_owned()]);
     assert_eq!(world.replies(client), Vec::from_iter(replies));
+}
+
+#[test]
+fn only_the_chosen_requests_are_held_back() {
+    let (get, incr) = (&["GET", "k"][..], &["INCR", "m"][..]);
+    let requests: [&[&[&str]]; 4] = [&[get], &[incr], &[&["SELECT", "0"], get], &[incr, get]];
+    for (held, expected) in [
+        (Held::Nothing, [false; 4]),
+        (Held::Pipelines, [false, false, false, true]),
+        (Held::All, [true; 4]),
+    ] {
+        let mut world = cluster(3);
+        set_times_holding(&mut world, held);
+        let node = world.follower();
+        let clients = [(); 4].map(|()| world.client(node));
+        stop(&mut world, node);
+        // An old pipeline does not count.
+        world.pipeline(clients[0], &[incr, incr]);
+        outlast_notice(&mut world, &clients);
+        for (client, request) in clients.into_iter().zip(requests) {
+            world.send(client, request);
+        }
+        world.run_ms(50);
+        let are_open = clients.map(|it| !is_closed(&mut world, it));
+        assert_eq!(are_open, expected, "{held:?}");
+        world.run_ms(QUIET_MS);
+        for (client, request) in clients.into_iter().zip(requests) {
+            assert!(is_closed(&mut world, client), "{held:?}");
+            assert_eq!(world.replies(client).len(), request.len(), "{held:?}");
+        }
+    }
+}
+
+#[test]
+fn a_single_request_stays_with_the_pipeline_that_began_before_the_closing() {
+    let mut world = cluster(3);
+    let node = world.follower();
+    let client = world.client(node);
+    stop(&mut world, node);
+    let incr = &["INCR", "n"][..];
+    while !world.replica(node).is_closing_clients() {
+        world.pipeline(client, &[incr, incr]);
+        world.run_ms(100);
+    }
+    for _ in 0..4 {
+        world.send(client, &[incr]);
+        world.run_ms(100);
+        assert!(!is_closed(&mut world, client));
+    }
+    world.run_ms(QUIET_MS);
+    assert!(is_closed(&mut world, client));
+    assert_eq!(world.replies(client).len(), 4);
 }
 
 #[test]

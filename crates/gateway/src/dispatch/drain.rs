@@ -32,8 +32,12 @@ impl Node<'_> {
             self.gateway.sessions.stall(client);
             return Break(Taken::No);
         }
+        let is_alone = self.is_alone(client, run);
+        if !(is_alone && run.is_last) {
+            self.gateway.note_pipeline(client, spec);
+        }
         // The rest of a pipeline must run, or the client would repeat its start too.
-        let is_first = run.is_first && self.is_alone(client, run);
+        let is_first = run.is_first && is_alone;
         if is_first && self.gateway.closes_at(client, spec) {
             self.gateway.sessions.quit(client);
             return Break(Taken::Yes);

@@ -5,7 +5,7 @@ use resp::{Encoder, Protocol};
 use shards::Standing;
 
 use crate::client::ClientId;
-use crate::drain::{Drain, DrainTimes, Phase, QUIET_US};
+use crate::drain::{Drain, DrainTimes, Held, Phase, QUIET_US};
 use crate::node::{Gateway, Node};
 use crate::session::Session;
 
@@ -65,7 +65,8 @@ impl Gateway {
             // A request follows a handshake or a pool's check at once.
             let has_worked = |it: &Session| !it.last_command.is_none_or(is_preamble);
             let is_done = |it: &Session| {
-                is_between_requests(it) && (self.is_quiet(it) || (is_late && has_worked(it)))
+                let needs_no_pause = is_late || !self.may_be_in_pipeline(it);
+                is_between_requests(it) && (self.is_quiet(it) || (needs_no_pause && has_worked(it)))
             };
             if self.sessions.find(client).is_some_and(is_done) {
                 self.sessions.quit(client);
@@ -88,10 +89,33 @@ impl Gateway {
         }
     }
 
+    /// Notes a request that its client has sent together with another. A handshake does not count.
+    pub(crate) fn note_pipeline(&mut self, client: ClientId, spec: &CommandSpec) {
+        if !is_preamble(spec) {
+            let session = self.session(client);
+            session.pipelined_us = Some(session.heard_us);
+        }
+    }
+
+    /// Returns true if the client's last request may be a piece of a pipeline.
+    fn may_be_in_pipeline(&self, session: &Session) -> bool {
+        match self.drain_times.held {
+            Held::Nothing => false,
+            Held::Pipelines => {
+                (session.pipelined_us).is_some_and(|us| session.heard_us < us + QUIET_US)
+            }
+            Held::All => true,
+        }
+    }
+
     /// Returns true if a request must wait until its client is quiet.
     pub(crate) fn awaits_quiet(&self, client: ClientId, spec: &CommandSpec) -> bool {
-        let may_send_more =
-            |it: &Session| is_application(it) && !it.is_in_transaction() && !self.is_quiet(it);
+        let may_send_more = |it: &Session| {
+            is_application(it)
+                && !it.is_in_transaction()
+                && self.may_be_in_pipeline(it)
+                && !self.is_quiet(it)
+        };
         self.drain_phase() == Some(Phase::ClosingQuiet)
             && !is_preamble(spec)
             && !spec.flags.contains(CommandFlags::ADMIN)

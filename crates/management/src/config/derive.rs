@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use replica::internal::DrainTimes;
+use replica::internal::{DrainTimes, Held};
 
+use super::value::{Value, quoted, words};
 use super::{ByteSize, Config, Origin};
 
 /// The value of `node-id` that takes the id from the host name.
@@ -14,6 +15,15 @@ const USUAL_ENTRY_BYTES_MAX: u64 = 32 << 20;
 
 /// The most threads by default. The reactor cannot keep more of them busy.
 const DEFAULT_IO_THREADS_MAX: usize = 8;
+
+words! {
+    /// The requests that a draining node holds back until their client pauses.
+    DrainHold {
+        None = "none",
+        Pipelines = "pipelines",
+        All = "all",
+    }
+}
 
 impl Config {
     /// Returns `io-threads`, or its default for the cores that affinity and the cgroup allow.
@@ -31,6 +41,11 @@ impl Config {
         DrainTimes {
             notice_us: notice.as_micros() as u64,
             closing_us: closing.as_micros() as u64,
+            held: match self.drain_hold {
+                DrainHold::None => Held::Nothing,
+                DrainHold::Pipelines => Held::Pipelines,
+                DrainHold::All => Held::All,
+            },
         }
     }
 }

@@ -46,6 +46,8 @@ use replica::FeatureLevels;
 #[doc(hidden)]
 pub use self::cluster::Spilling;
 #[doc(hidden)]
+pub use self::derive::DrainHold;
+#[doc(hidden)]
 pub use self::restore::{RestoreEntry, RestoreTime, RestoreTimeline};
 use self::table::settings;
 #[doc(hidden)]
@@ -202,6 +204,11 @@ settings! {
     /// It should exceed the time in which a balancer sees that the node is unready. The default, and
     /// the most, is half of `shutdown-timeout`.
     "drain-time" drain_time: Option<Duration>, "DURATION", "";
+
+    /// Requests that a stopping node holds back for 250 ms or more before it closes their
+    /// connection, so that it cuts no pipeline. With pipelines, a client that waits for each reply
+    /// is not delayed. With all, a pipeline also stays whole if its requests arrive one by one.
+    "drain-hold" drain_hold: DrainHold, "none|pipelines|all", "pipelines";
 
     /// Exit code of a start that may succeed later, because an address or a certificate is not there
     /// yet. With 75 a supervisor can tell it from a mistake, which has code 2.

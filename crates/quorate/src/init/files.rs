@@ -100,6 +100,8 @@ admin-bind = "{admin}"
 redis-mode = "plain"
 # The limit for the data. The rest of the machine's memory serves snapshots and clients.
 maxmemory = "60%"
+# A planned stop delays each client's last request by 250 ms or more, so that it cuts no pipeline.
+drain-hold = "all"
 
 # TLS for clients and peers. Only a certificate with one of these names can act as a node.
 certs-dir = "/etc/quorate"

@@ -13,7 +13,7 @@ pub use management::config::{
 };
 #[doc(hidden)]
 pub use management::config::{
-    AllowedNames, PeerTlsMode, RestoreEntry, RestoreTime, RestoreTimeline, Spilling, TlsMode,
-    TlsProtocols, UserField,
+    AllowedNames, DrainHold, PeerTlsMode, RestoreEntry, RestoreTime, RestoreTimeline, Spilling,
+    TlsMode, TlsProtocols, UserField,
 };
 pub(crate) use management::config::{cluster_id, reload, user_files};

@@ -5,7 +5,7 @@
 //! them written and not synced.
 
 use raft::{NodeId, WriteId};
-use replica::internal::DrainTimes;
+use replica::internal::{DrainTimes, Held};
 use replica::{Disconnect, Output, PeerMessage, Replica, Write, storage};
 use vfs::Crash;
 use wal::{Preparation, Record, RecordKind, Space, WalError};
@@ -31,6 +31,7 @@ const STOP_TIMEOUT_US: u64 = 2_000_000;
 pub(super) const DRAIN_TIMES: DrainTimes = DrainTimes {
     notice_us: STOP_TIMEOUT_US / 4,
     closing_us: STOP_TIMEOUT_US / 4,
+    held: Held::Pipelines,
 };
 
 /// A seal ends with the first carries in the next page.
