@@ -73,12 +73,30 @@ class Rendering(Case):
             return next((it["value"] for it in variables if it["name"] == "QUORATE_PEER_TLS_ALLOWED_NAMES"), None)
 
         own, listed = "*.quorate-peers.shop.svc.cluster.local", {"existingSecret": "tls", "peerNames": ["*.west.example"]}
-        self.assertEqual(names(), own)
+        restricted = {"existingSecret": "tls", "restrictPeers": True}
+        # `helm template` also renders existing releases, which may have other peers.
+        self.assertIsNone(names())
+        self.assertEqual(names(tls=restricted), own)
         self.assertEqual(names("--is-upgrade", region="east", tls=listed), f"{own},*.west.example")
         self.assertIsNone(names("--is-upgrade"))
         self.assertIsNone(names(region="east"))
         self.assertEqual(names(env={"QUORATE_PEER_TLS_ALLOWED_NAMES": "mine"}), "mine")
-        self.assertEqual(parse(template())["Service-peers"]["metadata"]["annotations"], {"quorate/restricts-peers": "true"})
+        for tls, annotations in [(restricted, ["quorate/restricts-peers"]), (REQUIRED["tls"], ["quorate/warning"]),
+                                 (restricted | {"restrictPeers": False}, [])]:
+            self.assertEqual(list(parse(template(tls=tls))["Service-peers"]["metadata"].get("annotations", {})), annotations)
+
+    def test_a_stopping_pod_holds_all_requests_unless_the_user_says_otherwise(self) -> None:
+        for values, word in [({}, "all"), ({"env": {"QUORATE_DRAIN_HOLD": "none"}}, "none")]:
+            variables = container_of(render(**values))["env"]
+            self.assertEqual([it["value"] for it in variables if it["name"] == "QUORATE_DRAIN_HOLD"], [word])
+
+    def test_a_hook_holds_helm_until_each_restored_shard_serves(self) -> None:
+        for shards, steps in [(0, ["wait-s1"]), (2, ["wait-s1", "wait-s2", "replace-s2"])]:
+            objects = parse(template("--is-upgrade", restore={"from": "s3://b/a"}, shards=shards))
+            [job] = [it for name, it in objects.items() if name.endswith("-wait")]
+            self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "post-install,post-upgrade")
+            pod = job["spec"]["template"]["spec"]
+            self.assertEqual([it["name"] for it in pod.get("initContainers", []) + pod["containers"]], steps)
 
     def test_a_stopping_pod_has_time_to_hand_over(self):
         objects = render(shutdownTimeoutSeconds=60)
@@ -296,7 +314,7 @@ class Shards(Case):
         self.assertIn("--replace=4", job_commands(objects)[2])
 
     def test_a_shard_beyond_the_restored_ones_begins_empty(self) -> None:
-        text = template(restore={"from": "s3://b/a", "shards": [1, 2]}, shards=3)
+        text = template("--no-hooks", restore={"from": "s3://b/a", "shards": [1, 2]}, shards=3)
         self.assertEqual((text.count("--restore-from"), text.count("--replace")), (2, 1))
         self.assertNotIn("helm.sh/hook", text)
 

@@ -59,7 +59,9 @@ class Archive(Release):
         self.assertFalse(self.api.call("GET", "statefulsets/quorate")["status"].get("readyReplicas"))
 
         self.step("restore both shards")
-        self.upgrade("--wait", "--wait-for-jobs", "--set=restore.time=latest")
+        self.upgrade("--set=restore.time=latest")
+        self.assertEqual(self.quorate("cli", "exists", *(f"key:{it}" for it in client.acknowledged), pod=self.first_pods()[0]).split()[-1],
+                         str(len(client.acknowledged)))
         client.check_keys()
 
         self.step("a later shard restores nothing")

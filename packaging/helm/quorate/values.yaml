@@ -44,8 +44,10 @@ tls:
   clients: false
   # Clients must show a certificate from ca.crt. The Jobs then get the nodes' key.
   requireClientCertificate: false
-  # In a new release, only a certificate for its own pods can act as a node. List the names of all other nodes here, such as
-  # "*.west.example.com" for another region. A release with a `region`, or from an older chart, restricts its peers only with this list.
+  # With true, only a certificate for the release's own pods, or for `peerNames`, can act as a node. If it is not set,
+  # `helm install` restricts a release without a `region`, and `helm upgrade` keeps that. Argo CD needs true.
+  restrictPeers: null
+  # The names of all other nodes, such as "*.west.example.com" for another region. A list always restricts the peers.
   peerNames: []
 
 # For a first try: a Job creates the Secret that both `existingSecret` values name, at installation.

@@ -63,8 +63,11 @@ volumeMounts:
 {{- end }}
 - {name: QUORATE_MAXMEMORY, value: "{{ include "quorate.maxmemory" . }}"}
 - {name: QUORATE_SHUTDOWN_TIMEOUT, value: "{{ .Values.shutdownTimeoutSeconds }}s"}
-# A variable, because an older image ignores it after a rollback.
+# Variables, because an older image ignores them after a rollback.
 - {name: QUORATE_FEATURE_LEVEL_HOLD, value: "yes"}
+{{- if not (hasKey (.Values.env | default dict) "QUORATE_DRAIN_HOLD") }}
+- {name: QUORATE_DRAIN_HOLD, value: all}
+{{- end }}
 - {name: QUORATE_REQUIREPASS_FILE, value: /auth/password}
 - {name: QUORATE_PEER_TLS_CA, value: /certs/ca.crt}
 - {name: QUORATE_PEER_TLS_CERT, value: /certs/tls.crt}
