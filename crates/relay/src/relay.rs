@@ -268,6 +268,14 @@ impl<K: Copy + Ord> Relay<K> {
         client.is_some_and(|client| !client.connected_shards().is_empty())
     }
 
+    /// Makes a client's next WAIT also count the copies of an entry that its own session has logged.
+    #[doc(hidden)]
+    pub fn note_local_write(&mut self, place: &Place<'_>, key: K, index: u64) {
+        if let Some(client) = self.clients.get_mut(key) {
+            client.note_local_write(place, index);
+        }
+    }
+
     /// Starts a request. Returns false if it must wait for [`Clients::resume`].
     pub fn start(&mut self, place: &Place<'_>, key: K, request: Request<'_>) -> bool {
         self.start_in_order(place, key, request, PipelineOrder::default())

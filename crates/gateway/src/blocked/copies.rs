@@ -88,21 +88,30 @@ impl Blocking<'_> {
     /// from the leader, the remote count is the minimum that the commit implies.
     pub(crate) fn copies_of(&self, session: &Session, needs_disks: bool) -> (i64, i64) {
         let last = session.last_logged;
+        // A relay may name an entry that a failover has dropped. It learns that once this node applies the fork.
+        if last > self.group.consensus().applied && !self.group.has_applied_era() {
+            return (0, 0);
+        }
         let replicas = self.attached.reports(self.now);
         let replica_count = replicas
             .filter(|it| !needs_disks && it.can_confirm && it.index >= last.0)
             .count();
         let own = self.config.node;
         let local = i64::from(self.group.consensus().durable >= last);
-        if self.blocked.copies.held.is_empty() {
+        // A WAIT in a transaction does not go to the relay, so `last` may lack the client's writes.
+        let has_waited = matches!(session.wait.blocked, Some(Blocked::Copies(_)));
+        if !has_waited || self.blocked.copies.held.is_empty() {
             let least = match self.group.consensus().is_changing {
                 true => 0,
                 false => self.group.ids(true).count() / 2,
             };
             return (local, (least + replica_count) as i64);
         }
+        // A standby counts as the leader does. If it left itself out, a voter would stand in for a standby.
+        let leader = self.group.raft().leader();
+        let uncounted = leader.filter(|_| self.group.is_standby(own)).unwrap_or(own);
         let others = self.blocked.copies.held.iter();
-        let others = others.filter(|(node, held)| *node != own && *held >= last);
+        let others = others.filter(|(node, held)| *node != uncounted && *held >= last);
         (local, (others.count() + replica_count) as i64)
     }
 

@@ -60,7 +60,8 @@ impl Node<'_> {
             && session.is_some_and(|session| session.info.port == ClientPort::Data)
     }
 
-    /// Returns true if a request of the direct port needs the relay, because its key may be lent.
+    /// Returns true if a request of the direct port needs the relay, because its key may be lent. A WAIT needs
+    /// the relay once such a request has used it.
     pub(super) fn follows_loan(
         &self,
         client: ClientId,
@@ -72,6 +73,9 @@ impl Node<'_> {
         let Some(session) = session.filter(|it| it.info.port == ClientPort::Direct) else {
             return false;
         };
+        if self.counts_relayed_writes(client, spec) {
+            return store.shards().standing() != Standing::Closed;
+        }
         let is_exec = matches!(kind(spec.id), Kind::Exec);
         let has_watches = is_exec && session.watches().iter().any(|it| it.version == AT_RELAY);
         (has_watches || store.has_loans())
@@ -224,9 +228,19 @@ impl Node<'_> {
     }
 
     fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {
-        let relaying = self.gateway.relaying.as_ref();
-        let has_relayed = || relaying.is_some_and(|it| it.relay.is_connected(client));
-        relay::spans_shards(spec) && (spec.shard_rule() != ShardRule::EachWritten || has_relayed())
+        match spec.shard_rule() {
+            ShardRule::EachWritten => self.counts_relayed_writes(client, spec),
+            _ => relay::spans_shards(spec),
+        }
+    }
+
+    /// Returns true for a WAIT that only the relay can answer, because the client may have written through it.
+    #[inline]
+    pub(super) fn counts_relayed_writes(&self, client: ClientId, spec: &CommandSpec) -> bool {
+        let gateway = &*self.gateway;
+        spec.shard_rule() == ShardRule::EachWritten
+            && (gateway.sessions.find(client)).is_some_and(|it| it.multi().is_none())
+            && (gateway.relaying.as_ref()).is_some_and(|it| it.relay.is_connected(client))
     }
 
     fn start_relayed(
@@ -266,6 +280,12 @@ impl Node<'_> {
         let Some(session) = gateway.sessions.find_mut(client) else {
             return Taken::No;
         };
+        if spec.shard_rule() == ShardRule::EachWritten
+            && let Some(relaying) = &mut gateway.relaying
+            && let index @ 1.. = std::mem::take(&mut session.last_logged).0
+        {
+            relaying.relay.note_local_write(&place, client, index);
+        }
         let queued = session.multi().map(|it| data_commands(it, session.db()));
         let own_watches = queued.is_some().then(|| {
             let watches = session.watches().iter();

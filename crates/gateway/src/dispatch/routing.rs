@@ -121,6 +121,9 @@ impl Node<'_> {
             Ok(Need::Nothing) if may_relay_later && matches!(spec.bound, Bound::Script) => {
                 Need::Keyspace
             }
+            Ok(Need::Nothing) if is_closed && self.counts_relayed_writes(client, spec) => {
+                Need::Keyspace
+            }
             Ok(Need::Nothing) => return Continue(None),
             Ok(need) if is_relayed && store.gives_empty_share(need) => return Continue(None),
             Ok(need) => need,

@@ -176,6 +176,12 @@ impl Group {
         self.forks().iter().rfind(|it| !it.is_retry)
     }
 
+    /// Returns true if the applied state includes the fork that has begun this node's era, or if there was none.
+    pub fn has_applied_era(&self) -> bool {
+        let fork = self.machine.roster.regions.forks.last();
+        fork.map_or(0, |it| it.era) >= self.raft.term().era()
+    }
+
     /// Returns the end of the log, without the forks that no leader has continued.
     pub fn last_led(&self) -> EntryId {
         self.standpoint().last_led()

@@ -92,9 +92,9 @@ impl<K: Copy + Ord> Client<K> {
         } else if takes_watches {
             channel.push(connection.id, &Control::Watches);
         } else if matches!(kind, Kind::Copies)
-            && let Some((_, index)) = self.written.iter().find(|it| it.0 == connection.shard)
+            && let Some(index) = self.written.index(connection.shard, place.state.roster())
         {
-            channel.push(connection.id, &Control::Written(*index));
+            channel.push(connection.id, &Control::Written(index));
         }
         // A note follows the first reply, or is a part of it. A confirmation has no request, and only its note.
         let has_note = sent.wanted.is_some() || takes_watches || sent.request.is_empty();

@@ -100,7 +100,9 @@ impl<K: Copy + Ord> Client<K> {
             Ticket::Part(_, id) => Some(self.jobs.at(id)),
             // CLIENT UNBLOCK may have ended the job.
             Ticket::Loan(_, id) | Ticket::Listing(_, id) => self.jobs.answer(id),
-            Ticket::Return(_, pair) => return self.take_return_answer(place, pair, answer),
+            Ticket::Return(_, pair) => {
+                return self.take_return_answer((shared, place), pair, answer);
+            }
             Ticket::Note(_) => None,
         };
         let Some(at) = at else { return };
@@ -132,7 +134,7 @@ impl<K: Copy + Ord> Client<K> {
         match answer {
             Answer::Reply(reply, index) => {
                 if is_write {
-                    self.note_written(shard, index);
+                    self.note_written(shared, shard, index);
                 }
                 if self.jobs.part(at).wanted.is_some() {
                     let length = replies::split(&reply).next().map_or(0, <[u8]>::len);
@@ -192,11 +194,11 @@ impl<K: Copy + Ord> Client<K> {
         self.chain
     }
 
-    pub(super) fn note_written(&mut self, shard: ShardId, index: u64) {
-        match self.written.iter_mut().find(|it| it.0 == shard) {
-            Some((_, last)) => *last = index,
-            None => self.written.push((shard, index)),
-        }
+    /// Notes the entry of a write that the lane of a shard has just answered.
+    #[inline]
+    pub(super) fn note_written(&mut self, shared: &Shared<K>, shard: ShardId, index: u64) {
+        let lane = shared.lanes.open.get(&shard).expect("the lane is open");
+        self.written.note((shard, lane.identity()), index);
     }
 
     fn style(&self) -> Style {

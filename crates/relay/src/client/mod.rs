@@ -29,6 +29,7 @@ mod rounds;
 mod route;
 mod stretch;
 mod turns;
+mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +45,7 @@ use crate::channel::{Context, Place};
 use crate::gateways::{Gateways, row_of};
 use crate::heard::HeardShards;
 use crate::job::{
-    Job, Join, JointRead, Operation, Path, PipelineOrder, Rank, Setting, Stage, slots_of,
+    Job, Join, JointRead, Kind, Operation, Path, PipelineOrder, Rank, Setting, Stage, slots_of,
 };
 use crate::lanes::Lanes;
 use crate::lent::LentKeys;
@@ -61,6 +62,7 @@ use self::pipeline::Pipeline;
 use self::returns::Returns;
 use self::rounds::Pace;
 use self::stretch::Stretch;
+use self::written::LastWrites;
 
 /// A client starts nothing while it has this many parts, or bytes of requests, that are not answered.
 const PARTS_MAX: usize = 1_024;
@@ -125,8 +127,7 @@ pub(crate) struct Client<K> {
     connections: Vec<Connection>,
     /// The time at which the last part was added to a lane.
     logged_us: u64,
-    /// The entry of the client's last write in each lane.
-    written: Vec<(ShardId, u64)>,
+    written: LastWrites,
     /// The sizes of the last [`PARTS_MAX`] replies, about: each reply fades by that fraction with every later one.
     recent_bytes: usize,
     /// The version of the routes by which the parts in flight were sent.
@@ -169,7 +170,7 @@ impl<K: Copy + Ord> Client<K> {
             is_doomed: false,
             caller: Vec::new(),
             logged_us: 0,
-            written: Vec::new(),
+            written: LastWrites::default(),
             chain: 0,
             borrower: None,
             watches: Vec::new(),
@@ -238,9 +239,16 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Returns the shards in which the client may have written.
     pub(crate) fn connected_shards(&self) -> Vec<ShardId> {
-        let written = self.written.iter().map(|it| it.0);
-        let shards = self.connections.iter().map(|it| it.shard).chain(written);
-        BTreeSet::from_iter(shards).into_iter().collect()
+        let connected = self.connections.iter().map(|it| it.shard);
+        let shards = BTreeSet::from_iter(connected.chain(self.written.shards()));
+        shards.into_iter().collect()
+    }
+
+    /// Notes a write that the client's own session has put into the log of this node's shard.
+    pub(crate) fn note_local_write(&mut self, place: &Place<'_>, index: u64) {
+        if let Some(shard) = place.state.number() {
+            self.written.note((shard, place.state.identity()), index);
+        }
     }
 
     pub(crate) fn may_start(
@@ -417,6 +425,11 @@ impl<K: Copy + Ord> Client<K> {
         (shared, place): (&mut Shared<K>, &Place<'_>),
         job: &mut Job,
     ) -> Option<Vec<u8>> {
+        if job.kind == Kind::Copies
+            && let Some(error) = self.written.report_doubt(place.state.roster())
+        {
+            return Some(error);
+        }
         let (protocol, map) = (self.protocol(), (&shared.routes, place.state));
         job.parts = match &mut job.join {
             Join::Cover(cover) => match cover.end_round(&job.parts, protocol) {

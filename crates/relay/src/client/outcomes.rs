@@ -7,6 +7,7 @@ use shards::ShardId;
 use crate::channel::Place;
 use crate::job::{Job, Kind, Path, Rank, Stage, Target, rewrite};
 use crate::replies::{self, SCRIPT_ERROR, Walk};
+use crate::wire::Offer;
 
 use super::detour::Detour;
 use super::loans::WAITED_US;
@@ -112,6 +113,13 @@ impl<K: Copy + Ord> Client<K> {
         if !is_of_script && (kind != Kind::Plain || replies::is_error(&reply)) {
             connection.is_watching &= !matches!(kind, Kind::Transaction { .. });
             connection.is_pinned |= replies::split(&reply).any(replies::is_uncertain);
+        }
+        if kind == Kind::Copies
+            && let Some(outbound) = shared.gateways.get(connection.channel)
+            && let Some(Offer::Lane(terms)) = outbound.offer
+        {
+            // A node announces a new identity before it sends another reply.
+            self.written.note_counted(shard, terms.identity);
         }
         let source = (shard, connection.sent_us);
         match note {

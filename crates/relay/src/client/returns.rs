@@ -185,7 +185,12 @@ impl<K: Copy + Ord> Client<K> {
     }
 
     /// Takes the answer to a record of a return.
-    pub(super) fn take_return_answer(&mut self, place: &Place<'_>, pair: Pair, answer: Answer) {
+    pub(super) fn take_return_answer(
+        &mut self,
+        (shared, place): (&Shared<K>, &Place<'_>),
+        pair: Pair,
+        answer: Answer,
+    ) {
         let returns = self.returns.as_mut().expect("a reply waits for the answer");
         let step = returns.running.get_mut(&pair).expect("it has open records");
         step.open_count -= 1;
@@ -206,7 +211,7 @@ impl<K: Copy + Ord> Client<K> {
             (Some(awaited), Some((_, taken))) if taken >= awaited => {
                 returns.running.remove(&pair);
                 // WAIT must count the copies of the entry that has brought the write home.
-                self.note_written(pair.1, index);
+                self.note_written(shared, pair.1, index);
             }
             _ if step.attempt_count > HURRIED_ATTEMPTS_MAX => {
                 step.next_us = place.now_us + RETRY_US.min((place.now_us - step.began_us) / 4);

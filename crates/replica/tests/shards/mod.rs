@@ -8,6 +8,7 @@ mod caching;
 mod clients;
 mod clocks;
 mod common;
+mod confirmations;
 mod counts;
 mod cuts;
 mod eviction;
