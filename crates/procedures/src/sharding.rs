@@ -15,6 +15,7 @@ use management::{
     status::{grouped, uneven_text},
 };
 
+pub(crate) use self::control::await_view;
 pub use self::control::{Control, ask_view};
 use self::removal::Removal;
 pub(crate) use self::reopening::{Leader, reopen};

@@ -1,5 +1,6 @@
 //! A standby region of real nodes. The simulator has the races of a failover.
 
+mod slow_seeds;
 mod unequal_lag;
 
 use harness::{Cluster, Node, Output, Plan, Shards, output, quorate, text, wait_until};

@@ -9,10 +9,11 @@ use management::status::utc_text;
 use replica::internal::{Failover, FailoverError, fail_over, rehearse_failover};
 use serde_json::json;
 
-use super::NODE_TIMEOUT;
 use super::nodes::Nodes;
+use super::{NODE_TIMEOUT, STEP_TIMEOUT};
 use crate::console::Console;
 use crate::outcome::{Failure, Outcome};
+use crate::sharding::{View, await_view};
 use crate::survey;
 
 /// The operator's request. Its fields are the flags of `quorate failover`.
@@ -29,10 +30,36 @@ pub fn run(
     seeds: &[Address],
     console: &dyn Console,
 ) -> Result<Outcome, Failure> {
-    if let Some(shards) = shards::find(seeds, console) {
+    let views = Vec::from_iter(
+        seeds
+            .iter()
+            .map(|it| (it, await_view(it, console, STEP_TIMEOUT))),
+    );
+    if let Some(shards) = shards::find(&views, console) {
         return shards.fail_over(arguments, console);
     }
-    let failover = take_over(arguments, seeds, console, arguments.dry_run)?;
+    let mut nodes = find_nodes(arguments, seeds, console)?;
+    // Silence does not show that the cluster has no shards. A user who may not ask cannot reopen any either.
+    let silence = |view: &Result<View, Failure>| {
+        let problem = view.as_ref().err()?.to_string();
+        (!problem.contains("NOPERM")).then_some(problem)
+    };
+    let problems: Option<Vec<String>> = views.iter().map(|it| silence(&it.1)).collect();
+    if let Some(problems) = problems.filter(|_| !nodes.are_unsharded()) {
+        return Err(Failure::running(format!(
+            "{}; repeat this command when a node of --cluster answers; nothing was changed",
+            problems.join("; ")
+        )));
+    }
+    let failover = take_over_nodes(&mut nodes, arguments.dry_run)?;
+    if let Some((index, _)) = failover.kept.filter(|_| !arguments.dry_run)
+        && nodes.are_sharded_after(index)
+    {
+        return Err(Failure::running(
+            "the region has taken over, but its log has made it a shard, which is still closed: repeat this command \
+             with --accept-loss, and with a standby of each shard in --cluster",
+        ));
+    }
     Ok(Outcome::new(
         text_of(arguments, failover, false),
         json_of(arguments, failover),
@@ -46,11 +73,13 @@ fn take_over(
     console: &dyn Console,
     is_rehearsal: bool,
 ) -> Result<Failover, Failure> {
-    let mut nodes = Nodes::new(console, arguments.timeout);
-    find_nodes(&mut nodes, arguments.region, seeds, console)?;
+    take_over_nodes(&mut find_nodes(arguments, seeds, console)?, is_rehearsal)
+}
+
+fn take_over_nodes(nodes: &mut Nodes, is_rehearsal: bool) -> Result<Failover, Failure> {
     let outcome = match is_rehearsal {
-        true => rehearse_failover(&mut nodes),
-        false => fail_over(&mut nodes),
+        true => rehearse_failover(nodes),
+        false => fail_over(nodes),
     };
     outcome.map_err(|error| match error {
         FailoverError::Refused(reason) => Failure::running(format!("{reason}; nothing was changed")),
@@ -71,13 +100,13 @@ fn json_of(arguments: &Arguments, failover: Failover) -> serde_json::Value {
     })
 }
 
-/// Adds the region's members. It asks nobody but the seeds, because the others may be lost.
-fn find_nodes(
-    nodes: &mut Nodes,
-    region: &str,
+/// Returns the region's members. It asks nobody but the seeds, because the others may be lost.
+fn find_nodes<'a>(
+    arguments: &Arguments,
     seeds: &[Address],
-    console: &dyn Console,
-) -> Result<(), Failure> {
+    console: &'a dyn Console,
+) -> Result<Nodes<'a>, Failure> {
+    let (mut nodes, region) = (Nodes::new(console, arguments.timeout), arguments.region);
     let mut problem = String::new();
     for seed in seeds {
         match survey::ask(seed, console, NODE_TIMEOUT) {
@@ -99,7 +128,7 @@ fn find_nodes(
     }
     match nodes.is_empty() {
         true => Err(Failure::running(format!("{problem}; nothing was changed"))),
-        false => Ok(()),
+        false => Ok(nodes),
     }
 }
 

@@ -6,14 +6,17 @@ use management::{config::Address, status::NodeInfo};
 use replica::internal::{Region, RegionReport};
 use resp::Value;
 
-use super::{NODE_TIMEOUT, step};
+use super::{NODE_TIMEOUT, STEP_TIMEOUT, step};
 use crate::admin::Members;
 use crate::console::{Console, Waiting};
-use crate::{sharding::ask_view, topology};
+use crate::sharding::{ask_view, await_view};
+use crate::topology;
 
 pub(super) struct Nodes<'a> {
     /// The client addresses, as far as they are known.
     addresses: BTreeMap<u64, Option<Address>>,
+    /// The last node that has reported a leader and a commit in its own era.
+    led: Option<Address>,
     console: &'a dyn Console,
     waiting: Waiting<'a>,
 }
@@ -22,6 +25,7 @@ impl<'a> Nodes<'a> {
     pub(super) fn new(console: &'a dyn Console, patience: Duration) -> Nodes<'a> {
         Nodes {
             addresses: BTreeMap::new(),
+            led: None,
             console,
             waiting: Waiting::new(console, patience),
         }
@@ -46,6 +50,26 @@ impl<'a> Nodes<'a> {
 
     pub(super) fn is_empty(&self) -> bool {
         self.addresses.is_empty()
+    }
+
+    /// Returns true if the first node that answers belongs to no shard.
+    pub(super) fn are_unsharded(&self) -> bool {
+        let mut addresses = self.addresses.values().flatten();
+        let view = addresses.find_map(|it| await_view(it, self.console, STEP_TIMEOUT).ok());
+        view.is_some_and(|it| !it.is_sharded())
+    }
+
+    /// Waits until a node has applied the fork after this index. Returns true if it then belongs to a shard.
+    ///
+    /// A standby may store the first `add-shard` without knowing that it is committed. Only the failover applies it.
+    pub(super) fn are_sharded_after(&mut self, index: u64) -> bool {
+        let Some(address) = &self.led else {
+            return false;
+        };
+        while step(address, self.console, "STATE").is_ok_and(|it| it.applied <= index)
+            && self.waiting.pause("the region still applies its log")
+        {}
+        ask_view(address, self.console).is_ok_and(|it| it.is_sharded())
     }
 
     /// Finds the direct port, the links and the old leader of a node of release 0.6.0, whose report lacks them.
@@ -84,6 +108,9 @@ impl Region for Nodes<'_> {
         let mut report = step(address, self.console, words)?;
         if report.links.is_none() && words == "STATE" {
             self.complete(&mut report, address);
+        }
+        if report.leader.is_some() && report.committed_era() == report.era {
+            self.led = Some(address.clone());
         }
         Ok(report)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use management::config::Address;
 
 use super::view::{FIRST, Shard, View};
-use crate::console::{CONNECT_TIMEOUT, Console};
+use crate::console::{CONNECT_TIMEOUT, CallError, Console};
 use crate::{admin::Admin, outcome::Failure};
 
 /// The time for which a shard may give no answer while a command watches it.
@@ -106,8 +106,18 @@ impl<'a> Control<'a> {
 
 /// Asks one node for its view. A wrong login is a [`Failure::Usage`].
 pub fn ask_view(address: &Address, console: &dyn Console) -> Result<View, Failure> {
-    let reply = console
-        .call(address, &["QUORATE", "SHARD", "STATUS"], CONNECT_TIMEOUT)
+    await_view(address, console, CONNECT_TIMEOUT)
+}
+
+/// Like [`ask_view`], with a timeout for the reply. A node that has just started answers once it has replayed its log.
+pub(crate) fn await_view(
+    address: &Address,
+    console: &dyn Console,
+    timeout: Duration,
+) -> Result<View, Failure> {
+    let request = ["QUORATE", "SHARD", "STATUS"];
+    let reply = (console.exchange(address, &request, CONNECT_TIMEOUT, timeout))
+        .map_err(CallError::into_cause)
         .map_err(|error| match error.is_of_the_login() {
             true => Failure::usage(error),
             false => Failure::running(error),

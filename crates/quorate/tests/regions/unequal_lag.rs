@@ -55,13 +55,11 @@ fn lose_east(shards: &mut Shards) -> String {
     }
     let seeds =
         String::from_iter(groups.map(|it| format!(" --cluster {}", address(shards.node((it, 2))))));
-    wait_until("the drill", || {
-        tool(
-            shards.node((1, 2)),
-            &format!("failover west --dry-run{seeds}"),
-        )
-        .code
-            == 0
+    // The drill also passes without a removed shard, whose standby may not listen yet.
+    wait_until("a drill with all standbys", || {
+        let drill = format!("failover west --dry-run --json{seeds}");
+        let report = serde_json::from_str::<Value>(&tool(shards.node((1, 2)), &drill).stdout);
+        report.is_ok_and(|it| it["left_out"] == serde_json::json!([]))
     });
     seeds
 }

@@ -32,32 +32,45 @@ pub(super) struct Shards {
     removed: BTreeSet<u32>,
     /// The shards that a seed calls closed.
     closed: BTreeSet<u32>,
+    /// The seeds whose shard is unknown, each with the reason.
+    unplaced: Vec<(Address, String)>,
 }
 
-/// Returns `None` unless a seed belongs to a shard.
-pub(super) fn find(seeds: &[Address], console: &dyn Console) -> Option<Shards> {
-    let views = seeds
-        .iter()
-        .filter_map(|it| Some((it, ask_view(it, console).ok()?)));
-    let views = Vec::from_iter(views);
-    if !views.iter().any(|(_, view)| view.is_sharded()) {
+/// The result of one step in all shards.
+#[derive(Default)]
+struct Outcomes {
+    done: BTreeMap<u32, Failover>,
+    /// The removed shards in which the step has failed, each with the reason. Their keys are elsewhere.
+    skipped: BTreeMap<u32, String>,
+}
+
+/// Takes the answer of each seed. Returns `None` unless a seed belongs to a shard.
+pub(super) fn find(
+    answers: &[(&Address, Result<View, Failure>)],
+    console: &dyn Console,
+) -> Option<Shards> {
+    let views = || answers.iter().filter_map(|it| it.1.as_ref().ok());
+    if !views().any(View::is_sharded) {
         return None;
     }
-    let numbered = Vec::from_iter(views.iter().map(|it| &it.1).filter(|it| it.own != 0));
+    let numbered = Vec::from_iter(views().filter(|it| it.own != 0));
     let mut shards = Shards::default();
     for view in &numbered {
         shards.listed.extend(view.numbers());
         shards.removed.extend(view.removed_numbers());
         shards.closed.extend(view.is_closed().then_some(view.own));
     }
-    for (seed, view) in &views {
-        let number = Some(view.own).filter(|it| *it != 0);
-        if let Some(number) = number.or_else(|| missed_number((seed, view), &numbered, console)) {
-            shards
-                .seeds
-                .entry(number)
-                .or_default()
-                .push((*seed).clone());
+    for (seed, answer) in answers {
+        let number = match answer {
+            Ok(view) if view.own != 0 => Ok(view.own),
+            Ok(view) => missed_number((seed, view), &numbered, console)
+                .ok_or_else(|| format!("no shard lists {seed}")),
+            Err(failure) => Err(failure.to_string()),
+        };
+        let seed = (*seed).clone();
+        match number {
+            Ok(number) => shards.seeds.entry(number).or_default().push(seed),
+            Err(reason) => shards.unplaced.push((seed, reason)),
         }
     }
     (!shards.seeds.is_empty()).then_some(shards)
@@ -102,13 +115,14 @@ impl Shards {
             self.must_be_whole()?;
         } else {
             outcomes = self.fork(arguments, console)?;
-            self.open(arguments, console, &outcomes).map_err(|reason| {
+            self.open(arguments, console, &outcomes.done).map_err(|reason| {
                 Failure::running(format!("shards have failed over, but are still closed: {reason}; then repeat this command"))
             })?;
         }
+        let left_out = self.warn_of_left_out(&outcomes, console);
         let (mut lines, mut list) = (Vec::new(), Vec::new());
-        let is_partial = outcomes.values().any(|it| it.old_leader.is_none());
-        for (number, failover) in outcomes {
+        let is_partial = outcomes.done.values().any(|it| it.old_leader.is_none());
+        for (number, failover) in outcomes.done {
             let text = text_of(arguments, failover, is_partial);
             lines.push(format!("Shard {number}: {text}"));
             let has_failed_over = failover.was_active && failover.kept.is_some();
@@ -121,8 +135,36 @@ impl Shards {
         }
         lines.push(format!("In a failover, {WARNING}."));
         let is_changed = list.iter().any(|it| it["changed"] == true);
-        let json = json!({"region": arguments.region, "changed": is_changed, "shards": list});
+        let json = json!({
+            "region": arguments.region,
+            "changed": is_changed,
+            "shards": list,
+            "left_out": left_out,
+        });
         Ok(Outcome::new(lines.join("\n"), json))
+    }
+
+    /// Warns of the seeds that may belong to a removed shard, and that the failover cannot retire. Returns them.
+    ///
+    /// They must not hold the other shards up, because the operator stops a removed shard's nodes.
+    fn warn_of_left_out(&self, outcomes: &Outcomes, console: &dyn Console) -> Vec<String> {
+        const REMEDY: &str = "stop it, or repeat this command when it is ready";
+        let mut left_out = Vec::new();
+        for (number, reason) in &outcomes.skipped {
+            console.say(&format!(
+                "quorate: warning: the removed shard {number} takes no part, so it may not retire: {reason}; {REMEDY}"
+            ));
+            left_out.extend(self.seeds[number].iter().map(Address::to_string));
+        }
+        if self.removed.iter().any(|it| !self.seeds.contains_key(it)) {
+            for (seed, reason) in &self.unplaced {
+                console.say(&format!(
+                    "quorate: warning: {reason}; if that node belongs to a removed shard, it may not retire: {REMEDY}"
+                ));
+                left_out.push(seed.to_string());
+            }
+        }
+        left_out
     }
 
     /// Refuses if a shard's standbys hear no leader, but another shard does. It then serves, and has only lost their link.
@@ -159,11 +201,7 @@ impl Shards {
     }
 
     /// Fails over the shards without a leader. The others stay where they are.
-    fn fork(
-        &self,
-        arguments: &Arguments,
-        console: &dyn Console,
-    ) -> Result<BTreeMap<u32, Failover>, Failure> {
+    fn fork(&self, arguments: &Arguments, console: &dyn Console) -> Result<Outcomes, Failure> {
         let outcomes = self.each(|seeds| {
             take_over(arguments, seeds, console, false).or_else(|failure| {
                 let led = take_over(arguments, seeds, console, true)
@@ -173,9 +211,11 @@ impl Shards {
             })
         });
         match outcomes {
-            Ok(all) if all.values().all(|it| it.old_leader.is_some()) => Err(Failure::running(
-                "each shard still has its leader: use `quorate switchover`, or stop the other region first; nothing was changed",
-            )),
+            Ok(all) if all.done.values().all(|it| it.old_leader.is_some()) => {
+                Err(Failure::running(
+                    "each shard still has its leader: use `quorate switchover`, or stop the other region first; nothing was changed",
+                ))
+            }
             Ok(all) => Ok(all),
             Err(failure) => Err(Failure::running(format!(
                 "{}; shards with lower numbers may have failed over, and stay closed until this command succeeds",
@@ -187,13 +227,15 @@ impl Shards {
     fn each(
         &self,
         work: impl Fn(&[Address]) -> Result<Failover, Failure>,
-    ) -> Result<BTreeMap<u32, Failover>, Failure> {
-        let mut outcomes = BTreeMap::new();
+    ) -> Result<Outcomes, Failure> {
+        let mut outcomes = Outcomes::default();
         for (number, seeds) in &self.seeds {
             let in_shard = |it: Failure| Failure::running(format!("in shard {number}, {}", it));
             match work(seeds) {
-                Err(_) if self.removed.contains(number) => {}
-                outcome => _ = outcomes.insert(*number, outcome.map_err(in_shard)?),
+                Err(failure) if self.removed.contains(number) => {
+                    outcomes.skipped.insert(*number, failure.to_string());
+                }
+                outcome => _ = outcomes.done.insert(*number, outcome.map_err(in_shard)?),
             }
         }
         Ok(outcomes)
