@@ -165,8 +165,10 @@ impl Control {
             allowance_bytes: rung.allowance_bytes,
             frees_passed_values: self.is_crowded,
             revocation,
-            unloads_changed_indexes: rung.pressure == Pressure::Unload
-                && readings.views.has_used_allowance,
+            unloads_changed_indexes: readings.views.has_used_allowance
+                && view_wait.is_none()
+                && sample.is_in_force()
+                && sample.free_bytes <= sample.reserve_bytes() / 4 * 3,
         });
         let data_bytes = situation.data_bytes;
         self.last = Some(LastSample {

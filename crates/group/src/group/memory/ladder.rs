@@ -216,8 +216,8 @@ impl Ladder {
             is_short: unless_spilling(present) < goal,
             stops_producers: is_passing && !is_full && paced < full + band / 4,
             pauses_apply: awaits_disk || is_outrun,
-            crowding: marks.crowding(present, view_bytes, reserve),
-            allowance_bytes: (present.saturating_sub(reserve) / 2).max(reserve / 32),
+            crowding: marks.crowding(sample.free_bytes, view_bytes, reserve),
+            allowance_bytes: (sample.free_bytes.saturating_sub(reserve) / 2).max(reserve / 32),
         }
     }
 
@@ -323,11 +323,12 @@ impl Marks {
         }
     }
 
-    fn crowding(self, usable: u64, view_bytes: u64, reserve: u64) -> Crowding {
+    /// The gaps of deletions do not count as free, because a view may still fill them.
+    fn crowding(self, free_bytes: u64, view_bytes: u64, reserve: u64) -> Crowding {
         // A full node needs some room for the copies too, or its snapshots would stop even deletions.
-        if view_bytes <= reserve / 8 || usable >= self.full + self.band / 2 {
+        if view_bytes <= reserve / 8 || free_bytes >= self.full + self.band / 2 {
             Crowding::None
-        } else if usable > reserve {
+        } else if free_bytes > reserve {
             Crowding::Margin
         } else {
             Crowding::Full
