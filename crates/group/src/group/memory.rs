@@ -12,6 +12,7 @@ mod inputs;
 mod ladder;
 mod orders;
 mod overflow;
+mod pace;
 mod relief;
 mod reports;
 mod spilling;

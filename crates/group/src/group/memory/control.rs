@@ -4,6 +4,9 @@
 //! a demand for [`relief`] to the leader. The leader writes the tightest of each to the log when it
 //! differs much from the one in force. Every replica then evicts the same keys and refuses the same
 //! writes.
+//!
+//! The machine asserts one rule: **a forecast may delay a write, but only `maxmemory` or a measured,
+//! lasting shortage may evict.**
 
 use kv::{MEMORY_ROOM_LEVEL, MemoryRoom, Relief};
 use raft::{LogIndex, NodeId, Term};
@@ -16,7 +19,8 @@ use super::gauge::MemorySample;
 use super::inputs::{Input, Readings, Situation, needs_renewal};
 use super::ladder::{Crowding, Holdings, Ladder, Pressure};
 use super::orders::{Chores, Conduct, Limits, Orders};
-use super::relief::{self, Steps};
+use super::pace::Growth;
+use super::relief::{self, Claim, Steps};
 use super::reports::Reports;
 use super::standby::Shortage;
 use super::views::Views;
@@ -49,6 +53,9 @@ const HELD_WINDOW_PARTS: u64 = 16;
 /// are refused.
 const FULL_HOLD_US_MAX: u64 = 2_500_000;
 
+/// A member is close to a shortage while it allows less growth than this part of a reserve.
+const NEAR_PARTS: u64 = 4;
+
 /// This node's knowledge of its own and the members' memory.
 #[derive(Debug, Default)]
 pub(super) struct Control {
@@ -64,6 +71,7 @@ pub(super) struct Control {
     admitted_us: u64,
     /// The last tick in which the log had room.
     had_room_us: u64,
+    growth: Growth,
     pub(super) data_disk: DataDisk,
     /// Exists while the store spills.
     pub(super) outlook: Option<Outlook>,
@@ -103,7 +111,18 @@ impl Control {
             Input::Tick => self.pace_producers(situation),
             Input::Review => orders.limits = Some(self.review(situation)),
         }
-        orders.conduct = self.conduct;
+        // A new room or limit in the log changes the pace of a cache before the next sample.
+        let paced_bytes = self.growth.window_bytes(situation).map(|it| it as usize);
+        orders.conduct = Conduct {
+            window_bytes: self
+                .conduct
+                .window_bytes
+                .into_iter()
+                .chain(paced_bytes)
+                .min(),
+            can_outgrow_room: paced_bytes.is_some(),
+            ..self.conduct
+        };
         orders
     }
 
@@ -133,6 +152,7 @@ impl Control {
     fn on_sample(&mut self, situation: &Situation, readings: &Readings, orders: &mut Orders) {
         let sample = readings.sample;
         self.is_sample_due = false;
+        self.growth.note(situation, readings);
         orders.wants_snapshot = self.judge_data_disk(situation, readings);
         let holdings = self.holdings(situation, readings);
         let rung = self.ladder.climb(sample, holdings, situation.now_us);
@@ -303,8 +323,9 @@ impl Control {
         if let Some(role) = role {
             let demand = demand.unless_lagging(role.copy_delay_us < LAG_US_MAX);
             let claim = &mut self.reports.row(from).claim;
-            let (data_bytes, now_us) = (situation.data_bytes, situation.now_us);
-            *claim = Some(self.steps.meet(demand, *claim, data_bytes, now_us));
+            let reserve_bytes = self.last.map_or(0, |it| it.sample.reserve_bytes());
+            let sizes = (situation.data_bytes, reserve_bytes / NEAR_PARTS);
+            *claim = Some(self.steps.meet(demand, *claim, sizes, situation.now_us));
         }
     }
 
@@ -363,18 +384,26 @@ impl Control {
             0 => u64::MAX,
             bytes => bytes,
         };
-        let claims = self.reports.all(situation).filter_map(|it| it.claim);
-        let new = relief::meeting(claims, situation.evictable_bytes.map_or(0, |_| maxmemory))?;
-        let sizes = (situation.data_bytes, maxmemory);
-        relief::replaces(new, situation.relief, sizes, may_ease).then_some(new)
+        let claims = || self.reports.all(situation).filter_map(|it| it.claim);
+        let (old, useless_bytes) = (
+            situation.relief,
+            situation.evictable_bytes.map_or(0, |_| maxmemory),
+        );
+        let new = relief::meeting(claims(), old, useless_bytes)?;
+        let shortages = claims().filter_map(Claim::shortage_bytes);
+        let least_bytes = shortages.chain(old.limit_bytes).min().unwrap_or(u64::MAX);
+        assert!(
+            new.limit_bytes.is_none_or(|it| it >= least_bytes),
+            "{new:?} would evict below {least_bytes} bytes without a measured shortage, after {old:?}"
+        );
+        relief::replaces(new, old, (situation.data_bytes, maxmemory), may_ease).then_some(new)
     }
 }
 
 /// Returns this gateway's share of the room in the log, or of its own room if that is smaller.
 fn window_bytes(situation: &Situation, own_bytes: u64) -> Option<usize> {
-    let gateways = situation.members.iter().filter(|it| it.is_listed);
     // The log and the keyspace each hold a copy of a write.
-    let mut parts = 2 * gateways.count().max(1) as u64;
+    let mut parts = 2 * situation.gateway_count();
     if situation.relief.holds_producers {
         parts *= HELD_WINDOW_PARTS;
     }
@@ -393,3 +422,6 @@ fn replaces(new: MemoryRoom, old: Option<MemoryRoom>, data_bytes: u64, may_grow:
     let (new, old) = (new.left(data_bytes), old.left(data_bytes));
     new < old / 4 * 3 || (may_grow && old < new / 4 * 3)
 }
+
+#[cfg(test)]
+mod tests;

@@ -145,10 +145,31 @@ impl Situation {
         self.now_us.saturating_sub(earlier_us)
     }
 
-    /// Returns true if producers must wait for a new room. Spilling renews it, so no write need be
-    /// refused.
+    /// Returns the number of gateways that share the room.
+    pub(super) fn gateway_count(&self) -> u64 {
+        let gateways = self.members.iter().filter(|it| it.is_listed);
+        gateways.count().max(1) as u64
+    }
+
+    /// Returns true for a cache in memory that would use up its room before it evicts.
+    pub(super) fn can_outgrow_room(&self) -> bool {
+        let maxmemory = Some(self.maxmemory).filter(|bytes| *bytes > 0);
+        let limit = maxmemory.into_iter().chain(self.relief.limit_bytes).min();
+        let ends_first = |room: MemoryRoom| {
+            let end_bytes = room.data_bytes.saturating_add(room.bytes);
+            room.bytes > 0 && limit.is_none_or(|bytes| bytes >= end_bytes)
+        };
+        self.evictable_bytes.is_some()
+            && !self.spills
+            && self.feature_level >= levels::RELIEF
+            && self.room.is_some_and(ends_first)
+    }
+
+    /// Returns true if producers must wait for a new room. Spilling or eviction renews it, so no
+    /// write need be refused.
     pub(super) fn awaits_room(&self) -> bool {
-        self.spills && (self.room).is_some_and(|it| needs_renewal(it, self.data_bytes))
+        (self.spills || self.can_outgrow_room())
+            && (self.room).is_some_and(|it| needs_renewal(it, self.data_bytes))
     }
 }
 

@@ -31,6 +31,8 @@ pub(super) struct Conduct {
     pub(super) holds_producers: bool,
     /// A limit for the bytes of this node's unapplied writes. The count misses their memory.
     pub(super) window_bytes: Option<usize>,
+    /// True if producers of a cache must wait whenever the room needs renewal.
+    pub(super) can_outgrow_room: bool,
     pub(super) pauses_apply: bool,
     /// Exists while apply waits for views, also within an entry.
     pub(super) view_wait: Option<ViewWait>,

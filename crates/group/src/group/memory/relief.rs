@@ -1,6 +1,11 @@
 //! Turns the members' demands into the one [`Relief`] of the log.
 //!
-//! A demand is relative to the size of the data, because a member that lags has other data than the leader.
+//! A demand is relative to the size of the data, because a member that lags has other data than the
+//! leader. A demand that allows no growth states a *shortage*, which the member has measured and
+//! found to last. A demand that allows growth is only a *forecast*.
+//!
+//! Only a shortage sets the limit of eviction, or lowers it. A forecast can raise or lift that limit.
+//! Until there is a limit, writers [wait](super::pace) for new measurements instead.
 
 use kv::Relief;
 
@@ -31,11 +36,39 @@ impl Demand {
     }
 }
 
-/// A member's demand, with the limit that meets it.
+/// A member's demand, in the leader's terms.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
-    demand: Demand,
-    limit_bytes: Option<u64>,
+    need: Need,
+    holds_producers: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Need {
+    /// The data must not exceed this size.
+    Shortage(u64),
+    /// The member is close to a shortage, and expects that this much data fits. A limit stays, so
+    /// that a full cache evicts evenly.
+    Near(u64),
+    None,
+}
+
+impl Claim {
+    /// Returns the limit that meets the claim, if `old` is the limit in the log.
+    fn limit_bytes(self, old: Option<u64>) -> Option<u64> {
+        match self.need {
+            Need::Shortage(bytes) => Some(bytes),
+            Need::Near(bytes) => old.map(|it| it.max(bytes)),
+            Need::None => None,
+        }
+    }
+
+    pub(super) fn shortage_bytes(self) -> Option<u64> {
+        match self.need {
+            Need::Shortage(bytes) => Some(bytes),
+            Need::Near(_) | Need::None => None,
+        }
+    }
 }
 
 /// The pace at which the leader lowers the limit.
@@ -45,41 +78,48 @@ pub(super) struct Steps {
 }
 
 impl Steps {
-    /// Returns the claim that follows a member's `last` one.
+    /// Returns the claim that follows a member's `last` one. A member that allows less growth than
+    /// `near_bytes` is close to a shortage.
     pub(super) fn meet(
         &mut self,
         demand: Demand,
         last: Option<Claim>,
-        data_bytes: u64,
+        (data_bytes, near_bytes): (u64, u64),
         now_us: u64,
     ) -> Claim {
-        let last = last.filter(|it| it.demand.growth_bytes <= 0);
-        let last_limit = last.and_then(|it| it.limit_bytes).unwrap_or(data_bytes);
+        let last_limit = last.and_then(Claim::shortage_bytes).unwrap_or(data_bytes);
         let noise_bytes = noise_bytes(data_bytes);
         let may_step = now_us >= self.next_step_us && data_bytes <= last_limit + noise_bytes;
         let bytes = demand.growth_bytes.unsigned_abs();
-        let limit_bytes = match demand.growth_bytes {
-            Demand::GROWTH_BYTES_MAX => None,
-            1.. => Some(data_bytes + bytes),
+        let need = match demand.growth_bytes {
+            1.. if bytes < near_bytes => Need::Near(data_bytes + bytes),
+            1.. => Need::None,
             ..=-1 if may_step => {
                 self.next_step_us = now_us + STEP_INTERVAL_US;
-                Some(data_bytes - bytes.max(2 * noise_bytes).min(data_bytes / STEP_PARTS))
+                Need::Shortage(data_bytes - bytes.max(2 * noise_bytes).min(data_bytes / STEP_PARTS))
             }
             // A limit that followed the data closely would sink with each eviction.
-            _ => Some(last_limit.min(data_bytes + noise_bytes)),
+            _ => Need::Shortage(last_limit.min(data_bytes + noise_bytes)),
         };
         Claim {
-            demand,
-            limit_bytes,
+            need,
+            holds_producers: demand.holds_producers,
         }
     }
 }
 
-/// Returns the relief that meets all claims. It needs no limit of `useless_bytes` or more.
-pub(super) fn meeting(claims: impl Iterator<Item = Claim>, useless_bytes: u64) -> Option<Relief> {
+/// Returns the relief that meets all claims after `old`. It needs no limit of `useless_bytes` or more.
+pub(super) fn meeting(
+    claims: impl Iterator<Item = Claim>,
+    old: Relief,
+    useless_bytes: u64,
+) -> Option<Relief> {
     let reliefs = claims.map(|it| {
-        let limit_bytes = it.limit_bytes.filter(|bytes| *bytes < useless_bytes);
-        Relief::new(limit_bytes, it.demand.holds_producers)
+        let limit_bytes = it.limit_bytes(old.limit_bytes);
+        Relief::new(
+            limit_bytes.filter(|bytes| *bytes < useless_bytes),
+            it.holds_producers,
+        )
     });
     reliefs.reduce(|one, other| {
         let limit_bytes = one.limit_bytes.into_iter().chain(other.limit_bytes).min();
@@ -120,9 +160,28 @@ mod tests {
         let reports = [(1, 256, 0), (2, 240, 10), (1, 250, 300), (1, 240, 310)];
         let limits = reports.map(|(id, data_bytes, ms)| {
             let demand = Demand::new(-999, false);
-            claims[id] = Some(steps.meet(demand, claims[id], data_bytes, ms * 1_000));
-            meeting(claims.into_iter().flatten(), u64::MAX)?.limit_bytes
+            claims[id] = Some(steps.meet(demand, claims[id], (data_bytes, 0), ms * 1_000));
+            meeting(claims.into_iter().flatten(), Relief::default(), u64::MAX)?.limit_bytes
         });
         assert_eq!(limits, [240, 240, 240, 225].map(Some));
+    }
+
+    #[test]
+    fn a_forecast_only_raises_or_lifts_a_limit() {
+        for (old, growth_bytes, new) in [
+            (None, 5, None),
+            (Some(100), 5, Some(105)),
+            (Some(200), 5, Some(200)),
+            (Some(100), 10, None),
+            (None, 0, Some(100)),
+        ] {
+            let claim = Steps::default().meet(Demand::new(growth_bytes, false), None, (100, 10), 0);
+            let relief = meeting([claim].into_iter(), Relief::new(old, false), u64::MAX);
+            assert_eq!(
+                relief,
+                Some(Relief::new(new, false)),
+                "{old:?} {growth_bytes}"
+            );
+        }
     }
 }

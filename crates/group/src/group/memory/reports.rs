@@ -8,11 +8,14 @@ use raft::{LogIndex, NodeId};
 use crate::notice::Capacity;
 
 use super::control::SAMPLE_INTERVAL_US;
-use super::inputs::{Role, Situation};
+use super::inputs::{Role, Situation, needs_renewal};
 use super::relief::Claim;
 
 /// The time after which the leader forgets a room.
 const ROOM_KEPT_US: u64 = 10 * SAMPLE_INTERVAL_US;
+
+/// The same for a room that the writers of a cache wait behind. A member that lags sends no new one.
+const AWAITED_ROOM_KEPT_US: u64 = 2 * SAMPLE_INTERVAL_US;
 
 /// The time after which a request to stop producers expires, because its retraction may be lost.
 const STOP_KEPT_US: u64 = 2 * SAMPLE_INTERVAL_US;
@@ -26,7 +29,7 @@ const FITTING_KEPT_US: u64 = 3 * SAMPLE_INTERVAL_US;
 /// The last words of one member. A time is that of the report's arrival.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Report {
-    /// On the leader, the member's room, and its demand with the limit that meets it.
+    /// On the leader, the member's room, and its claim.
     pub(super) room: Option<(MemoryRoom, u64)>,
     pub(super) claim: Option<Claim>,
     /// The size of a peer's memory.
@@ -84,7 +87,15 @@ impl Report {
         let role = situation.role(id);
         let is_recent = |at_us: u64, kept_us: u64| situation.now_us < at_us + kept_us;
         let is_heard = situation.leads() && role.is_some_and(|it| it.may_report(situation));
-        let room = (self.room).filter(|it| is_heard && is_recent(it.1, ROOM_KEPT_US));
+        let room = self.room.filter(|&(room, at_us)| {
+            let is_awaited =
+                needs_renewal(room, situation.data_bytes) && situation.can_outgrow_room();
+            let kept_us = match is_awaited {
+                true => AWAITED_ROOM_KEPT_US,
+                false => ROOM_KEPT_US,
+            };
+            is_heard && is_recent(at_us, kept_us)
+        });
         let may_stop = situation.is_limiting(id) && situation.is_connected(id);
         let matched = role.map_or(0, |it| it.matched);
         Report {

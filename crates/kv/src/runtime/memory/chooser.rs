@@ -259,7 +259,14 @@ impl Round<'_> {
 /// Returns the time between two comparisons of the log's state with the marks.
 pub(super) fn check_interval_ms(state: &State) -> u64 {
     let is_near = |limit| state.data_bytes() + NEAR_BYTES.max(limit / 4) >= limit;
-    match state.eviction_limit().is_some_and(is_near) {
+    // The members' memory sets a limit only when it is short, and the end of the room foretells that.
+    let room_end = (state.memory_room()).map(|it| it.saturating_add(state.data_bytes()));
+    match state
+        .eviction_limit()
+        .into_iter()
+        .chain(room_end)
+        .any(is_near)
+    {
         true => NEAR_CHECK_MS,
         false => FAR_CHECK_MS,
     }
