@@ -75,6 +75,7 @@ mod session;
 mod setting_checks;
 mod settings;
 mod sharding;
+mod share;
 mod spilling;
 mod stats;
 mod turn;

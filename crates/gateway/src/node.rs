@@ -32,6 +32,7 @@ use crate::session::output_limits::{OutputLimits, OutputRoom};
 use crate::session::{Multi, Orders, Session, Sessions};
 use crate::settings::{ClusterSetting, Settings};
 use crate::sharding::Sharding;
+use crate::share::ShareHistory;
 use crate::stats::Stats;
 use crate::stats::slowlog::{Call, CommandLogs, shortened};
 use crate::stats::timing::Timing;
@@ -74,7 +75,8 @@ pub struct Gateway {
     pub(crate) attached: AttachedReplicas,
     pub(crate) all_shards: AllShards,
     /// The values that this node's configuration gives for settings of the cluster.
-    cluster_settings: Vec<ClusterSetting>,
+    pub(crate) cluster_settings: Vec<ClusterSetting>,
+    pub(crate) share_history: ShareHistory,
     /// The connections to peers, for CLUSTER LINKS.
     links: BTreeMap<NodeId, Link>,
 
@@ -209,6 +211,7 @@ impl Gateway {
             attached: AttachedReplicas::default(),
             all_shards: AllShards::default(),
             cluster_settings: Vec::new(),
+            share_history: ShareHistory::default(),
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
             reply_bytes_max: OutputRoom::default().one_reply_bytes_max(0),

@@ -110,6 +110,8 @@ pub struct ClusterSetting {
     pub(crate) text: String,
     /// The distance within which another node's value counts as the same.
     tolerance: u64,
+    /// The share of the memory for which the value stands.
+    pub(crate) percent: Option<f64>,
 }
 
 impl ClusterSetting {
@@ -124,17 +126,46 @@ impl ClusterSetting {
             value: setting.parse(text.as_bytes())?,
             text: text.to_owned(),
             tolerance: 0,
+            percent: None,
         })
     }
 
-    /// Marks a value that follows from the size of this machine.
+    /// Marks a value that follows from the size of a machine.
     ///
-    /// Machines of one type differ a little. Each new leader would otherwise log its own value, and so undo a CONFIG SET.
+    /// Machines of one type differ a little. A replacement would otherwise log a new value, and so
+    /// undo a CONFIG SET.
     #[doc(hidden)]
     #[must_use]
     pub fn approximate(self) -> Self {
         let tolerance = self.value / 32;
         ClusterSetting { tolerance, ..self }
+    }
+
+    /// Marks a value as this share of the machine's memory. The voters' sizes will replace it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn share(self, percent: f64) -> Self {
+        let percent = Some(percent);
+        ClusterSetting { percent, ..self }.approximate()
+    }
+
+    /// Returns a share of some memory, rounded down to whole mebibytes.
+    #[doc(hidden)]
+    pub fn share_bytes(memory_bytes: u64, percent: f64) -> u64 {
+        (memory_bytes as f64 * percent / 100.0) as u64 >> 20 << 20
+    }
+
+    /// Gives a share another value.
+    pub(crate) fn resize(&mut self, value: u64) {
+        if value != self.value {
+            let text = value.to_string();
+            *self = ClusterSetting {
+                value,
+                text,
+                ..*self
+            }
+            .approximate();
+        }
     }
 
     /// Returns true if the value follows from the size of this machine.

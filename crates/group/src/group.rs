@@ -73,7 +73,7 @@ pub use self::install::KEYS_LOST;
 pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
-pub use self::memory::{DiskSample, MemorySample, Pressure};
+pub use self::memory::{DiskSample, MemorySample, Pressure, VoterSizes};
 pub use self::refusal::{ChangeRefusal, Obstacle};
 pub use self::regions::{RegionRole, StandbyLag};
 pub use self::start::StartError;

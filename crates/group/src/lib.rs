@@ -76,7 +76,9 @@ pub use state::{Admission, LastBatch, Machine};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::entry::fork::Fork;
-    pub use crate::group::{ChangeRefusal, DiskSample, Obstacle, RegionRole, StandbyLag};
+    pub use crate::group::{
+        ChangeRefusal, DiskSample, Obstacle, RegionRole, StandbyLag, VoterSizes,
+    };
     pub use crate::notice::{Capacity, Demand, Lineage, Received};
     pub use crate::state::snapshot::GAVE_WAY;
 }

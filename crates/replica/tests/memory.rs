@@ -1,6 +1,7 @@
 //! Members with little free memory.
 
 mod disks;
+mod shares;
 mod stalled_views;
 mod standbys;
 mod views;

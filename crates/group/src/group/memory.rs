@@ -15,6 +15,7 @@ mod overflow;
 mod pace;
 mod relief;
 mod reports;
+mod sizes;
 mod spilling;
 mod standby;
 mod views;
@@ -36,6 +37,7 @@ use super::disks::without_entries;
 pub use self::data_disk::DiskSample;
 pub use self::gauge::MemorySample;
 pub use self::ladder::Pressure;
+pub use self::sizes::VoterSizes;
 
 /// The control of this node's memory, and those of its orders that last.
 #[derive(Debug, Default)]
@@ -180,6 +182,12 @@ impl Group {
     /// Returns the last sample of this node's memory.
     pub fn memory_sample(&self) -> Option<MemorySample> {
         self.memories.control.last.map(|it| it.sample)
+    }
+
+    /// Returns the sizes of the voters' memory, if this node knows any.
+    #[doc(hidden)]
+    pub fn voter_sizes(&self) -> Option<VoterSizes> {
+        self.memories.control.voter_sizes(&self.situation())
     }
 
     /// Returns the memory that zeros and copies will take when they are written. It counts as used.

@@ -24,11 +24,9 @@ macro_rules! cluster_value {
             fn parse(text: &str) -> Result<Self, String> {
                 let setting = ClusterSetting::parse($key, &$text(text)?);
                 let setting = setting.map_err(|reason| format!("not valid: {reason}"))?;
-                let is_share = percent(text).is_some();
-                let setting = if is_share {
-                    setting.approximate()
-                } else {
-                    setting
+                let setting = match percent(text).and_then(|it| it.parse().ok()) {
+                    Some(percent) => setting.share(percent),
+                    None => setting,
                 };
                 Ok($name(text.to_owned(), setting))
             }
@@ -92,9 +90,9 @@ fn percent(text: &str) -> Option<&str> {
 fn share_of(memory_bytes: u64, percent: &str) -> Result<u64, String> {
     let percent = percent.parse().ok().filter(|it| (1.0..=100.0).contains(it));
     let percent: f64 = percent.ok_or("not a share: write 1% to 100%, such as 60%")?;
-    match (memory_bytes as f64 * percent / 100.0) as u64 >> 20 {
+    match ClusterSetting::share_bytes(memory_bytes, percent) {
         0 => Err("not usable, because this machine's memory is unknown: write a size".into()),
-        mebibytes => Ok(mebibytes << 20),
+        bytes => Ok(bytes),
     }
 }
 

@@ -234,9 +234,9 @@ settings! {
     /// in `data-dir`.
     "spill-dir" spill_dir: Option<PathBuf>, "PATH", "";
 
-    /// Limit for the data of the cluster; 0 for none. It is a size, or a share of this node's memory, such
-    /// as 60%, which suits most clusters of equal machines. Like all settings of the cluster, it takes
-    /// effect when it has changed and this node leads.
+    /// Limit for the data of the cluster; 0 for none. It is a size, or a share of the largest voter's
+    /// memory, such as 60%, which suits most clusters of equal machines. Like all settings of the
+    /// cluster, it takes effect when it has changed and this node leads.
     "maxmemory" maxmemory: Option<MemoryLimit>, "SIZE", "";
 
     /// Keys to evict above `maxmemory`: noeviction, allkeys-lru, allkeys-lfu, allkeys-lrm, allkeys-random,

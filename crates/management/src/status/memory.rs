@@ -1,5 +1,7 @@
 //! Shows where the memory of each node is. A node before release 0.5.0 reports no accounts.
 
+use std::collections::BTreeSet;
+
 use replica::MemoryReport;
 use serde_json::{Value, json};
 
@@ -36,6 +38,12 @@ impl Status {
                 size_text(it)
             ))
         )
+    }
+
+    /// Returns the nodes' sentences about a `maxmemory` that is a share, without repetitions.
+    pub(super) fn share_notes(&self) -> BTreeSet<String> {
+        let notes = self.nodes().flat_map(|it| it.status.share_notes.values());
+        notes.cloned().collect()
     }
 
     pub(super) fn memory_rows(&self) -> Vec<Vec<String>> {

@@ -571,3 +571,11 @@ fn a_learner_that_no_running_node_has_heard_counts_as_down() {
     let texts = Vec::from_iter(problems.iter().map(|it| &it.text));
     assert_eq!(texts, ["node 4 does not answer"]);
 }
+
+#[test]
+fn a_move_of_the_share_is_one_note_and_no_problem() {
+    let note = "share_note_0:the configured maxmemory has moved";
+    let screen = three(note, note).to_screen(80);
+    assert_eq!(screen.matches("maxmemory has moved").count(), 1, "{screen}");
+    assert!(!screen.contains("WARNING"), "{screen}");
+}

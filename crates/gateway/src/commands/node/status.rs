@@ -160,6 +160,9 @@ record! {
     /// The reason why a setting of the cluster in this node's configuration cannot take effect.
     #[doc(hidden)]
     "setting_refused" pub refused_setting: Option<String> = node.check_configured_settings().map(|it| it.of_configuration());
+    /// Sentences about a `maxmemory` that is configured as a share.
+    #[doc(hidden)]
+    "share_note_" pub share_notes: BTreeMap<u64, String> = numbered(node.share_notes());
     /// The part of the data that belongs to loans, and so does not count towards `maxmemory`.
     #[doc(hidden)]
     "exempt_bytes" pub exempt_bytes: Option<u64> = Some(node.group.store().exempt_bytes()).filter(|it| *it > 0);

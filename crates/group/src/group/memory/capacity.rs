@@ -66,17 +66,13 @@ impl Control {
         let repeats =
             situation.spills || situation.evictable_bytes.is_some() || own.stops_producers;
         let is_due = repeats && situation.now_us >= self.next_announcement_us;
-        if !is_due && gist(own) == gist(self.announced) {
+        let is_due = is_due || gist(own) != gist(self.announced);
+        self.announce_size(situation, readings.sample, is_due, orders);
+        if !is_due {
             return;
         }
         (self.announced, self.next_announcement_us) = (own, situation.now_us + SAMPLE_INTERVAL_US);
-        let size_bytes = match readings.sample.is_in_force() {
-            true => readings.sample.total_bytes,
-            false => u64::MAX,
-        };
-        let members = situation.members.iter();
-        for peer in members.filter(|it| it.id != situation.node && it.is_connected) {
-            (orders.messages).push((peer.id, Notice::MemorySize(size_bytes).into()));
+        for peer in situation.connected_peers() {
             if peer.feature_level >= levels::CAPACITY {
                 (orders.messages).push((peer.id, Notice::Capacity(own).into()));
             }

@@ -78,6 +78,8 @@ pub(super) struct Control {
     /// This node's last announcement, and the time of the next.
     pub(super) announced: Capacity,
     pub(super) next_announcement_us: u64,
+    /// The time at which this node repeats its size, even without an announcement.
+    pub(super) next_size_us: u64,
     /// Exists while this node is an overfull standby.
     pub(super) shortage: Option<Shortage>,
     pub(super) reports: Reports,
@@ -106,7 +108,11 @@ impl Control {
             Input::Room(from, bytes) => self.on_room(situation, from, bytes),
             Input::Notice(from, notice) => self.on_notice(situation, from, notice, &mut orders),
             Input::Connection => {
-                (self.next_announcement_us, self.is_sample_due) = (0, situation.spills);
+                (
+                    self.next_announcement_us,
+                    self.next_size_us,
+                    self.is_sample_due,
+                ) = (0, 0, true);
             }
             Input::Tick => self.pace_producers(situation),
             Input::Review => orders.limits = Some(self.review(situation)),

@@ -132,6 +132,10 @@ impl Situation {
         self.role(id).is_some_and(|it| it.is_connected)
     }
 
+    pub(super) fn connected_peers(&self) -> impl Iterator<Item = &Role> {
+        (self.members.iter()).filter(|it| it.id != self.node && it.is_connected)
+    }
+
     pub(super) fn leads(&self) -> bool {
         self.led_term.is_some()
     }

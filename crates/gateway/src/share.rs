@@ -1,0 +1,98 @@
+//! Turns a configured share, such as `maxmemory = "60%"`, into the same size on every leader.
+//!
+//! The share refers to the voter with the most memory. A leader that does not know all voters' sizes
+//! may raise the limit, but never lowers it. So neither a change of leader nor a voter that is down
+//! evicts a key. The measured memory still protects the smaller voters.
+
+use group::internal::VoterSizes;
+use kv::MAXMEMORY;
+
+use crate::node::Node;
+use crate::settings::ClusterSetting;
+use crate::users::shards::owns_common_state;
+
+/// The time for which the status names a move of the limit.
+const MOVE_SHOWN_US: u64 = 24 * 3_600 * 1_000_000;
+
+/// The configured limits that this node has seen in the log.
+#[derive(Debug, Default)]
+pub(crate) struct ShareHistory {
+    logged_bytes: Option<u64>,
+    /// The limit before that one, and the time of the move.
+    former: Option<(u64, u64)>,
+}
+
+impl Node<'_> {
+    /// Gives a configured share the value that the voters' sizes call for.
+    pub(crate) fn resolve_share(&mut self) {
+        let Some(percent) = self.share().and_then(|it| it.percent) else {
+            return;
+        };
+        let logged = self.group.store().configured_setting(&MAXMEMORY);
+        let history = &mut self.gateway.share_history;
+        let before = std::mem::replace(&mut history.logged_bytes, logged);
+        if let Some(bytes) = before.filter(|_| before != logged) {
+            history.former = Some((bytes, self.gateway.now.mono_us));
+        }
+        let value = match owns_common_state(self.group) {
+            true => self.group.voter_sizes().map(|sizes| {
+                let least = sizes.unknown.and(logged).unwrap_or(0);
+                share_of(sizes, percent).max(least)
+            }),
+            // The shard that owns the settings has sized the share for all.
+            false => logged,
+        };
+        let mut settings = self.gateway.cluster_settings.iter_mut();
+        if let Some((share, value)) = settings.find(|it| it.percent.is_some()).zip(value) {
+            share.resize(value);
+        }
+    }
+
+    /// Returns sentences for the status, if the share has moved the limit or the voters differ.
+    pub(crate) fn share_notes(&self) -> Vec<String> {
+        let history = &self.gateway.share_history;
+        let former = (history.former).filter(|it| self.gateway.now.since_us(it.1) < MOVE_SHOWN_US);
+        let moved = former.zip(history.logged_bytes).map(|((old, _), new)| {
+            format!(
+                "the configured maxmemory has moved from {} MiB to {} MiB, because the machines or \
+                 the share have changed",
+                old >> 20,
+                new >> 20
+            )
+        });
+        moved.into_iter().chain(self.basis_note()).collect()
+    }
+
+    /// On the leader, names the voter that decides the share, unless all are alike.
+    fn basis_note(&self) -> Option<String> {
+        let decides = self.group.raft().is_leader() && owns_common_state(self.group);
+        let share = self.share().filter(|_| decides)?;
+        let (percent, sizes) = share.percent.zip(self.group.voter_sizes())?;
+        let ((large, most), (small, least)) = (sizes.largest, sizes.smallest);
+        let is_share_of = |bytes| share.matches(Some(ClusterSetting::share_bytes(bytes, percent)));
+        let (large, small) = (large.0, small.0);
+        match sizes.unknown.map(|id| id.0) {
+            Some(id) if !is_share_of(most) => Some(format!(
+                "the configured maxmemory stays at {} MiB, until node {id} reports its memory or is \
+                 removed",
+                share.value >> 20
+            )),
+            _ if !is_share_of(least) => Some(format!(
+                "the configured maxmemory is {percent}% of the {} MiB of node {large}, but node \
+                 {small} has only {} MiB",
+                most >> 20,
+                least >> 20
+            )),
+            _ => None,
+        }
+    }
+
+    fn share(&self) -> Option<&ClusterSetting> {
+        (self.gateway.cluster_settings.iter()).find(|it| it.percent.is_some())
+    }
+}
+
+/// The result is never 0, which would mean no limit.
+fn share_of(sizes: VoterSizes, percent: f64) -> u64 {
+    ClusterSetting::share_bytes(sizes.largest.1, percent).max(1 << 20)
+}

@@ -1,0 +1,74 @@
+//! The sizes of the members' memory, which each member tells all others.
+//!
+//! The leader keeps a cache small enough for the smallest member. A `maxmemory` that is configured as
+//! a share refers to the largest voter.
+
+use raft::NodeId;
+
+use crate::notice::Notice;
+
+use super::control::{Control, SAMPLE_INTERVAL_US};
+use super::gauge::MemorySample;
+use super::inputs::Situation;
+use super::orders::Orders;
+
+/// The longest time between two announcements. A node that joins misses the first one.
+const INTERVAL_US: u64 = 5 * SAMPLE_INTERVAL_US;
+
+/// A node with `memory-reserve 0` adds this to its size, so that it is nobody's smallest member.
+/// From twice this size on, the memory is unknown.
+const UNCHECKED_BYTES: u64 = 1 << 59;
+
+/// The voters' memory, as far as this node knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VoterSizes {
+    /// The voters with the most and the least memory, and its bytes.
+    pub largest: (NodeId, u64),
+    pub smallest: (NodeId, u64),
+    /// A voter that has not told its size, and so may be larger.
+    pub unknown: Option<NodeId>,
+}
+
+impl Control {
+    /// Tells the peers the size of this node's memory, if that is due or `is_forced`.
+    pub(super) fn announce_size(
+        &mut self,
+        situation: &Situation,
+        sample: MemorySample,
+        is_forced: bool,
+        orders: &mut Orders,
+    ) {
+        if !is_forced && situation.now_us < self.next_size_us {
+            return;
+        }
+        self.next_size_us = situation.now_us + INTERVAL_US;
+        let bytes = match sample.total_bytes {
+            0 => u64::MAX,
+            bytes if sample.is_in_force() => bytes,
+            bytes => bytes.saturating_add(UNCHECKED_BYTES),
+        };
+        let peers = situation.connected_peers();
+        (orders.messages).extend(peers.map(|it| (it.id, Notice::MemorySize(bytes).into())));
+    }
+
+    /// Returns `None` if no size is known, or the feature level has no announcements.
+    pub(super) fn voter_sizes(&self, situation: &Situation) -> Option<VoterSizes> {
+        let own = self
+            .last
+            .filter(|_| situation.feature_level >= levels::RELIEF)?;
+        let size = |id: NodeId| {
+            let bytes = match id == situation.node {
+                true => own.sample.total_bytes,
+                false => self.reports.of(id, situation).size_bytes?,
+            };
+            let is_known = (1..2 * UNCHECKED_BYTES).contains(&bytes);
+            is_known.then_some((id, bytes % UNCHECKED_BYTES))
+        };
+        let voters = || situation.voters.iter().copied();
+        Some(VoterSizes {
+            largest: voters().filter_map(size).max_by_key(|it| it.1)?,
+            smallest: voters().filter_map(size).min_by_key(|it| it.1)?,
+            unknown: voters().find(|id| size(*id).is_none()),
+        })
+    }
+}
