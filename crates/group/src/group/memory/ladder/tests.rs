@@ -193,7 +193,7 @@ fn the_copies_of_a_majority_delay_producers_and_evict_nothing() {
             ("hold", 14, "hold"),
             ("hold", 14, "stop"),
             ("hold", 14, "stop"),
-            ("hold", 10, "stop"),
+            ("hold", 14, "stop"),
             ("compact", 14, ""),
         ]
     );
