@@ -51,7 +51,9 @@ fn a_share_is_the_same_under_each_leader_and_undoes_no_config_set() {
         machines.assert_notes("60% of the 640 MiB of node 1, but node 2 has only 576 MiB");
         machines.ask(1, &["CONFIG", "SET", "maxmemory", "100mb"]);
         for id in [2, 1, 3] {
-            machines.ask(id, &["QUORATE", "TRANSFER", &id.to_string()]);
+            let leader = machines.world.leader();
+            let reply = machines.ask(leader, &["QUORATE", "TRANSFER", &id.to_string()]);
+            assert_eq!(reply, "OK");
             machines.run_ms(200);
             assert_eq!((machines.world.leader(), machines.limit_mib()), (id, 100));
         }
