@@ -11,6 +11,7 @@ from clients import Client
 from jobs import Queues
 from nodes import Failure, request, wait_until
 from pressure import Pressure, save, save_all
+from readers import SlowReader
 from standbys import switch_over_and_back
 from zones import MEMORY_BYTES, MIB, REQUEST_TIMEOUT_SECONDS, Node, Zones, leader_among
 
@@ -67,6 +68,7 @@ class Scene:
         self.leader = leader_among(members)
         self.followers = [node for node in members if node != self.leader]
         self.leaders = [leader_among(shard) for shard in zones.shards]
+        self.readers: list[SlowReader] = []
 
     def lose(self, nodes: list[Node]) -> None:
         self.harm.down += nodes
@@ -89,6 +91,23 @@ class Scene:
             self.zones.bed.set_disk(node.machine, disk)
         if self.zones.spills:
             self.harm.seconds_max = SPILL_PATIENCE_SECONDS - REQUEST_TIMEOUT_SECONDS
+
+    def hang_during_snapshot(self, node: Node) -> None:
+        """Leaves a node with a frozen view that cannot end. The other nodes must neither refuse nor evict for it."""
+        self.lose([node])
+        # Even a small snapshot then lasts until the disk hangs.
+        self.zones.bed.set_disk(node.machine, 700)
+        try:
+            begin_snapshot(node)
+            wait_until(f"a snapshot of {node} to begin", lambda: node.info("persistence").get("rdb_bgsave_in_progress") == "1", seconds=10)
+        finally:
+            self.stop_disks([node], "hung")
+
+    def read_slowly(self, node: Node) -> None:
+        """Fetches an RDB file over a narrow link. That permits no harm."""
+        offsets = {it.process.log: it.process.log.stat().st_size for it in self.zones.nodes if it.process}
+        self.readers.append(SlowReader(node.port, lambda: "".join(
+            log.read_bytes()[offset:].decode(errors="replace") for log, offset in offsets.items())))
 
     def hang_spill_disk(self) -> None:
         # Evictions, or a larger machine after a failed start, can leave a node without a need for that disk.
@@ -117,8 +136,7 @@ class Scene:
 
     def take_snapshots(self) -> None:
         for node in self.members:
-            if (reply := request(node.port, "BGSAVE", seconds=30)).startswith("-") and "in progress" not in reply:
-                raise Failure(f"BGSAVE at {node} got {reply}")
+            begin_snapshot(node)
 
     def change_setting(self) -> None:
         allowed = {"read-lease": self.zones.plan.leases, "maxmemory-policy": self.zones.plan.evicts}
@@ -251,6 +269,11 @@ class Scene:
         return marker
 
 
+def begin_snapshot(node: Node) -> None:
+    if (reply := request(node.port, "BGSAVE", seconds=30)).startswith("-") and "in progress" not in reply:
+        raise Failure(f"BGSAVE at {node} got {reply}")
+
+
 def flip(node: Node, marker: bytes) -> bytes:
     """Flips a bit of the marker in a node's log, and returns the damaged bytes."""
     if not (found := node.find_in_log(marker)):
@@ -274,6 +297,10 @@ FAULTS: dict[str, Callable[[Scene], None]] = {
     "hung-majority": lambda it: it.stop_disks(it.followers, "hung"),
     "frozen-leader": lambda it: it.stop_disks([it.leader], "frozen"),
     "frozen-follower": lambda it: it.stop_disks(it.followers[:1], "frozen"),
+    "hung-saving-leader": lambda it: it.hang_during_snapshot(it.leader),
+    "hung-saving-follower": lambda it: it.hang_during_snapshot(it.followers[0]),
+    "slow-reader-at-leader": lambda it: it.read_slowly(it.leader),
+    "slow-reader-at-follower": lambda it: it.read_slowly(it.followers[0]),
     "hung-spill-disk": Scene.hang_spill_disk,
     "failing-spill-disk": Scene.fail_spill_disk,
     "far-zones": lambda it: it.zones.link_zones(round_trip_ms=70),

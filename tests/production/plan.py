@@ -77,6 +77,7 @@ PINS = {pin_text(name, value): (name, value) for name, values in FEATURES.items(
 # The events of faults.py. Each family comes once in a round, so that a large one does not crowd out a small one.
 FAMILIES = {
     "disks": ["slow-disks", "slow-follower", "hung-leader", "hung-follower", "hung-majority", "frozen-leader", "frozen-follower"],
+    "views": ["slow-reader-at-leader", "slow-reader-at-follower", "hung-saving-leader", "hung-saving-follower"],
     "spill disks": ["hung-spill-disk", "failing-spill-disk"],
     "nodes": ["far-zones", "cut-leader", "cut-zone", "killed-leader", "vanished-leader", "slow-election", "flip-running", "flip-stopped"],
     "loads": ["large-value", "growing-values", "mass-deletion", "full-cache", "large-filter", "abandoned-cursors", "backlog"],

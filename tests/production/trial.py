@@ -114,6 +114,9 @@ class Trial:
         time.sleep(max(ends - time.monotonic(), 0))
         job.join(0 if harm.is_outage else began + min(OVERLAP_SECONDS, harm.seconds_max) - time.monotonic())
         self.zones.heal()
+        for reader in scene.readers:
+            with self.expecting_progress():
+                reader.finish()
         harm.may_refuse |= harm.may_fill
         rooms = self.rooms(self.zones.maxmemory(), stays_in_memory)
         self.await_job(job, harm)
