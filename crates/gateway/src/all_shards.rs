@@ -102,6 +102,13 @@ impl AllShards {
         self.collectors.get_mut(&client)?.take_piece()
     }
 
+    /// Ends that cut with the next exchange, although its client still reads.
+    pub(crate) fn end_cut(&mut self, client: ClientId) {
+        if let Some(collector) = self.collectors.get_mut(&client) {
+            (collector.is_needed, self.needs_turn) = (false, true);
+        }
+    }
+
     /// Sends an inquiry to those of some nodes that belong to other shards.
     pub(crate) fn inquire(&mut self, group: &Group, now: Now, ask: &AskSubscribers, to: &[Peer]) {
         let mut post = Post::new(group, now);
@@ -158,11 +165,12 @@ impl AllShards {
             census.poll(state, &mut post);
         }
         self.collectors.retain(|client, collector| {
-            match is_open(client) {
+            let goes_on = collector.is_needed && is_open(client);
+            match goes_on {
                 true => collector.poll(state, &mut post),
                 false => collector.end(&mut post),
             }
-            is_open(client)
+            goes_on
         });
         self.announcer.poll(state, reported, &mut post);
         self.subscribers.expire(now.mono_us);

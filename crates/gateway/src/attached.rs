@@ -41,7 +41,7 @@ use self::stream::Stream;
 /// thread of its copy.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// The most copies at a time. Each needs a thread, and keeps old values alive.
+/// The most copies at a time. Each needs a thread, and keeps old values alive or fills a file.
 const COPIES_MAX: usize = 4;
 
 /// The pieces that the thread of a copy holds: one in its writer, and two on their way.
@@ -574,7 +574,7 @@ impl Attached {
         now: Now,
     ) -> Option<&'static str> {
         let is_too_slow = match limits.judge(unsent_bytes, false, true) {
-            // A copy is produced only as fast as it is read.
+            // A copy enters the output only as fast as it is read.
             _ if self.next_offset.is_none() => false,
             Backlog::TooLarge => true,
             Backlog::Large => {

@@ -103,6 +103,24 @@ pub fn punch_hole(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Fails, because POSIX gives each new file a name.
+#[doc(hidden)]
+pub fn create_unnamed(_directory: &Path) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Returns `None`, because POSIX cannot read a quota.
+#[doc(hidden)]
+pub fn quota_free_bytes(_directory: &Path) -> Option<u64> {
+    None
+}
+
+/// Cannot tell, and so returns false.
+#[doc(hidden)]
+pub fn may_hide_quota(_directory: &Path) -> bool {
+    false
+}
+
 /// Leaves the page cache as it is.
 pub fn forget_cached(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Ok(())

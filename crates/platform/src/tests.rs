@@ -33,6 +33,16 @@ macro_rules! tests_of {
             }
 
             #[test]
+            fn an_unnamed_file_is_not_listed_and_a_missing_folder_has_no_quota() -> io::Result<()> {
+                let folder = tempfile::tempdir()?;
+                let _file = form::create_unnamed(folder.path());
+                assert_eq!(fs::read_dir(folder.path())?.count(), 0);
+                assert_eq!(form::quota_free_bytes(&folder.path().join("absent")), None);
+ assert!(!form::may_hide_quota(&folder.path().join("absent")));
+                Ok(())
+            }
+
+            #[test]
             fn a_lock_shows_only_while_it_is_held() -> io::Result<()> {
                 let folder = tempfile::tempdir()?;
                 let path = folder.path().join("LOCK");

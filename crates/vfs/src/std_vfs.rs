@@ -105,7 +105,8 @@ impl Vfs for StdVfs {
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(dir)?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        let free_bytes = stat.f_bavail.saturating_mul(stat.f_frsize);
+        Ok(free_bytes.min(platform::quota_free_bytes(dir).unwrap_or(u64::MAX)))
     }
 }
 

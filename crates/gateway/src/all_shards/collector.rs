@@ -35,6 +35,8 @@ pub(crate) struct Cut {
 pub(super) struct Collector {
     /// Names the present attempt.
     pub(super) id: u64,
+    /// False once the copy has made its last pass.
+    pub(super) is_needed: bool,
     cutter: Cutter,
     attempt: Attempt,
     failure: Option<String>,
@@ -60,6 +62,7 @@ impl Collector {
     pub(super) fn new(id: u64, now_us: u64) -> Collector {
         Collector {
             id,
+            is_needed: true,
             cutter: Cutter::new(SHORT_ATTEMPTS, now_us + PATIENCE_US),
             attempt: Attempt::default(),
             failure: None,
@@ -179,9 +182,12 @@ impl Collector {
         (attempt.keep).ask(now_us, |leader, _| post.ask(leader, id, Question::Keep));
         attempt.read.add(attempt.piece.is_none().then_some(()), 0);
         (attempt.read).ask(now_us, |_, _| post.ask(address, id, Question::Read(*next)));
-        if attempt.void == Some(*number) || attempt.read.late(now_us).is_some() {
-            self.failure = Some(format!("the node that sent shard {number} is gone"));
-            self.end(post);
-        }
+        let trouble = match attempt.void == Some(*number) {
+            true => "has run short of memory, or has restarted",
+            false if attempt.read.late(now_us).is_some() => "is gone",
+            false => return,
+        };
+        self.failure = Some(format!("the node that sent shard {number} {trouble}"));
+        self.end(post);
     }
 }

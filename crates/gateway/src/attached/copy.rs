@@ -9,6 +9,11 @@ use super::origin::{Fetch, Origin};
 use super::{Handshake, Recording};
 use crate::client::ClientId;
 
+/// The only reason for which a pass over this node's own state fails.
+const VIEW_REVOKED: &str = "this node ran short of memory for the values that changed during the \
+    copy, or had to load a snapshot; try again with fewer writes, more memory, or free disk space \
+    for a temporary file";
+
 /// A state that a client has asked for. The shell calls [`FullCopy::write_fetching`] on another thread, and
 /// passes the pieces back.
 #[derive(Debug)]
@@ -38,6 +43,12 @@ impl FullCopy {
         self.client
     }
 
+    /// Returns the client's address, for the log.
+    #[doc(hidden)]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Like [`FullCopy::write_fetching`], for a shell that cannot fetch. It refuses a copy of all shards.
     pub fn write(self, sink: Sink<'_>) -> ControlFlow<()> {
         self.write_fetching(sink, &mut || {
@@ -54,28 +65,51 @@ impl FullCopy {
         sink: Sink<'_>,
         fetch: &mut dyn FnMut() -> Result<Vec<u8>, String>,
     ) -> ControlFlow<()> {
+        self.write_buffered(sink, fetch, &mut || ControlFlow::Continue(()))
+    }
+
+    /// Like [`FullCopy::write_fetching`], for a sink that keeps bytes back. `flush` sends those, after
+    /// the frozen state has been dropped.
+    #[doc(hidden)]
+    pub fn write_buffered(
+        self,
+        sink: Sink<'_>,
+        fetch: &mut dyn FnMut() -> Result<Vec<u8>, String>,
+        flush: &mut dyn FnMut() -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
         let (survey, target, head) = match self.prepare(sink, fetch) {
             Ok(prepared) => prepared?,
-            Err(error) => {
-                let reason = error.split_once(' ').map_or("", |(_, reason)| reason);
-                warn!(client = self.address, "{reason}");
-                sink(format!("-{error}\r\n").as_bytes())?;
-                return ControlFlow::Break(());
-            }
+            Err(error) => return refuse(&self.address, &error, sink),
         };
-        sink(head.as_bytes())?;
         let (client, readers) = (self.address, target.readers());
         let index = match &self.origin {
             Origin::Own(frozen) => Some(frozen.applied()),
             Origin::Shards(..) => None,
         };
-        let keys =
-            write_file(&survey, target, self.origin, sink, fetch).unwrap_or_else(|reason| {
+        // Until the first piece, an error can still take the place of the file.
+        let mut head = Some(head);
+        let mut after_head = |piece: &[u8]| {
+            if let Some(head) = head.take_if(|_| !piece.is_empty()) {
+                sink(head.as_bytes())?;
+            }
+            sink(piece)
+        };
+        let is_own = index.is_some();
+        let keys = match write_file(&survey, target, self.origin, &mut after_head, fetch) {
+            Ok(keys) => keys?,
+            Err(reason) if head.is_some() => {
+                return refuse(&client, &unsent(is_own, &reason), sink);
+            }
+            Err(reason) => {
                 // The client misses the end of the file, and so reports a failure.
+                let reason = if is_own { VIEW_REVOKED } else { &reason };
                 warn!(client, "an RDB file is cut off, because {reason}");
-                ControlFlow::Break(())
-            })?;
+                return ControlFlow::Break(());
+            }
+        };
         sink(self.end_mark.unwrap_or_default().as_bytes())?;
+        drop(survey);
+        flush()?;
         info!(client, keys, index, "sent an RDB file for {readers}");
         ControlFlow::Continue(())
     }
@@ -86,8 +120,9 @@ impl FullCopy {
         sink: Sink<'_>,
         fetch: Fetch<'_>,
     ) -> Result<ControlFlow<(), (Survey, Target, String)>, String> {
+        let is_own = matches!(self.origin, Origin::Own(_));
         let survey = self.origin.survey(self.contents, fetch);
-        let survey = survey.map_err(|reason| incomplete(&reason))?;
+        let survey = survey.map_err(|reason| unsent(is_own, &reason))?;
         let target = self.target(&survey).map_err(|it| format!("ERR {it}"))?;
         if let Some(mark) = &self.end_mark {
             return Ok(ControlFlow::Continue((
@@ -102,7 +137,7 @@ impl FullCopy {
             sink(&[])
         };
         let measured = write_file(&survey, target, self.origin.clone(), &mut measure, fetch);
-        let measured = measured.map_err(|reason| incomplete(&reason))?;
+        let measured = measured.map_err(|reason| unsent(is_own, &reason))?;
         Ok(measured.map_continue(|_| (survey, target, format!("${length}\r\n"))))
     }
 
@@ -179,6 +214,22 @@ fn write_file(
     })
 }
 
+/// Logs an error, and sends it in place of the file.
+fn refuse(client: &str, error: &str, sink: Sink<'_>) -> ControlFlow<()> {
+    let reason = error.split_once(' ').map_or("", |(_, reason)| reason);
+    warn!(client, "{reason}");
+    sink(format!("-{error}\r\n").as_bytes())?;
+    ControlFlow::Break(())
+}
+
+/// Returns the reply for a failed pass over this node's own state, or over those of all shards.
+fn unsent(is_own: bool, reason: &str) -> String {
+    match is_own {
+        true => format!("OOM no copy was sent: {VIEW_REVOKED}"),
+        false => incomplete(reason),
+    }
+}
+
 /// Returns the reply to a client whose copy would lack a shard.
 pub(super) fn incomplete(reason: &str) -> String {
     format!(
@@ -221,5 +272,56 @@ impl Format {
             *self = Format::Required(Target::Redis72);
         }
         self.recording() == recording
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_testing::support::Replica;
+
+    use super::*;
+
+    /// Writes a copy whose view is revoked at that call of the sink, or at once. Returns the client's bytes.
+    fn revoked_at(call: usize, end_mark: Option<&str>) -> String {
+        let mut node = Replica::new();
+        for number in 0..2_000 {
+            node.run(&format!(
+                "SET key:{number} {}",
+                format!("{number:x}-").repeat(200)
+            ));
+        }
+        let frozen = node.store.freeze();
+        let (lease, mut bytes, mut count) = (frozen.lease(), Vec::new(), 0);
+        let copy = FullCopy {
+            client: crate::client::NOBODY,
+            address: String::new(),
+            origin: Origin::Own(frozen),
+            contents: Contents::ALL,
+            format: Format::Widest,
+            end_mark: end_mark.map(str::to_owned),
+        };
+        if call == 0 {
+            lease.revoke();
+        }
+        let written = copy.write(&mut |piece| {
+            count += 1;
+            if count == call {
+                lease.revoke();
+            }
+            bytes.extend_from_slice(piece);
+            ControlFlow::Continue(())
+        });
+        assert!(written.is_break());
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    #[test]
+    fn a_revoked_view_gives_an_error_before_the_first_byte_and_no_end_mark_after_it() {
+        let error = format!("-OOM no copy was sent: {VIEW_REVOKED}\r\n");
+        assert_eq!(revoked_at(0, Some("MARK")), error);
+        // Without an end mark, the first calls belong to the pass that measures the length.
+        assert_eq!(revoked_at(1, None), error);
+        let begun = revoked_at(1, Some("MARK"));
+        assert!(begun.starts_with("$EOF:MARK\r\nREDIS") && !begun.ends_with("MARK"));
     }
 }

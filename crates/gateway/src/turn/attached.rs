@@ -78,6 +78,12 @@ impl Gateway {
         self.all_shards.take_piece(client)
     }
 
+    /// Lets the shards drop their frozen states, because a [`FullCopy`] has read all that it needs.
+    #[doc(hidden)]
+    pub fn end_copy_input(&mut self, client: ClientId) {
+        self.all_shards.end_cut(client);
+    }
+
     /// Takes a piece of a [`FullCopy`].
     pub fn copy_produced(&mut self, client: ClientId, piece: &[u8]) {
         (self.attached).add_piece(&mut self.sessions, client, piece, self.now);

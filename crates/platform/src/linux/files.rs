@@ -8,15 +8,15 @@ use std::path::Path;
 
 use memmap2::MmapMut;
 use rustix::fs::{
-    Advice, FallocateFlags, IFlags, fadvise, fallocate, fstatfs, ioctl_getflags, ioctl_setflags,
-    major, minor,
+    Advice, FallocateFlags, IFlags, Mode, OFlags, fadvise, fallocate, fstatfs, ioctl_getflags,
+    ioctl_setflags, major, minor, open,
 };
 use rustix::io::{Errno, pwritev, retry_on_intr};
 
 /// The most buffers in one call (`IOV_MAX`).
 const VECTOR_MAX: usize = 1024;
 
-const BTRFS_MAGIC: u32 = 0x9123_683e;
+pub(super) const BTRFS_MAGIC: u32 = 0x9123_683e;
 
 /// Reserves the space of a file up to `len`. Returns false if the file system cannot do that.
 pub fn allocate(file: &File, len: u64) -> io::Result<bool> {
@@ -26,6 +26,12 @@ pub fn allocate(file: &File, len: u64) -> io::Result<bool> {
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Creates a file without a name on the disk of a directory. Some file systems, such as NFS, cannot.
+pub fn create_unnamed(directory: &Path) -> io::Result<File> {
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+    Ok(open(directory, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
 /// Returns the space of a range to the file system. The range then reads as zeros, and the length stays.

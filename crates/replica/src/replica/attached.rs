@@ -18,6 +18,12 @@ impl Replica {
         self.gateway.take_copy_input(client)
     }
 
+    /// Lets the shards drop their frozen states, because a copy has read all that it needs.
+    #[doc(hidden)]
+    pub fn end_copy_input(&mut self, client: ClientId) {
+        self.gateway.end_copy_input(client);
+    }
+
     /// Appends a piece of a copy to its client's output.
     pub fn copy_produced(&mut self, now: Now, client: ClientId, piece: &[u8]) {
         self.set_now(now);

@@ -407,6 +407,19 @@ fn a_copy_is_of_one_moment_although_links_lose_and_repeat_messages() {
 }
 
 #[test]
+fn the_shards_keep_no_state_for_clients_that_still_read_their_copies() {
+    let mut shards = Shards::resting(2, 1);
+    fill(&mut shards, 20, "v");
+    // A leader keeps only four states, and no client here ever takes its last bytes.
+    for group in [1, 1, 1, 2, 2, 2] {
+        let client = ask_for_copy(&mut shards, group, "rdb-only 1 capa eof");
+        shards.run_until("a copy", |it| !it.group(group).node(1).copies.is_empty());
+        shards.group(group).node(1).copies.clear();
+        shards.group(group).replica(1).end_copy_input(client.id);
+    }
+}
+
+#[test]
 fn a_copy_that_would_lack_a_shard_fails() {
     let mut shards = Shards::resting(2, 1);
     let replica = ask_for_copy(&mut shards, 1, "capa eof");

@@ -1,10 +1,11 @@
 //! Measures the free space on a thread, because a network file system may not answer.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
+
+use super::space::Space;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const UNKNOWN: u64 = u64::MAX;
@@ -14,14 +15,16 @@ const UNKNOWN: u64 = u64::MAX;
 pub(crate) struct FreeSpace(Arc<AtomicU64>);
 
 impl FreeSpace {
-    pub(crate) fn watch(directory: &Path) -> FreeSpace {
-        let bytes = Arc::new(AtomicU64::new(measure(directory)));
-        let (watched, directory) = (Arc::downgrade(&bytes), directory.to_owned());
+    pub(crate) fn watch(space: &Arc<Space>) -> FreeSpace {
+        let bytes = Arc::new(AtomicU64::new(measure(space)));
+        let (watched, space) = (Arc::downgrade(&bytes), Arc::clone(space));
         let started = thread::Builder::new()
             .name("free-space".into())
             .spawn(move || {
+                let mut probed_bytes = 0;
                 while let Some(bytes) = watched.upgrade() {
-                    bytes.store(measure(&directory), Ordering::Relaxed);
+                    probed_bytes = space.probe(probed_bytes);
+                    bytes.store(measure(&space), Ordering::Relaxed);
                     thread::sleep(INTERVAL);
                 }
             });
@@ -36,6 +39,6 @@ impl FreeSpace {
     }
 }
 
-fn measure(directory: &Path) -> u64 {
-    rustix::fs::statvfs(directory).map_or(UNKNOWN, |it| it.f_bavail.saturating_mul(it.f_frsize))
+fn measure(space: &Space) -> u64 {
+    space.free_bytes().unwrap_or(UNKNOWN)
 }

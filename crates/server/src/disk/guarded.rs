@@ -25,6 +25,7 @@ use wal::oldest::OLDEST_NEW_NAME;
 
 use super::SPACE_POLL;
 use super::ballast::{Ballast, PIECE_BYTES, PIECES};
+use crate::data_dir::space::Space;
 
 /// Pieces of ballast that log records leave for a snapshot, which lets the log be cut.
 const KEPT_BY_LOG: usize = 5;
@@ -34,6 +35,9 @@ const KEPT_BY_SNAPSHOTS: usize = 2;
 
 /// The longest segment that may use the ballast: enough for votes and the first entry of a term.
 const SHORT_SEGMENT_BYTES: u64 = 16 << 10;
+
+/// The usual size of a large write.
+const WRITE_BYTES: u64 = 1 << 20;
 
 const OPEN_PAUSE: Duration = Duration::from_millis(20);
 
@@ -49,6 +53,8 @@ pub(crate) struct GuardedVfs(Arc<Guard>);
 struct Guard {
     inner: Arc<dyn Vfs>,
     ballast: Ballast,
+    /// Learns from the writes that find no space.
+    space: Arc<Space>,
     log_dir: PathBuf,
     snapshots_dir: PathBuf,
     /// True until the node serves. Meanwhile, calls wait for space.
@@ -78,6 +84,7 @@ impl GuardedVfs {
     ) -> GuardedVfs {
         GuardedVfs(Arc::new(Guard {
             ballast: Ballast::new(Arc::clone(&inner), data_dir),
+            space: Space::of(data_dir),
             inner,
             log_dir: data_dir.join(WAL_NAME),
             snapshots_dir: data_dir.join(SNAPSHOTS_NAME),
@@ -86,6 +93,10 @@ impl GuardedVfs {
             is_serving: AtomicBool::new(false),
             does_snapshot_fit: AtomicBool::new(false),
         }))
+    }
+
+    pub(crate) fn space(&self) -> &Arc<Space> {
+        &self.0.space
     }
 
     /// Writes the ballast, after the data directory was accepted.
@@ -174,10 +185,11 @@ impl Guard {
     fn with_ballast<T>(
         &self,
         pieces_kept: usize,
-        operation: impl FnMut() -> io::Result<T>,
+        mut operation: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
         let pieces_kept = if self.is_serving() { pieces_kept } else { 0 };
-        self.ballast.spend_on(pieces_kept, operation)
+        let noted = || self.space.write(WRITE_BYTES, &mut operation);
+        self.ballast.spend_on(pieces_kept, noted)
     }
 
     /// Repeats `operation` with space from the ballast. A start then waits until there is space.
@@ -335,13 +347,15 @@ impl File for GuardedFile {
             let allocate = || self.inner.allocate(len);
             return self.guard.with_space(self.pieces_kept, allocate);
         }
-        if self.guard.is_serving()
-            && let Err(error) = self.guard.ballast.refill()
-            && vfs::is_no_space(&error)
-        {
-            return Err(error);
-        }
-        self.inner.allocate(len)
+        self.guard.space.write(len, || {
+            if self.guard.is_serving()
+                && let Err(error) = self.guard.ballast.refill()
+                && vfs::is_no_space(&error)
+            {
+                return Err(error);
+            }
+            self.inner.allocate(len)
+        })
     }
 
     fn truncate(&mut self, len: u64) -> io::Result<()> {

@@ -40,6 +40,7 @@ use crate::archive::{Archive, warn_of_tail};
 use crate::audit::AuditLog;
 use crate::config::reload::Reload;
 use crate::config::user_files::UserFiles;
+use crate::data_dir::space::Space;
 use crate::disk::{Completion, Disk, OnFailure};
 use crate::error::ServeError;
 use crate::follow::Links;
@@ -123,6 +124,7 @@ pub(crate) struct Parts {
     pub(crate) peer_listeners: Vec<Listener>,
     pub(crate) links: Links,
     pub(crate) disk: Disk,
+    pub(crate) space: Arc<Space>,
     pub(crate) snapshots: Snapshots,
     pub(crate) archive: Option<Archive>,
     pub(crate) copies: Copies,

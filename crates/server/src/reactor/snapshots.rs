@@ -112,7 +112,7 @@ impl Reactor {
             self.send_snapshot(now, send);
         }
         for request in self.output.backups.drain(..) {
-            self.parts.snapshots.backup(request);
+            self.parts.snapshots.backup(request, &self.parts.space);
         }
     }
 
@@ -143,15 +143,22 @@ impl Reactor {
         }
     }
 
-    /// Tells the replica how the log and the snapshots use their disk.
+    /// Tells the replica and the slow readers how the log and the snapshots use their disk.
     pub(super) fn sample_disk(&mut self) {
         let Some(free_bytes) = self.parts.observer.disk_free_bytes() else {
             return;
         };
         let snapshots = self.parts.snapshots.statistics();
+        let free_bytes = free_bytes.saturating_add(snapshots.disposal_bytes);
+        let data_bytes = self.parts.replica.group().store().data_bytes();
+        let (space, log_bytes) = (&self.parts.space, self.parts.disk.log_bytes());
+        let needs = self.parts.snapshots.needs(data_bytes, log_bytes);
+        let spills = self.parts.replica.group().store().spills();
+        space.expect_data(spills.then_some(data_bytes));
+        space.set_needs(needs, free_bytes, self.snapshot_state.is_disk_low);
         self.parts.replica.sample_disk(DiskSample {
-            free_bytes: free_bytes.saturating_add(snapshots.disposal_bytes),
-            log_bytes: self.parts.disk.log_bytes(),
+            free_bytes: free_bytes.saturating_add(space.reader_bytes()),
+            log_bytes,
             snapshot_bytes: snapshots.disk_bytes,
             last_file_bytes: snapshots.last_bytes,
             last_uncompressed_bytes: snapshots.uncompressed_bytes,

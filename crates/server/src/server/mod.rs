@@ -347,7 +347,7 @@ impl Run {
         let mut data_dir = DataDir::open(Arc::new(vfs.clone()), path, cluster.0, node.0)?;
         let drawn = Drawn::new()?;
         let mut run = Run {
-            spill: SpillDirectory::open(config)?,
+            spill: SpillDirectory::open_beside(config, vfs.space())?,
             identity,
             directory_id: data_dir.directory_id(drawn.directory)?,
             known_peers: data_dir.take_known_peers(),
@@ -459,6 +459,7 @@ impl Restored {
         let waker = Arc::new(waker.map_err(ServeError::system("create an event queue"))?);
         let registry = poll.registry().try_clone();
         let registry = registry.map_err(ServeError::system("share the event queue"))?;
+        let space = Arc::clone(self.log.vfs.space());
         let disk = Disk::start(
             self.log,
             waker.clone(),
@@ -498,6 +499,7 @@ impl Restored {
                 &addresses(&bound.admin)?,
                 &figures.certificates,
                 &figures.disk,
+                &space,
             ),
             renewal: Renewal::start(config, figures.certificates, admin_tls)
                 .map_err(ServeError::system("start the thread for certificates"))?,
@@ -511,7 +513,7 @@ impl Restored {
             ),
             links: Links::new(config, waker.clone(), self.peers.hello.process),
             archive: bucket.map(|bucket| Archive::new(bucket, self.former_cluster, waker.clone())),
-            copies: Copies::new(waker.clone()),
+            copies: Copies::new(waker.clone(), Arc::clone(&space)),
             searches: Searches::new(waker.clone()),
             migrations: Migrations::new(waker.clone()),
             stopper: Stopper::new(waker.clone()),
@@ -525,6 +527,7 @@ impl Restored {
             memory_reserve_bytes: config.memory_reserve.map(|size| size.0),
             serves_clients_from_us: 0,
             disk,
+            space,
             snapshots,
             poll,
         })

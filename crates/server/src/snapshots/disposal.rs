@@ -17,12 +17,20 @@ const PAUSE_FACTOR: u32 = 4;
 
 /// Old snapshots, open for writing. Dropping them frees the rest at once.
 #[derive(Debug, Default)]
-pub(super) struct Disposal {
+pub(crate) struct Disposal {
     files: Vec<File>,
     pause: Duration,
 }
 
 impl Disposal {
+    /// Takes a file that has no name.
+    pub(crate) fn of(file: File) -> Disposal {
+        Disposal {
+            files: vec![file],
+            pause: Duration::ZERO,
+        }
+    }
+
     /// Call this before the file is removed.
     pub(super) fn add(&mut self, path: &Path) {
         if path.metadata().is_ok_and(|it| it.len() > PIECE_BYTES) {
@@ -31,12 +39,12 @@ impl Disposal {
     }
 
     /// Returns the time until the next step, or `None` if all is free.
-    pub(super) fn wait(&self) -> Option<Duration> {
+    pub(crate) fn wait(&self) -> Option<Duration> {
         self.files.last().map(|_| self.pause)
     }
 
     /// Returns the space that is not free yet.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.files
             .iter()
             .flat_map(File::metadata)
@@ -45,7 +53,7 @@ impl Disposal {
     }
 
     /// Frees one piece. The removal of the names must be durable.
-    pub(super) fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         let started = Instant::now();
         self.files.pop_if(|file| !shorten(file).unwrap_or(false));
         self.pause = started.elapsed() * PAUSE_FACTOR;

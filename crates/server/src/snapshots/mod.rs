@@ -29,7 +29,7 @@
 mod backup;
 mod channel;
 mod deliver;
-mod disposal;
+pub(crate) mod disposal;
 mod fetch;
 mod load;
 mod pace;
@@ -64,6 +64,7 @@ use self::deliver::Delivery;
 use self::receive::{Arrival, Receiving};
 use self::scrub::Scrub;
 use self::write::{Job, Urgency, Writing};
+use crate::data_dir::space::{Needs, Space};
 use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
 
@@ -373,13 +374,8 @@ impl Snapshots {
         memory: Memory,
         repairs: bool,
     ) {
-        let share = self
-            .statistics
-            .uncompressed_bytes
-            .saturating_mul(self.settings.log_percent)
-            / 100;
-        let due = share.clamp(self.settings.log_bytes_min, self.settings.log_bytes_max);
-        let bound = due.saturating_mul(URGENT_PARTS) + self.settings.log_bytes_spare;
+        let bound =
+            self.log_bytes_due().saturating_mul(URGENT_PARTS) + self.settings.log_bytes_spare;
         let is_writing = self.statistics.is_writing;
         let is_needed = is_writing && (self.is_awaited || memory.is_short);
         let has_copies = is_writing && memory.has_many_copies(self.resident_bytes_before);
@@ -389,6 +385,30 @@ impl Snapshots {
             .lifts_priority
             .store(is_needed, Ordering::Relaxed);
         self.is_disk_low.store(is_disk_low, Ordering::Relaxed);
+    }
+
+    /// Returns the free space that the log and a snapshot of `data_bytes` need.
+    pub(crate) fn needs(&self, data_bytes: u64, log_disk_bytes: u64) -> Needs {
+        let statistics = self.statistics();
+        let (last_bytes, plain_bytes) = (statistics.last_bytes, statistics.uncompressed_bytes);
+        // Data that is new since the last snapshot may not compress.
+        let file_bytes = data_bytes.min(last_bytes + data_bytes.saturating_sub(plain_bytes));
+        let written_bytes = statistics.disk_bytes.saturating_sub(last_bytes);
+        let (due, spare) = (self.log_bytes_due(), self.settings.log_bytes_spare);
+        let log_growth = (due + spare).saturating_sub(log_disk_bytes).max(due / 4);
+        // The log also grows while the snapshot is written.
+        let during_snapshot = |bytes: u64| bytes + bytes / 4 + spare;
+        Needs {
+            planned_bytes: during_snapshot(data_bytes) + log_growth,
+            urgent_bytes: during_snapshot(file_bytes).saturating_sub(written_bytes),
+        }
+    }
+
+    /// Returns the growth of the log after which a snapshot is due.
+    fn log_bytes_due(&self) -> u64 {
+        let last_bytes = self.statistics.uncompressed_bytes;
+        let share = last_bytes.saturating_mul(self.settings.log_percent) / 100;
+        share.clamp(self.settings.log_bytes_min, self.settings.log_bytes_max)
     }
 
     /// Names the file that ends at `last`, without touching the disk.
@@ -474,10 +494,10 @@ impl Snapshots {
     }
 
     /// Passes a client's request to the backup reader.
-    pub(crate) fn backup(&mut self, request: BackupRequest) {
+    pub(crate) fn backup(&mut self, request: BackupRequest, space: &Arc<Space>) {
         let requests = match &self.backups {
             Some(requests) => requests,
-            None => match self.start_backup_reader() {
+            None => match self.start_backup_reader(space) {
                 Ok(requests) => self.backups.insert(requests),
                 Err(error) => {
                     let reason = format!("cannot start a thread to read a snapshot: {error}");
@@ -552,9 +572,10 @@ impl Snapshots {
         }
     }
 
-    fn start_backup_reader(&mut self) -> io::Result<Sender<BackupRequest>> {
+    fn start_backup_reader(&mut self, space: &Arc<Space>) -> io::Result<Sender<BackupRequest>> {
         let (requests, queue): (Sender<BackupRequest>, Receiver<BackupRequest>) = channel();
-        let mut reader = backup::Reading::new(self.directory.clone(), Arc::clone(&self.outbox));
+        let mut reader =
+            backup::Reading::new(self.directory.clone(), Arc::clone(&self.outbox), space);
         let thread = thread::Builder::new()
             .name("backup".into())
             .spawn(move || reader.serve(&queue))?;

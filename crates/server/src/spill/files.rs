@@ -2,9 +2,13 @@
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
 
 use replica::{FileRange, SPILL_FILE_BYTES};
 use vfs::{File, StdVfs, Vfs};
+
+use crate::data_dir::space::Space;
 
 const EXTENSION: &str = "spill";
 
@@ -17,6 +21,8 @@ static PADDING: [u8; 4096] = [0; 4096];
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) directory: PathBuf,
+    /// The space of this directory, or of the data directory that holds it.
+    pub(super) space: Arc<Space>,
     /// The space that growing files must leave to others.
     pub(super) kept_bytes: u64,
 }
@@ -43,6 +49,16 @@ impl Files {
         if grows && self.free_bytes()? == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        self.write_and_sync(blocks).inspect_err(|error| {
+            let sizes = blocks.iter().map(|(_, block)| block.len() as u64);
+            let wanted_bytes = sizes.sum();
+            if (StdVfs.free_bytes(&self.directory)).is_ok_and(|free| free > wanted_bytes) {
+                self.space.note_failure(error, wanted_bytes);
+            }
+        })
+    }
+
+    fn write_and_sync(&self, blocks: &[(FileRange, &[u8])]) -> io::Result<()> {
         let mut blocks = blocks.to_vec();
         blocks.sort_by_key(|(range, _)| (range.file, range.offset));
         for of_file in blocks.chunk_by(|left, right| left.0.file == right.0.file) {
@@ -105,9 +121,12 @@ impl Files {
     /// Returns the space by which the files may grow.
     pub(super) fn free_bytes(&self) -> io::Result<u64> {
         StdVfs.create_dir_all(&self.directory)?;
-        Ok(StdVfs
-            .free_bytes(&self.directory)?
-            .saturating_sub(self.kept_bytes))
+        // Another disk may be mounted here, inside the data directory.
+        let free_bytes = StdVfs.free_bytes(&self.directory)?;
+        Ok(
+            (free_bytes.min(self.space.bytes_below_limit(Instant::now())))
+                .saturating_sub(self.kept_bytes),
+        )
     }
 
     pub(super) fn path(&self, file: u32) -> PathBuf {

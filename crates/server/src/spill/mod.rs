@@ -16,6 +16,7 @@ use self::files::Files;
 use self::threads::{Settings, Threads};
 use crate::config::Config;
 use crate::data_dir::ownership::check_writable;
+use crate::data_dir::space::Space;
 use crate::error::ServeError;
 
 /// The folder in the data directory that is the default of `spill-dir`.
@@ -54,7 +55,16 @@ impl SpillDirectory {
 
     /// Empties a node's directory. The caller keeps other processes out of the data directory.
     pub fn open(config: &Config) -> Result<SpillDirectory, ServeError> {
+        SpillDirectory::open_beside(config, &Space::of(&config.data_dir))
+    }
+
+    /// Like [`SpillDirectory::open`]. The default directory shares the data directory's space.
+    pub(crate) fn open_beside(
+        config: &Config,
+        data_space: &Arc<Space>,
+    ) -> Result<SpillDirectory, ServeError> {
         let files = Files {
+            space: (config.spill_dir.as_deref()).map_or_else(|| Arc::clone(data_space), Space::of),
             directory: (config.spill_dir.clone())
                 .unwrap_or_else(|| config.data_dir.join(DEFAULT_NAME)),
             kept_bytes: config.spill_dir.as_ref().map_or(LOG_KEPT_BYTES, |_| 0),
@@ -90,6 +100,7 @@ impl SpillDirectory {
         ));
         let (threads, spill) = Threads::new(Settings {
             files: Files {
+                space: Space::of(&directory),
                 directory,
                 kept_bytes: 0,
             },

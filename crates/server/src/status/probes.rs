@@ -1,6 +1,7 @@
 //! Reads the disk, the certificates and the peers for this node's report.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use management::status::{self as model, Network, PeerLink, Readings};
 use replica::report::Deferred;
@@ -10,6 +11,7 @@ use super::{NodeInfo, Snapshot};
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
 use crate::data_dir::last_backup::LastBackup;
+use crate::data_dir::space::Space;
 use crate::disk::DiskMetrics;
 use crate::peer::Peers;
 use crate::ports::tls::CertificateMetrics;
@@ -30,6 +32,7 @@ impl Observer {
         admin: &[SocketAddr],
         certificates: &CertificateMetrics,
         disk: &DiskMetrics,
+        space: &Arc<Space>,
     ) -> Observer {
         let mut model = model::Observer::new(config, admin);
         let last_backup = LastBackup::read(&config.data_dir);
@@ -37,7 +40,7 @@ impl Observer {
         Observer {
             model,
             last_backup,
-            free_space: FreeSpace::watch(&config.data_dir),
+            free_space: FreeSpace::watch(space),
             certificates: certificates.clone(),
             disk: disk.clone(),
         }
