@@ -49,7 +49,7 @@ pub const ALL: &[Scenario] = scenarios! {
     VoteOfOldTermCounts: rare_orders::old_votes_elect_a_leader;
     LowerTermPreVoteIgnored: rare_orders::no_leader_is_elected;
     CandidateOfOldHalfNoSelfVote: rare_orders::outgoing_voter_cannot_win;
-    ReadBeforeOwnTermCommit: search::read_is_stale;
+    ReadBeforeOwnTermCommit: search::follower_refuses_a_stale_read_index;
     ReadWithoutRound: search::read_is_stale_within_eight_steps;
     LateAnswerConfirmsRound: rare_orders::deposed_leader_serves_a_stale_read;
     OldTermCommittedByCount: search::figure_8_loses_an_entry;

@@ -43,8 +43,10 @@ pub(super) fn figure_8_loses_an_entry() {
     assert!(last.is_some_and(|line| line.contains("RequestVoteResponse t4 granted")));
 }
 
-pub(super) fn read_is_stale() {
-    breaks(narrow("reads"), "read-safety");
+/// The follower sees that the index is of an earlier term, before any read is stale.
+pub(super) fn follower_refuses_a_stale_read_index() {
+    let found = breaks(narrow("reads"), "sound-inputs");
+    assert_shows(&found, "ReadIndexResponse");
 }
 
 pub(super) fn read_is_stale_within_eight_steps() {
@@ -71,7 +73,7 @@ fn narrow(name: &str) -> Scope {
 fn breaks(scope: Scope, property: &str) -> Found {
     let violation = explore(scope, Limits::NONE).violation;
     let found = violation.expect("the search must find a violation");
-    assert_eq!(found.violation.property, property);
+    assert_eq!(found.violation.property, property, "{}", found.violation);
     found
 }
 
