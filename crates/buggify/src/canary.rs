@@ -592,6 +592,16 @@ canaries! {
     AdditionOverflows = 103, hidden;
     /// Raft counts one byte too many in its cache. Only its own invariants show that.
     CacheMiscounted = 103, hidden;
+    /// A shortage that will pass by itself evicts keys.
+    PassingShortageEvicts = 104, hidden;
+    /// A new leader never eases the limit of eviction that it has found in the log.
+    NewLeaderKeepsStaleLimit = 104, hidden;
+    /// A drill passes a standby that has stepped aside, and applies no entries.
+    DrillPassesAsideStandby = 104, hidden;
+    /// The tool `rejoin` takes a superseded or sealed node for one that already follows.
+    RejoinSkipsStoppedNode = 104, hidden;
+    /// A repeated failover overlooks the old leader that its sealed nodes still hear.
+    FailoverIgnoresOldLeader = 104, hidden;
 }
 
 impl Canary {

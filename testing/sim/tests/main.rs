@@ -10,6 +10,7 @@ mod limits;
 mod live_repair;
 mod members;
 mod planted;
+mod properties;
 mod regions;
 mod searches;
 mod shards;

@@ -115,14 +115,69 @@ const SKEWED_LOANS: &[Condition] = &[
     Without(F::ShardRestored),
 ];
 
+/// Deployments of one node that evicts, and whose data stays in memory.
+const PLAIN_CACHES: &[Condition] = &[
+    Lacks(Shards),
+    Lacks(Regions),
+    Has(Eviction),
+    Lacks(Spilling),
+    Nodes(1),
+    CalmNodes,
+];
+
+/// The same with spilling, so that the data fits, and with many snapshots.
+const SPILLING_CACHES: &[Condition] = &[
+    Lacks(Shards),
+    Lacks(Regions),
+    Has(Eviction),
+    Has(Spilling),
+    Nodes(1),
+    CalmNodes,
+    ShortLogs,
+];
+
+/// Deployments in which one voter fails over to one standby.
+const PLAIN_FAILOVERS: &[Condition] = &[
+    Lacks(Shards),
+    Has(Regions),
+    Has(Failover),
+    Lacks(Eviction),
+    Nodes(1),
+    Standbys(1),
+];
+
+/// The same, with spill disks that stay full.
+const FULL_SPILL_DISKS: &[Condition] = &[
+    Lacks(Shards),
+    Has(Regions),
+    Has(Failover),
+    Lacks(Eviction),
+    Nodes(1),
+    Standbys(1),
+    Has(Spilling),
+    With(F::SpillStaysFull),
+    Without(F::MachineOff),
+];
+
+/// The same, with an operator who often interrupts the tools.
+const INTERRUPTED_FAILOVERS: &[Condition] = &[
+    Lacks(Shards),
+    Has(Regions),
+    Has(Failover),
+    Lacks(Eviction),
+    Nodes(1),
+    Standbys(1),
+    Lacks(Spilling),
+    With(F::ToolInterrupted),
+    Without(F::MachineOff),
+];
+
 /// A selection of runs in which a mistake is likely to show.
 #[derive(Clone, Copy, Debug)]
 pub struct Focus {
     pub conditions: &'static [Condition],
     /// The longest time for which faults are injected.
     pub duration_us: u64,
-    /// The property that must break. `None` accepts any.
-    property: Option<&'static str>,
 }
 
 impl Focus {
@@ -130,7 +185,6 @@ impl Focus {
     pub const NONE: Focus = Focus {
         conditions: &[],
         duration_us: u64::MAX,
-        property: None,
     };
 
     pub fn of(canary: Canary) -> Focus {
@@ -144,10 +198,9 @@ impl Focus {
                 ],
             ),
             Canary::StandbyHoldsLease | Canary::DemotionEndsBound => Focus::new(10, &[Has(Leases)]),
-            Canary::AdditionOverflows | Canary::CacheMiscounted => {
-                Focus::new(5, &[]).caught_by("panic")
-            }
-            Canary::MoveFinishesEarly => Focus::new(30, MOVING_FAILOVERS).caught_by("wait"),
+            Canary::AdditionOverflows | Canary::CacheMiscounted => Focus::new(5, &[]),
+            Canary::MoveFinishesEarly => Focus::new(30, MOVING_FAILOVERS),
+            _ if canary.row() == 104 => Focus::of_deployment(canary),
             _ if canary.row() == 102 => Focus::new(10, &[]),
             _ if canary.row() == 101 => Focus::of_spilling(canary),
             _ if matches!(canary.row(), 98..=100) => Focus::of_distance(canary),
@@ -171,8 +224,7 @@ impl Focus {
                     Every(8, F::GracefulStop),
                     ManyPackets(F::Duplicate),
                 ],
-            )
-            .caught_by("stopping_leaders"),
+            ),
             Canary::HungDiskLeads | Canary::LargeAppendResent => {
                 Focus::new(1, &[Nodes(3), LongLogs])
             }
@@ -192,17 +244,14 @@ impl Focus {
             ),
             Canary::SkewCountsAsDowntime => {
                 Focus::new(30, &[Every(10, F::ClockJump), Without(F::ClockDrift)])
-                    .caught_by("time_to_live")
             }
             Canary::WipedNodeTakenBack => {
                 Focus::new(20, &[Nodes(3), FixedMembers, Every(8, F::WipedDisk)])
-                    .caught_by("one_history")
             }
             Canary::SecondClusterFounded => Focus::new(
                 30,
                 &[Nodes(3), Every(8, F::Unmounted), Every(2, F::NodeAdded)],
-            )
-            .caught_by("one_history"),
+            ),
             Canary::SnapshotProgressStuck => Focus::new(
                 20,
                 &[
@@ -211,8 +260,7 @@ impl Focus {
                     Every(3, F::LearnerAdded),
                     Without(F::Buggify),
                 ],
-            )
-            .caught_by("liveness"),
+            ),
             Canary::ChangeBeforeOwnTermCommit
             | Canary::TwoChangesAtOnce
             | Canary::RemovedLeaderCountsItself
@@ -230,8 +278,7 @@ impl Focus {
                     Nodes(3),
                     Without(F::Buggify),
                 ],
-            )
-            .caught_by("liveness"),
+            ),
             Canary::SnapshotKeepsOldConf => Focus::new(20, &[ShortLogs, Every(3, F::NodeAdded)]),
             Canary::SnapshotRollsBack => Focus::new(
                 30,
@@ -269,9 +316,7 @@ impl Focus {
                     RarePath(Point::ResignUnasked),
                 ],
             ),
-            Canary::TornTailRefused => {
-                Focus::new(20, &[Every(3, F::CrashInDisk), LargeValues]).caught_by("wal_recovery")
-            }
+            Canary::TornTailRefused => Focus::new(20, &[Every(3, F::CrashInDisk), LargeValues]),
             Canary::ChecksumNotCompared => Focus::new(
                 20,
                 &[
@@ -300,11 +345,11 @@ impl Focus {
             ),
             Canary::CursorSkipsAfterSplit => Focus::new(30, &[Keys(b'S'), BusyClients]),
             Canary::UnclaimedElementLost => {
-                Focus::new(20, &[Consumers, LeavingClients, SlowNetwork]).caught_by("nothing lost")
+                Focus::new(20, &[Consumers, LeavingClients, SlowNetwork])
             }
-            Canary::ReceiptIgnored => Focus::new(20, KILLED_CONSUMERS).caught_by("nothing lost"),
+            Canary::ReceiptIgnored => Focus::new(20, KILLED_CONSUMERS),
             Canary::ReplyWithoutReceipt | Canary::PopReturnedAgain => {
-                Focus::new(20, KILLED_CONSUMERS).caught_by("nothing twice")
+                Focus::new(20, KILLED_CONSUMERS)
             }
             Canary::DeliveredElementReturned | Canary::NewestWaitServed | Canary::WaitEndsEarly => {
                 Focus::new(10, &[Consumers])
@@ -313,20 +358,14 @@ impl Focus {
             Canary::UndoForgetsKey | Canary::UndoKeepsNewKey => {
                 Focus::new(20, &[FewSteps, FewBytes, BusyClients])
             }
-            Canary::StoppedWritePublishes => {
-                Focus::new(20, &[FewSteps, FewBytes, BusyClients]).caught_by("published order")
-            }
+            Canary::StoppedWritePublishes => Focus::new(20, &[FewSteps, FewBytes, BusyClients]),
             Canary::FullStoreGrows | Canary::FullStoreRefusesDeletion => {
-                Focus::new(20, &[Maxmemory, BusyClients]).caught_by("maxmemory")
+                Focus::new(20, &[Maxmemory, BusyClients])
             }
-            Canary::UndoneWriteFed => {
-                Focus::new(20, &[Has(Feeds), FewSteps, BusyClients]).caught_by("feed")
-            }
-            Canary::EvictionNotFed => {
-                Focus::new(30, &[Has(Feeds), Has(Eviction), BusyClients]).caught_by("feed")
-            }
+            Canary::UndoneWriteFed => Focus::new(20, &[Has(Feeds), FewSteps, BusyClients]),
+            Canary::EvictionNotFed => Focus::new(30, &[Has(Feeds), Has(Eviction), BusyClients]),
             Canary::ExpiryNotFed | Canary::FeedEndsUnitEarly | Canary::FeedTrimsTooMuch => {
-                Focus::new(10, &[Has(Feeds)]).caught_by("feed")
+                Focus::new(10, &[Has(Feeds)])
             }
             Canary::FlushDropsFeed => Focus::new(20, &[Has(Feeds)]),
             Canary::SnapshotForgetsFeeds => {
@@ -334,143 +373,104 @@ impl Focus {
             }
             Canary::UncommittedEntryArchived => {
                 Focus::new(10, &[Has(Archive), Nodes(3), SlowNetwork, BusyClients])
-                    .caught_by("archive_objects")
             }
-            Canary::FailedUploadCounts => {
-                Focus::new(20, &[Every(5, F::StoreFull)]).caught_by("archive_status")
-            }
-            Canary::TimelineSkipsHole => Focus::new(20, OVERFULL_HOLDS).caught_by("archive_status"),
-            Canary::ListedTimelineIgnored => {
-                Focus::new(20, &[Has(Archive), Every(3, F::CrashAll)]).caught_by("archive_gap")
-            }
+            Canary::FailedUploadCounts => Focus::new(20, &[Every(5, F::StoreFull)]),
+            Canary::TimelineSkipsHole => Focus::new(20, OVERFULL_HOLDS),
+            Canary::ListedTimelineIgnored => Focus::new(20, &[Has(Archive), Every(3, F::CrashAll)]),
             Canary::FollowerDropsUnarchivedLog => Focus::new(
                 10,
                 &[Has(Archive), Nodes(3), ShortLogs, Without(F::Buggify)],
-            )
-            .caught_by("archive_log"),
-            Canary::ArchiveHoldsLogWithoutBound => {
-                Focus::new(20, OVERFULL_HOLDS).caught_by("archive_log")
-            }
-            Canary::BaseSnapshotExpires => {
-                Focus::new(20, &[ShortKeep]).caught_by("archive_retention")
-            }
-            Canary::ForeignObjectExpires => Focus::new(20, &[ShortKeep, Every(5, F::StoreShared)])
-                .caught_by("archive_retention"),
+            ),
+            Canary::ArchiveHoldsLogWithoutBound => Focus::new(20, OVERFULL_HOLDS),
+            Canary::BaseSnapshotExpires => Focus::new(20, &[ShortKeep]),
+            Canary::ForeignObjectExpires => Focus::new(20, &[ShortKeep, Every(5, F::StoreShared)]),
             Canary::OverlapReplayedAgain => Focus::new(20, &[Has(Archive), ShortLogs]),
-            Canary::RestoreCutsLate => {
-                Focus::new(20, &[Has(Archive), Nodes(3), ShortLogs]).caught_by("archive_restore")
-            }
+            Canary::RestoreCutsLate => Focus::new(20, &[Has(Archive), Nodes(3), ShortLogs]),
             Canary::UndoNotIndexed
             | Canary::BuildLosesWrite
             | Canary::QueryOvertakesChanges
-            | Canary::ExpiredDocumentFound => {
-                Focus::new(20, &[Has(Indexes), BusyClients]).caught_by("search")
-            }
+            | Canary::ExpiredDocumentFound => Focus::new(20, &[Has(Indexes), BusyClients]),
             Canary::ReadyWithoutProgress
             | Canary::ReadyWithoutCommits
             | Canary::ElectionEndsReadiness
             | Canary::HungVoterCounts
             | Canary::CutOffNodeKeepsWaiters => {
-                Focus::new(1, &[Nodes(3), FixedMembers, Without(F::Buggify)]).caught_by("readiness")
+                Focus::new(1, &[Nodes(3), FixedMembers, Without(F::Buggify)])
             }
             _ => Focus::among_shards(canary),
         }
     }
 
     fn among_shards(canary: Canary) -> Focus {
-        let (conditions, property): (&[Condition], _) = match canary {
-            Canary::AbortAfterDepart | Canary::DueRangeDropped => (STRUCK_MOVES, None),
-            Canary::FinishBeforeOpen => (&[CalmShards], Some("one owner")),
-            Canary::ClosedShardOpensItself => (
-                &[CalmShards, With(F::ShardRestored), Without(F::ShardLost)],
-                Some("one owner"),
-            ),
+        let conditions: &[Condition] = match canary {
+            Canary::AbortAfterDepart | Canary::DueRangeDropped => STRUCK_MOVES,
+            Canary::FinishBeforeOpen => &[CalmShards],
+            Canary::ClosedShardOpensItself => {
+                &[CalmShards, With(F::ShardRestored), Without(F::ShardLost)]
+            }
             Canary::RoundMissesDeletion
             | Canary::RoundMissesHiddenChange
-            | Canary::ArrivalLosesExpiry => (STEADY_MOVES, Some("hand-over")),
-            Canary::OldPieceCounts => (DOUBLED_MESSAGES, None),
-            Canary::NoticeAppliedTwice => (DOUBLED_NOTICES, Some("queues")),
-            Canary::OpenIgnoresTime | Canary::FinishIgnoresTime => {
-                (&[With(F::ShardSkewed)], Some("log time of a move"))
-            }
-            Canary::ReadRoutedOnArrival => (STEADY_MOVES, Some("linearizable")),
-            Canary::WriteRoutedOnArrival => (STEADY_MOVES, None),
-            Canary::WatchSurvivesMove => (STEADY_MOVES, Some("watch")),
-            Canary::TransitKeysCounted => (STEADY_MOVES, Some("whole keyspace")),
-            Canary::DepartKeepsParcel | Canary::LateReturnStaysBehind => {
-                (WAITING_CLIENTS, Some("queues"))
-            }
-            Canary::DepartKeepsWaits => (STEADY_MOVES, Some("liveness")),
-            Canary::ListenerResumesLate => (&[CalmShards, With(F::ShardMessageLost)], None),
-            Canary::UsersAnsweredEarly => (&[With(F::ShardsCut)], Some("users")),
-            Canary::FeedOvertakesMove => (
-                &[CalmShards, Has(Feeds), With(F::ShardMessageLost)],
-                Some("feed"),
-            ),
-            Canary::RelayRepeatsWrite => (STRUCK_MOVES, None),
-            Canary::ReplyKeptOnlyAtIntake => (STRUCK_MOVES, Some("pauses")),
-            Canary::RelayedBatchIgnoresEpoch => (STEADY_MOVES, None),
-            Canary::RelayKeepsPop => (WAITING_CLIENTS, Some("queues")),
-            Canary::RelaySkipsMovingRange => (STEADY_MOVES, Some("whole keyspace")),
-            Canary::DepartedMoveNotResumed => (STRUCK_MOVES, Some("liveness")),
-            Canary::HomeServesAbsentLoan | Canary::RangeDepartsWithLoans => {
-                (STEADY_LOANS, Some("one server"))
-            }
+            | Canary::ArrivalLosesExpiry => STEADY_MOVES,
+            Canary::OldPieceCounts => DOUBLED_MESSAGES,
+            Canary::NoticeAppliedTwice => DOUBLED_NOTICES,
+            Canary::OpenIgnoresTime | Canary::FinishIgnoresTime => &[With(F::ShardSkewed)],
+            Canary::ReadRoutedOnArrival => STEADY_MOVES,
+            Canary::WriteRoutedOnArrival => STEADY_MOVES,
+            Canary::WatchSurvivesMove => STEADY_MOVES,
+            Canary::TransitKeysCounted => STEADY_MOVES,
+            Canary::DepartKeepsParcel | Canary::LateReturnStaysBehind => WAITING_CLIENTS,
+            Canary::DepartKeepsWaits => STEADY_MOVES,
+            Canary::ListenerResumesLate => &[CalmShards, With(F::ShardMessageLost)],
+            Canary::UsersAnsweredEarly => &[With(F::ShardsCut)],
+            Canary::FeedOvertakesMove => &[CalmShards, Has(Feeds), With(F::ShardMessageLost)],
+            Canary::RelayRepeatsWrite => STRUCK_MOVES,
+            Canary::ReplyKeptOnlyAtIntake => STRUCK_MOVES,
+            Canary::RelayedBatchIgnoresEpoch => STEADY_MOVES,
+            Canary::RelayKeepsPop => WAITING_CLIENTS,
+            Canary::RelaySkipsMovingRange => STEADY_MOVES,
+            Canary::DepartedMoveNotResumed => STRUCK_MOVES,
+            Canary::HomeServesAbsentLoan | Canary::RangeDepartsWithLoans => STEADY_LOANS,
             Canary::JointReadUnconfirmed
             | Canary::ReadNotConfirmed
-            | Canary::ConfirmationOverlooksAbsentKey => (
-                &[
-                    CalmLoans,
-                    With(F::ShardsCut),
-                    Without(F::ShardLost),
-                    Without(F::ShardRestored),
-                ],
-                None,
-            ),
-            Canary::PieceTakenTwice | Canary::PieceDroppedUnconfirmed => (LOSSY_LOANS, None),
-            Canary::LoanLosesExpiry => (STEADY_LOANS, Some("hand-over")),
-            Canary::TakeIgnoresTime => (SKEWED_LOANS, Some("log time of a loan")),
-            Canary::ConfirmIgnoresTime => (SKEWED_LOANS, Some("bank at a cut")),
-            Canary::MissKeepsWrite | Canary::CommandPassesMiss => (STEADY_LOANS, None),
-            Canary::WatchSurvivesLoan => (STEADY_LOANS, Some("linearizable")),
-            Canary::LendKeepsParcel => (STEADY_LOANS, Some("queues")),
+            | Canary::ConfirmationOverlooksAbsentKey => &[
+                CalmLoans,
+                With(F::ShardsCut),
+                Without(F::ShardLost),
+                Without(F::ShardRestored),
+            ],
+            Canary::PieceTakenTwice | Canary::PieceDroppedUnconfirmed => LOSSY_LOANS,
+            Canary::LoanLosesExpiry => STEADY_LOANS,
+            Canary::TakeIgnoresTime => SKEWED_LOANS,
+            Canary::ConfirmIgnoresTime => SKEWED_LOANS,
+            Canary::MissKeepsWrite | Canary::CommandPassesMiss => STEADY_LOANS,
+            Canary::WatchSurvivesLoan => STEADY_LOANS,
+            Canary::LendKeepsParcel => STEADY_LOANS,
             Canary::LendKeepsWaits | Canary::ReturnKeepsWaits | Canary::IdleLoansStay => {
-                (STEADY_LOANS, Some("liveness"))
+                STEADY_LOANS
             }
-            Canary::JourneyAddsNoWeight | Canary::BacklogHasNoWeight => (
-                &[CalmLoans, Backlogs, Without(F::ShardLost)],
-                Some("settling"),
-            ),
-            Canary::ChangedCopyIsRead => (&[CalmLoans, With(F::ShardDown)], None),
-            Canary::FlushMissesLoans => (&[CalmLoans, FinalFlush], Some("whole keyspace")),
-            Canary::RelaySkipsLentKeys | Canary::ListedKeysNotChecked => {
-                (STEADY_LOANS, Some("whole keyspace"))
+            Canary::JourneyAddsNoWeight | Canary::BacklogHasNoWeight => {
+                &[CalmLoans, Backlogs, Without(F::ShardLost)]
             }
-            Canary::LoanOvertakesFeed => (
-                &[CalmLoans, Has(Feeds), With(F::ShardMessageLost)],
-                Some("feed"),
-            ),
-            Canary::NewHomeIgnoresLoans => (
-                &[CalmLoans, With(F::ShardRestored), With(F::StruckInMove)],
-                None,
-            ),
+            Canary::ChangedCopyIsRead => &[CalmLoans, With(F::ShardDown)],
+            Canary::FlushMissesLoans => &[CalmLoans, FinalFlush],
+            Canary::RelaySkipsLentKeys | Canary::ListedKeysNotChecked => STEADY_LOANS,
+            Canary::LoanOvertakesFeed => &[CalmLoans, Has(Feeds), With(F::ShardMessageLost)],
+            Canary::NewHomeIgnoresLoans => {
+                &[CalmLoans, With(F::ShardRestored), With(F::StruckInMove)]
+            }
             Canary::ArrivalNotIndexed
             | Canary::BorrowedKeySearched
-            | Canary::LentKeyNotSearched => (
-                &[
-                    CalmLoans,
-                    Has(Indexes),
-                    Without(F::ShardLost),
-                    Without(F::ShardRestored),
-                ],
-                Some("search"),
-            ),
-            Canary::RelayStaysAtStalledNode => (STEADY_MOVES, Some("readiness")),
+            | Canary::LentKeyNotSearched => &[
+                CalmLoans,
+                Has(Indexes),
+                Without(F::ShardLost),
+                Without(F::ShardRestored),
+            ],
+            Canary::RelayStaysAtStalledNode => STEADY_MOVES,
             _ => return Focus::NONE,
         };
         Focus {
             conditions,
-            property,
             ..Focus::NONE
         }
     }
@@ -507,47 +507,45 @@ impl Focus {
     }
 
     fn of_spilling(canary: Canary) -> Focus {
-        let at_end = |property| {
-            Focus::new(1, &[Has(Spilling), Nodes(3), Without(F::Buggify)]).caught_by(property)
-        };
+        let at_end = Focus::new(1, &[Has(Spilling), Nodes(3), Without(F::Buggify)]);
         match canary {
             Canary::RealReadsCharged | Canary::GateTakesSteps => {
                 Focus::new(20, &[Has(Spilling), Nodes(3), FewSteps, BusyClients])
             }
             Canary::FailedReadOnlyUnwinds => {
                 Focus::new(20, &[Has(Spilling), Every(8, F::SpillFailing)])
-                    .caught_by("spill damage")
             }
             Canary::WaitingReadOvertaken | Canary::RepackingRestoresOldValue => {
                 Focus::new(20, &[Has(Spilling), BusyClients, Every(8, F::SpillSlow)])
             }
-            Canary::BaleNotChecked => Focus::new(20, &[Has(Spilling), Every(8, F::SpillLostWrite)])
-                .caught_by("spill damage"),
-            Canary::PagesFreedEarly | Canary::PagesKept => at_end("spill pages"),
-            Canary::FetchCountsAsBusy => at_end("spill health"),
-            Canary::DeletionFetches | Canary::ServedWaitSkipsGate => at_end("spill reads"),
-            Canary::ApplyOutrunsWriter | Canary::ReaderKeepsBales => at_end("spill memory"),
+            Canary::BaleNotChecked => Focus::new(20, &[Has(Spilling), Every(8, F::SpillLostWrite)]),
+            Canary::PagesFreedEarly
+            | Canary::PagesKept
+            | Canary::FetchCountsAsBusy
+            | Canary::DeletionFetches
+            | Canary::ServedWaitSkipsGate
+            | Canary::ApplyOutrunsWriter
+            | Canary::ReaderKeepsBales => at_end,
             _ => Focus::new(20, &[Has(Spilling), Nodes(3), BusyClients]),
         }
     }
 
-    /// Returns true if a violation of this property counts as a catch.
-    pub fn accepts(&self, property: &str) -> bool {
-        self.property.is_none_or(|expected| expected == property)
+    /// Returns the focus for a mistake that shows in a cluster with an operator.
+    fn of_deployment(canary: Canary) -> Focus {
+        match canary {
+            Canary::PassingShortageEvicts => Focus::new(30, SPILLING_CACHES),
+            Canary::NewLeaderKeepsStaleLimit => Focus::new(30, PLAIN_CACHES),
+            Canary::DrillPassesAsideStandby => Focus::new(12, FULL_SPILL_DISKS),
+            // The run ends after one procedure, so the operator repeats it when all is calm.
+            Canary::FailoverIgnoresOldLeader => Focus::new(1, INTERRUPTED_FAILOVERS),
+            _ => Focus::new(30, PLAIN_FAILOVERS),
+        }
     }
 
     fn new(seconds: u64, conditions: &'static [Condition]) -> Focus {
         Focus {
             conditions,
             duration_us: seconds * 1_000_000,
-            property: None,
-        }
-    }
-
-    fn caught_by(self, property: &'static str) -> Focus {
-        Focus {
-            property: Some(property),
-            ..self
         }
     }
 }

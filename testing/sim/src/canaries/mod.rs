@@ -6,6 +6,7 @@
 //! start catches is not tried from the others.
 
 pub mod focus;
+pub mod properties;
 pub mod scenarios;
 pub mod table;
 
@@ -48,7 +49,8 @@ pub struct Plan {
     pub first_seed: u64,
     /// At most this many seeds from each start.
     pub seeds_max: u64,
-    /// Runs only the seeds that suit each canary's [`Focus`].
+    /// Runs only the seeds that suit each canary's [`Focus`], and counts only the property that
+    /// must [catch](properties) it. The profile `all` always does.
     pub is_focused: bool,
     /// The number of parallel runs.
     pub jobs: usize,
@@ -216,10 +218,11 @@ where
         simulated_us: 0,
         busy: Duration::ZERO,
     };
-    let focus = if plan.is_focused {
-        Focus::of(canary)
+    // Few deployments suit a mistake, and each takes long.
+    let (focus, expected) = if plan.is_focused || profile_for(canary) == Some(Profile::All) {
+        (Focus::of(canary), properties::catching(canary))
     } else {
-        Focus::NONE
+        (Focus::NONE, None)
     };
     let template = template_for(canary, &plan.template);
     let duration_us = focus.duration_us.min(template.duration_us);
@@ -240,7 +243,7 @@ where
         let Some(failure) = report.failure else {
             continue;
         };
-        if !focus.accepts(failure.violation.property) {
+        if expected.is_some_and(|it| it != failure.violation.property) {
             continue;
         }
         // The control run needs faults only up to the time of the failure. A panic of the simulator
@@ -277,7 +280,7 @@ fn template_for(canary: Canary, template: &RunOptions) -> RunOptions {
     }
 }
 
-/// Returns the profile that a mistake of sharding, slowness or regions needs.
+/// Returns the profile that a mistake of sharding, slowness, regions or deployments needs.
 fn profile_for(canary: Canary) -> Option<Profile> {
     match canary {
         Canary::LargeTransferResent
@@ -286,6 +289,7 @@ fn profile_for(canary: Canary) -> Option<Profile> {
         Canary::HungDiskLeads => Some(Profile::Slow),
         _ if matches!(canary.row(), 93 | 94) => Some(Profile::Slow),
         Canary::MoveFinishesEarly => Some(Profile::All),
+        _ if canary.row() == 104 => Some(Profile::All),
         Canary::DemotionEndsBound => Some(Profile::Switchover),
         _ if canary.row() == 102 => Some(Profile::Failover),
         _ if canary.row() == 101 => None,

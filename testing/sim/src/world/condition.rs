@@ -17,9 +17,11 @@ pub enum Condition {
     Lacks(Feature),
     /// The cluster starts with exactly this many nodes.
     Nodes(usize),
+    /// A deployment has exactly this many standbys for each shard.
+    Standbys(usize),
     /// The members never change.
     FixedMembers,
-    /// The fault is enabled. A fault of shards has its highest rate.
+    /// The fault is enabled. A fault of shards or of a deployment has its highest rate.
     With(FaultClass),
     /// The fault is disabled.
     Without(FaultClass),
@@ -63,6 +65,8 @@ pub enum Condition {
     CalmShards,
     /// The same, but they lend many.
     CalmLoans,
+    /// The nodes of a deployment have no passing faults and no rare paths. Outages still happen.
+    CalmNodes,
     /// The run has shards, and some of their keys are large.
     Backlogs,
     /// The run has shards, and ends with a flush.
@@ -124,6 +128,8 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Condition::Maxmemory => workload.limits.memory,
         Condition::CalmShards
         | Condition::CalmLoans
+        | Condition::CalmNodes
+        | Condition::Standbys(_)
         | Condition::Backlogs
         | Condition::FinalFlush => false,
     })

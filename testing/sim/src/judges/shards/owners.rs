@@ -23,9 +23,9 @@ use crate::report::ShardCounts;
 
 use self::loans::{Journey, Keys};
 
-const ONE_OWNER: &str = "one owner";
-const HAND_OVER: &str = "hand-over";
-const LOG_TIME: &str = "log time of a move";
+const ONE_OWNER_PROPERTY: &str = "one owner";
+const HAND_OVER_PROPERTY: &str = "hand-over";
+const LOG_TIME_PROPERTY: &str = "log time of a move";
 
 /// The committed states of all groups.
 #[derive(Debug, Default)]
@@ -181,7 +181,9 @@ impl Owners {
             return Ok(());
         }
         let is_spoiled = state.incoming().is_some_and(|it| it.is_spoiled);
-        require(!is_spoiled, HAND_OVER, || "a copy fails its digest".into())?;
+        require(!is_spoiled, HAND_OVER_PROPERTY, || {
+            "a copy fails its digest".into()
+        })?;
         let slots = match state.standing() {
             Standing::Open => state.slots().clone(),
             _ => SlotSet::default(),
@@ -232,7 +234,7 @@ impl Owners {
         let slots = self.served(group);
         for other in self.live_groups().filter(|other| *other != group) {
             let both = slots.within(self.served(other));
-            require(both.is_empty(), ONE_OWNER, || {
+            require(both.is_empty(), ONE_OWNER_PROPERTY, || {
                 format!("group {other} serves the slots {both} too")
             })?;
         }
@@ -246,7 +248,7 @@ impl Owners {
         }
         let waiting = self.departures.iter().filter(|it| it.opened_ms.is_none());
         free = free.without(&waiting.map(|it| it.range).collect());
-        require(free.is_empty(), ONE_OWNER, || {
+        require(free.is_empty(), ONE_OWNER_PROPERTY, || {
             format!("no shard holds the slots {free}")
         })
     }
@@ -281,7 +283,7 @@ impl Owners {
         for departure in waiting.filter(|it| it.opened_ms.is_none() && gained.covers(it.range)) {
             departure.opened_ms = Some(time_ms);
             let (range, departed_ms) = (departure.range, departure.departed_ms);
-            require(time_ms >= departed_ms, LOG_TIME, || {
+            require(time_ms >= departed_ms, LOG_TIME_PROPERTY, || {
                 format!("the slots {range} open at {time_ms}, but departed at {departed_ms}")
             })?;
             if loans::is_in_doubt(store) {
@@ -296,7 +298,7 @@ impl Owners {
             self.counts.moves += 1;
             self.counts.items += arrived.len() as u64;
             if let Some(detail) = departure.contents.difference(&arrived) {
-                return require(false, HAND_OVER, || detail);
+                return require(false, HAND_OVER_PROPERTY, || detail);
             }
         }
         self.orphans = self.orphans.without(gained);
@@ -314,18 +316,22 @@ impl Owners {
             range, opened_ms, ..
         } = self.departures.remove(place);
         let Some(opened_ms) = opened_ms else {
-            return require(false, ONE_OWNER, || {
+            return require(false, ONE_OWNER_PROPERTY, || {
                 format!("the source drops the slots {range}, which no shard has opened")
             });
         };
         // A grant ends a move without the target's word.
         let is_granted = self.groups.iter().any(|it| it.is_lost);
         let time_ms = self.store(group).time_ms();
-        require(time_ms >= opened_ms || is_granted, LOG_TIME, || {
-            format!(
-                "the source drops the slots {range} at {time_ms}, but they opened at {opened_ms}"
-            )
-        })
+        require(
+            time_ms >= opened_ms || is_granted,
+            LOG_TIME_PROPERTY,
+            || {
+                format!(
+                    "the source drops the slots {range} at {time_ms}, but they opened at {opened_ms}"
+                )
+            },
+        )
     }
 }
 

@@ -3,7 +3,7 @@
 use buggify::Point;
 use shards::Limits;
 
-use crate::features::{Feature, Features};
+use crate::features::Feature;
 use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
@@ -184,7 +184,7 @@ impl Plan {
     }
 
     /// Returns true if a fault has the highest of its possible rates.
-    fn is_frequent(&self, class: FaultClass) -> bool {
+    pub(super) fn is_frequent(&self, class: FaultClass) -> bool {
         let rates = RATES.iter().find(|(it, _)| *it == class);
         rates.is_some_and(|(_, rates)| rates.last() == Some(&self.rate_ppm(class)))
     }
@@ -197,11 +197,12 @@ impl Plan {
 
 /// Returns true if the run of this seed meets all conditions. Those on a single cluster never hold.
 pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
+    if profile == Profile::All {
+        return super::deployment::all_hold(conditions, seed);
+    }
     let plan = Plan::draw(profile, &mut Tape::new(seed));
     let is_calm = !plan.has_group_faults && plan.points.is_empty() && plan.policy.is_none();
-    let features = Features::draw(&mut Tape::new(seed));
     let has = |feature| match feature {
-        _ if profile == Profile::All => features.has(feature),
         Feature::Shards | Feature::Moves | Feature::Users => true,
         Feature::Loans => plan.crossing_percent > 0,
         Feature::Spilling => plan.spills,

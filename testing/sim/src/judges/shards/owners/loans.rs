@@ -15,10 +15,12 @@ use shards::loans::Stored as _;
 use crate::judges::Violation;
 use crate::judges::shards::contents::{self, Contents};
 use crate::judges::shards::follower::Summary;
-use crate::judges::shards::owners::{HAND_OVER, ONE_OWNER, Owners, between, require};
+use crate::judges::shards::owners::{
+    HAND_OVER_PROPERTY, ONE_OWNER_PROPERTY, Owners, between, require,
+};
 
-const ONE_SERVER: &str = "one server";
-const LOG_TIME: &str = "log time of a loan";
+const ONE_SERVER_PROPERTY: &str = "one server";
+const LOG_TIME_PROPERTY: &str = "log time of a loan";
 
 pub(super) type Keys = BTreeSet<Vec<u8>>;
 
@@ -141,7 +143,7 @@ impl Owners {
             let stores = Vec::from_iter(servers.iter().map(|it| self.store(**it)));
             require(
                 stores.len() <= 1 || contents::only_read_alike(&stores, key),
-                ONE_SERVER,
+                ONE_SERVER_PROPERTY,
                 || format!("the groups {servers:?} serve {}", key.escape_ascii()),
             )?;
         }
@@ -160,7 +162,7 @@ impl Owners {
                 ),
                 false => (state.slots().contains(key_slot(&key)), "of a foreign slot"),
             };
-            require(is_due, ONE_OWNER, || {
+            require(is_due, ONE_OWNER_PROPERTY, || {
                 format!("database 0 has {} {what}", key.escape_ascii())
             })?;
         }
@@ -175,7 +177,7 @@ impl Owners {
     ) -> Result<(), Violation> {
         let (store, left_ms) = (self.store(group), journey.left_ms);
         let time_ms = store.time_ms();
-        require(time_ms >= left_ms, LOG_TIME, || {
+        require(time_ms >= left_ms, LOG_TIME_PROPERTY, || {
             format!(
                 "{} arrives at {time_ms}, but left at {left_ms}",
                 key.escape_ascii()
@@ -190,7 +192,7 @@ impl Owners {
         arrived.leave_out(time_ms, &Keys::new());
         self.counts.items += arrived.len() as u64;
         left.difference(&arrived)
-            .map_or(Ok(()), |it| require(false, HAND_OVER, || it))
+            .map_or(Ok(()), |it| require(false, HAND_OVER_PROPERTY, || it))
     }
 
     fn loaned(&self, group: usize) -> &Keys {

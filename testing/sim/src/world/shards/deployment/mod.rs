@@ -47,6 +47,8 @@ use crate::tape::{Site, SiteKind};
 use crate::world::node::Node;
 use crate::world::{World, armed, tape_of};
 
+pub(super) use self::setup::all_hold;
+
 /// The interval at which the clients and the operator read their replies.
 const POLL_US: u64 = 4_000;
 

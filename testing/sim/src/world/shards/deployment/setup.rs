@@ -7,6 +7,7 @@ use crate::features::{Feature, Features};
 use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::{Site, SiteKind, Tape};
+use crate::world::condition::Condition;
 use crate::world::memory::{MACHINE_RESERVE_BYTES, SPARE_BYTES};
 use crate::world::shards::plan::Plan;
 use crate::world::swarm::{Level, Swarm};
@@ -20,6 +21,9 @@ const POLICIES: [&str; 4] = [
     "volatile-ttl",
     "volatile-random",
 ];
+
+/// The highest chance of an outage or a mistake at each occasion.
+const PERCENT_MAX: u64 = 40;
 
 /// The time in which a new group elects its leader, and learns its members' regions.
 pub(super) const FOUNDING_US: u64 = 2_000_000;
@@ -72,7 +76,7 @@ impl Setup {
             snapshot_log_bytes: pick(&[4 << 20, 1 << 20, 300 << 10]),
             percents: std::array::from_fn(|index| match FaultClass::ALL[index] {
                 class if class.is_of_deployment() || class == FaultClass::ShardLost => {
-                    pick(&[0, 0, 15, 40])
+                    pick(&[0, 0, 15, PERCENT_MAX])
                 }
                 _ => 0,
             }),
@@ -114,6 +118,22 @@ impl Setup {
         // The last restore names no timeline, so it must find only one cluster.
         swarm.rates[FaultClass::StoreShared as usize] = 0;
     }
+}
+
+/// Returns true if the run of this seed meets all conditions. Those that deployments lack never hold.
+pub(in crate::world::shards) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
+    let (setup, plan) = Setup::draw(&mut Tape::new(seed));
+    conditions.iter().all(|condition| match *condition {
+        Condition::Has(feature) => setup.features.has(feature),
+        Condition::Lacks(feature) => !setup.features.has(feature),
+        Condition::Nodes(count) => setup.sizes[0] == count,
+        Condition::Standbys(count) => setup.sizes[1] == count,
+        Condition::With(class) => setup.percent(class) == PERCENT_MAX || plan.is_frequent(class),
+        Condition::Without(class) => setup.percent(class) == 0 && plan.rate_ppm(class) == 0,
+        Condition::CalmNodes => !plan.has_group_faults && plan.points.is_empty(),
+        Condition::ShortLogs => setup.snapshot_log_bytes < 1 << 20,
+        _ => false,
+    })
 }
 
 impl Deployment<'_> {
