@@ -1,25 +1,16 @@
 //! A key goes only for a reason: the data would not fit the healthy nodes, even once passing work has ended.
 //!
-//! The judge sizes a node as the manual does. It reads none of the product's decisions about memory.
-
-use std::collections::VecDeque;
+//! The judge takes its bounds from the manual. It reads none of the product's decisions about
+//! memory, and copies none of its formulas. A burst of writes is no reason, however sudden it is.
 
 use super::broken;
 use crate::judges::Violation;
 
-/// The time in which the end of a shortage reaches the log. The leader keeps a member's report this long.
-const REPORT_US: u64 = 10_000_000;
+/// The time within which the manual says that eviction ends after a shortage.
+const AFTERMATH_US: u64 = 10_000_000;
 
 /// The manual sizes a node for this many reserves beside the data that stays in memory.
 const FREE_RESERVES: u64 = 3;
-
-/// A node counts new bytes twice until it has measured them. Real links and disks bring far less than a reserve in this
-/// time. Here a queue can arrive within it, because only the machines are scaled down.
-const UNMEASURED_US: u64 = 50_000;
-
-/// The largest unmeasured growth that a node of the manual's size must take, in percent of its reserve. The node lets
-/// the data grow by half of its free memory above 1.75 reserves, and the limit in the log may be a quarter lower.
-const BURST_PERCENT: u64 = 75;
 
 /// One shard at one moment.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +33,7 @@ pub struct Capacity {
 }
 
 impl Holdings {
-    fn fits(&self, unmeasured_bytes: u64) -> bool {
+    fn fits(&self) -> bool {
         let healthy = self
             .members
             .iter()
@@ -51,10 +42,9 @@ impl Holdings {
         let fits = |it: &Capacity| {
             let spills = has_healthy_majority || !it.is_spill_disk_bad;
             let resident_bytes = self.data_bytes - self.spillable_bytes * u64::from(spills);
-            resident_bytes + unmeasured_bytes + FREE_RESERVES * self.reserve_bytes
-                <= it.memory_bytes
+            resident_bytes + FREE_RESERVES * self.reserve_bytes <= it.memory_bytes
         };
-        // A cache evicts a little ahead of its limit.
+        // The judge sees the data only after the eviction, when it is a little below the limit.
         let is_at_limit =
             self.limit_bytes > 0 && self.data_bytes + self.reserve_bytes > self.limit_bytes;
         !is_at_limit && self.members.iter().all(fits)
@@ -67,8 +57,6 @@ pub struct Evictions {
     /// The time until which a shortage explains an eviction.
     explained_us: u64,
     last_us: u64,
-    /// The recent times and sizes of the data.
-    sizes: VecDeque<(u64, u64)>,
 }
 
 impl Evictions {
@@ -84,16 +72,10 @@ impl Evictions {
     ) -> Result<(), Violation> {
         // Without a leader, nobody can lift a limit in the log.
         let was_interrupted =
-            self.last_us < self.explained_us && now_us > self.last_us + REPORT_US / 10;
+            self.last_us < self.explained_us && now_us > self.last_us + AFTERMATH_US / 10;
         self.last_us = now_us;
-        self.sizes.retain(|it| now_us < it.0 + UNMEASURED_US);
-        self.sizes.push_back((now_us, holdings.data_bytes));
-        let sizes = self.sizes.iter().map(|it| it.1);
-        let growth_bytes = holdings.data_bytes - sizes.fold(u64::MAX, u64::min);
-        let is_burst = growth_bytes * 100 > holdings.reserve_bytes * BURST_PERCENT;
-        let unmeasured_bytes = growth_bytes * u64::from(is_burst);
-        if was_interrupted || !holdings.fits(unmeasured_bytes) {
-            self.explained_us = now_us + REPORT_US;
+        if was_interrupted || !holdings.fits() {
+            self.explained_us = now_us + AFTERMATH_US;
         }
         match evicted_count > 0 && now_us > self.explained_us {
             true => broken(
@@ -144,15 +126,23 @@ mod tests {
     }
 
     #[test]
-    fn only_a_sudden_growth_by_most_of_a_reserve_counts_twice() {
-        for (growth_bytes, took_us, is_reason) in
-            [(8, 1, true), (25, UNMEASURED_US, false), (7, 1, false)]
-        {
-            let (mut judge, mut holdings) = (Evictions::default(), holdings(135, 0, 0));
-            holdings.data_bytes -= growth_bytes;
-            assert_eq!(judge.see(&holdings, 0, 1), Ok(()));
-            holdings.data_bytes += growth_bytes;
-            assert_eq!(judge.see(&holdings, 1, 1 + took_us).is_ok(), is_reason);
+    fn a_burst_is_no_reason() {
+        let (mut judge, mut holdings) = (Evictions::default(), holdings(0, 0, 0));
+        holdings.data_bytes = 0;
+        assert_eq!(judge.see(&holdings, 0, 1), Ok(()));
+        holdings.data_bytes = 70;
+        assert!(judge.see(&holdings, 1, 2).is_err());
+    }
+
+    #[test]
+    fn the_manual_states_the_bounds() {
+        let manual = include_str!("../../../../../docs/operating/memory.md");
+        for (bound, value, words) in [
+            (FREE_RESERVES, 3, "three times its reserve"),
+            (AFTERMATH_US, 10_000_000, "eviction ends within ten seconds"),
+        ] {
+            assert_eq!(bound, value, "the manual says \"{words}\"");
+            assert!(manual.contains(words), "the manual lacks \"{words}\"");
         }
     }
 
@@ -162,7 +152,7 @@ mod tests {
         assert_eq!(judge.see(&holdings(0, 0, 0), 1, 0), Ok(()));
         let first_broken = (1..20).find(|it| {
             judge
-                .see(&holdings(150, 0, 0), 1, it * REPORT_US / 10)
+                .see(&holdings(150, 0, 0), 1, it * AFTERMATH_US / 10)
                 .is_err()
         });
         assert_eq!(first_broken, Some(11));
