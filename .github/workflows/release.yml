@@ -1,4 +1,4 @@
-# A tag such as v0.7.0 makes a draft release with tarballs and Debian packages, if CI passes on its commit and on their programs.
+# A tag such as v0.8.0 makes a draft release with tarballs and Debian packages, if CI passes on its commit and on their programs.
 # To publish the image too, set the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 
