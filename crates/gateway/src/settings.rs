@@ -114,6 +114,14 @@ pub struct ClusterSetting {
     pub(crate) percent: Option<f64>,
 }
 
+/// The configured limits that this node has seen in the log.
+#[derive(Debug, Default)]
+pub(crate) struct ShareHistory {
+    pub(crate) logged_bytes: Option<u64>,
+    /// The limit before that one, and the time of the move.
+    pub(crate) former: Option<(u64, u64)>,
+}
+
 impl ClusterSetting {
     /// Parses a name and a value as CONFIG SET does.
     ///

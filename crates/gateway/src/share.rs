@@ -14,14 +14,6 @@ use crate::users::shards::owns_common_state;
 /// The time for which the status names a move of the limit.
 const MOVE_SHOWN_US: u64 = 24 * 3_600 * 1_000_000;
 
-/// The configured limits that this node has seen in the log.
-#[derive(Debug, Default)]
-pub(crate) struct ShareHistory {
-    logged_bytes: Option<u64>,
-    /// The limit before that one, and the time of the move.
-    former: Option<(u64, u64)>,
-}
-
 impl Node<'_> {
     /// Gives a configured share the value that the voters' sizes call for.
     pub(crate) fn resolve_share(&mut self) {
