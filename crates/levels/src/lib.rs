@@ -9,12 +9,12 @@
 #![no_std]
 
 /// The highest level that this release supports.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 
 /// The first release that has each level, from level 1 on.
 #[doc(hidden)]
 pub const RELEASES: [&str; NEWEST as usize] = [
-    "0.1.0", "0.2.0", "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0",
+    "0.1.0", "0.2.0", "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0",
 ];
 
 // Level 2
@@ -316,3 +316,9 @@ pub const KEY_TURNS: u32 = 9;
 /// In scripts and transactions too, the keys of a slot omit the databases that the user's rules forbid.
 #[doc(hidden)]
 pub const HIDDEN_DATABASES: u32 = 9;
+
+// Level 10, of release 0.8.0
+
+/// The copies that a write makes beside the old values in its journal must fit into the members' room.
+#[doc(hidden)]
+pub const JOURNAL_COPIES: u32 = 10;

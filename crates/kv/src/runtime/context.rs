@@ -12,6 +12,7 @@ use resp::Encoder;
 
 use super::budget::Budget;
 use super::changes::Change;
+use super::command::CommandSpec;
 use super::feeds::{self, DatabaseChange};
 use super::gate::charge_opening;
 use super::indexes::{Asked, Extent};
@@ -469,7 +470,10 @@ impl<'a> WriteContext<'a> {
         change: impl FnOnce(&mut T) -> (R, Option<KeyEvent>),
     ) -> Option<R> {
         let (version, time_ms) = (self.version, self.expired_by_ms());
-        let updated = self.changing(key).update(key, version, time_ms, change);
+        self.changing(key);
+        self.state.note_update(self.database, key);
+        let database = self.state.database_mut(self.database);
+        let updated = database.update(key, version, time_ms, change);
         let is_changed = updated.as_ref().is_some_and(|it| it.event.is_some());
         self.changed(key, is_changed.then_some(Change::Value));
         let Updated {
@@ -851,6 +855,12 @@ impl<'a> WriteContext<'a> {
     /// one command.
     pub(crate) fn seed(&self, draw: u64) -> u64 {
         self.state.seed(self.version, draw)
+    }
+
+    /// See [`State::begin_command`].
+    #[inline]
+    pub(super) fn begin_command(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
+        self.state.begin_command(spec, args);
     }
 
     /// Records that `key` is about to change, and returns its database.

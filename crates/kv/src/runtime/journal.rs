@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::budget::{Copies, KeyCopies};
 use super::context::Effects;
 use crate::data::values::ColdValue;
-use crate::data::{Database, Entry, EntryRef, Key, KeyEvent};
+use crate::data::{Database, Entry, EntryRef, Key, KeyEvent, StringValue};
 use crate::system::SYSTEM_DATABASE;
 
 /// The nodes of old values that one step of a commit frees at once: about a millisecond of work. A write copies the
@@ -48,12 +49,13 @@ pub(crate) struct Journal {
     old_value_bytes: u64,
     /// The part of that size in values that spill whole. They share no bale with their successors.
     rewritten_bytes: u64,
+    pub(super) copies: Copies,
 }
 
 #[derive(Debug, Default)]
 struct OldDatabase {
-    /// The entries at the start. `None` is an absent key.
-    keys: BTreeMap<Key, Option<Entry>>,
+    /// The entries at the start, where `None` is an absent key. A value that has changed in place has its copies too.
+    keys: BTreeMap<Key, (Option<Entry>, Option<KeyCopies>)>,
     /// The database at its first flush. Later changes need no record.
     flushed: Option<Box<Database>>,
 }
@@ -78,6 +80,7 @@ impl Journal {
             kept_bytes: 0,
             old_value_bytes: 0,
             rewritten_bytes: 0,
+            copies: Copies::default(),
         }
     }
 
@@ -94,7 +97,7 @@ impl Journal {
         }
         let entry = database.raw(key);
         old.keys
-            .insert(Key::new(key), entry.map(EntryRef::to_stored));
+            .insert(Key::new(key), (entry.map(EntryRef::to_stored), None));
         self.bytes += KEY_BYTES + 2 * key.len() as u64;
         let value_bytes = entry.map_or(0, |entry| entry.value.data_bytes());
         self.old_value_bytes += value_bytes as u64;
@@ -102,6 +105,19 @@ impl Journal {
             self.rewritten_bytes += value_bytes as u64;
         }
         entry
+    }
+
+    /// Counts the copy that a change within the value of a [noted](Journal::note) key makes.
+    pub(crate) fn note_update(&mut self, number: u8, database: &Database, key: &[u8]) {
+        let old = &mut self.old[usize::from(self.origins[usize::from(number)])];
+        if let Some((_, copies)) = old.keys.get_mut(key) {
+            self.copies.note(copies, || {
+                let value = database.raw(key).map(|it| it.value);
+                value.map_or((0, false), |it| {
+                    (it.data_bytes() as u64, it.is::<StringValue>())
+                })
+            });
+        }
     }
 
     /// Empties a database. `bytes` is the size of its contents, and the caller puts `kept_bytes` back.
@@ -161,14 +177,14 @@ impl Journal {
                         databases[0].discard_database(*flushed);
                     }
                     match old.keys.pop_first() {
-                        Some((_, Some(entry))) => {
+                        Some((_, (Some(entry), _))) => {
                             let mut garbage = entry.value.into_garbage();
                             if databases[0].garbage_count() >= WAITING_PARTS_MAX {
                                 garbage.free(&mut nodes_left);
                             }
                             databases[0].discard(garbage);
                         }
-                        Some((_, None)) => {}
+                        Some((_, (None, _))) => {}
                         None => drop(self.old.pop()),
                     }
                 }
@@ -200,7 +216,7 @@ impl Journal {
                 database.put_contents(*flushed);
             }
             match old.keys.pop_first() {
-                Some((key, entry)) => database.restore(&key, entry),
+                Some((key, (entry, _))) => database.restore(&key, entry),
                 None => drop(self.old.pop()),
             }
         }

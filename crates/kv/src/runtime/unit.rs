@@ -146,6 +146,25 @@ impl State {
         }
     }
 
+    /// Notes a key whose value is about to change in place, after [`State::note_change`].
+    #[inline]
+    pub(crate) fn note_update(&mut self, number: u8, key: &[u8]) {
+        if self.unit.journal.is_some()
+            && self.feature_level() >= levels::JOURNAL_COPIES
+            && let Some(journal) = &mut self.unit.journal
+        {
+            journal.note_update(number, &self.databases[usize::from(number)], key);
+        }
+    }
+
+    /// Tells the journal of the command that begins or continues.
+    #[inline]
+    pub(crate) fn begin_command(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
+        if let Some(journal) = self.unit.journal() {
+            journal.copies.begin_command(spec, args.len());
+        }
+    }
+
     /// Returns true if the running script has changed anything.
     pub(crate) fn has_changes(&self) -> bool {
         let counts = self.unit.journal.as_ref().zip(self.unit.script_start);

@@ -190,6 +190,49 @@ fn old_and_new_values_together_must_fit_into_the_free_memory() {
 }
 
 #[test]
+fn the_old_values_of_a_script_must_fit_into_the_free_memory_from_level_10() {
+    let each = |count: usize, body: &str| format!("for i = 1, {count} do redis.call({body}) end");
+    let strings = each(2_000, "'set', i, string.rep('x', 20000)");
+    let hash = each(160_000, "'hset', 'h', i, string.rep('x', 220)");
+    let list = each(40_000, "'rpush', 'q', string.rep('x', 1000)");
+    for (fill, change, fits) in [
+        (&strings, each(2_000, "'setbit', i, 0, 1"), false),
+        (&strings, each(2_000, "'append', i, 'x'"), false),
+        (&strings, each(20_000, "'setbit', i % 500 + 1, 0, 1"), true),
+        (&strings, each(2_000, "'del', i"), true),
+        (&strings, each(2_000, "'expire', i, 9000"), true),
+        (
+            &hash,
+            each(16_000, "'hset', 'h', i * 10, string.rep('y', 220)"),
+            false,
+        ),
+        (&list, each(40_000, "'lpop', 'q'"), true),
+    ] {
+        let mut replica = replica("command-bytes-max 1gb");
+        assert_eq!(eval(&mut replica, fill), "$-1|");
+        replica.set_room(20_000_000);
+        let (bytes, meter) = (replica.store.data_bytes(), Meter::start());
+        let reply = eval(&mut replica, &change);
+        assert!(
+            meter.peak_bytes() < 40_000_000,
+            "{change}: {}",
+            meter.peak_bytes()
+        );
+        if fits {
+            assert_eq!(reply, "$-1|", "{change}");
+            continue;
+        }
+        assert!(
+            reply.contains("(the free memory of a node)"),
+            "{change}: {reply}"
+        );
+        assert_eq!(replica.store.data_bytes(), bytes);
+        replica.store.set_feature_level(9);
+        assert_eq!(eval(&mut replica, &change), "$-1|", "{change}");
+    }
+}
+
+#[test]
 fn zeros_and_copies_must_fit_into_the_free_memory_from_level_7() {
     for line in [
         "SETBIT new 4294967295 1",

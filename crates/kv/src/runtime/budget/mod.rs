@@ -10,7 +10,9 @@
 //! Within a command it also holds all that the command has allocated. It may hold
 //! `command-bytes-max` plus the size of the distinct keys that it reads. `maxmemory` lowers that limit.
 //! Its real memory must also fit into the members' room, and so must the zeros and copies that it promises.
+//! That memory includes the [`copies`] of values whose old forms the journal keeps.
 
+mod copies;
 mod estimate;
 
 use std::cell::{Cell, RefCell};
@@ -25,6 +27,7 @@ use crate::data::{EntryRef, rolling};
 use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX};
 use crate::work::{Meter, Resource, meter};
 
+pub(crate) use self::copies::{Copies, KeyCopies};
 pub use self::estimate::Estimate;
 pub(crate) use self::estimate::argument_steps;
 
@@ -305,12 +308,12 @@ impl Budget {
             false => data_bytes + feed_bytes,
         };
         let has_grown = data_bytes > self.start_bytes;
+        let copied_bytes = journal.copies.end_command();
         let counted_bytes = journal
             .bytes_with(data_bytes)
             .saturating_sub(self.start_bytes);
-        let resident_bytes = self
-            .charged_bytes
-            .get()
+        let resident_bytes = (self.charged_bytes.get())
+            .saturating_add(copied_bytes)
             .min(counted_bytes + journal.old_value_bytes());
         self.held.set(Held {
             counted_bytes,

@@ -107,6 +107,7 @@ impl WriteContext<'_> {
         args: &[&[u8]],
         out: &mut Encoder<'_>,
     ) {
+        self.begin_command(spec, args);
         // Both cases are rare, and share one branch.
         match self.is_recording() | !self.state().feeds.is_empty() {
             true => self.call_observed((spec, handler), args, out),
