@@ -379,6 +379,8 @@ impl Group {
 
     fn view_readings(&self, builds_index: bool) -> ViewReadings {
         let (store, view) = (self.store(), self.memories.snapshot_view.as_ref());
+        // A build cannot advance within an entry, so that entry must not wait for it.
+        let builds_index = builds_index && store.applied() <= self.consensus.applied.0;
         let writes_snapshot = view.is_some_and(|it| it.is_held() && !it.is_revoked());
         ViewReadings {
             exist: store.keeps_old_values(),

@@ -81,7 +81,7 @@ fn a_snapshot_that_hangs_gives_way_and_costs_the_cluster_nothing() {
         let mut cache = Cache::new(copied_bytes);
         let (sick, key_count) = (cache.world().follower(), cache.machines.ask(1, &["DBSIZE"]));
         cache.begin_snapshot(sick, 0);
-        assert!(cache.run(3_000, |world| has_given_way(world, sick)));
+        assert!(cache.run(7_000, |world| has_given_way(world, sick)));
         cache.run(8_000, |_| false);
         assert!(!cache.has_held_producers);
         assert_eq!(cache.machines.ask(sick, &["DBSIZE"]), key_count);

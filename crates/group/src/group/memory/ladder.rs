@@ -122,6 +122,10 @@ pub(super) struct Ladder {
     gauge: Gauge,
     pressure: Pressure,
     leanest: Window<Footprint>,
+    /// The memory of views. After their end, it is the part that the allocator has not returned yet.
+    view_bytes: u64,
+    /// The time by which the allocator returns the memory of the last view.
+    view_returned_us: u64,
 }
 
 /// The size of the process without its loose values, and the counted size of the data that must stay in it.
@@ -161,7 +165,8 @@ impl Ladder {
         let present = self.gauge.usable_bytes(sample, resident_data_bytes);
         let passing_bytes = self.passing_bytes(sample, holdings, marks, now_us);
         let view_bytes = passing_bytes * u64::from(holdings.has_views);
-        let measured = present.max(sample.free_bytes.saturating_add(view_bytes));
+        self.view_bytes = self.view_bytes.min(passing_bytes).max(view_bytes);
+        let measured = present.max(sample.free_bytes.saturating_add(self.view_bytes));
         let lasting = match holdings.spills && holdings.can_spill_more {
             true => u64::MAX,
             false => present.max(sample.free_bytes.saturating_add(passing_bytes)),
@@ -234,7 +239,10 @@ impl Ladder {
             resident_bytes: sample.resident_bytes.saturating_sub(holdings.loose_bytes),
             counted_bytes: holdings.fixed_bytes,
         };
-        let has_passing_work = holdings.has_views || holdings.has_backlog(marks);
+        if holdings.has_views {
+            self.view_returned_us = now_us + PERIOD_US;
+        }
+        let has_passing_work = now_us < self.view_returned_us || holdings.has_backlog(marks);
         let cost = |it: &Footprint| it.resident_bytes_with(now.counted_bytes);
         let leanest = (self.leanest).note(now, (now_us, PERIOD_US), has_passing_work, cost);
         now.resident_bytes - cost(&leanest) + holdings.loose_bytes * u64::from(holdings.has_views)

@@ -5,7 +5,7 @@
 //!
 //! | the views | the node |
 //! |---|---|
-//! | have stalled | revokes them |
+//! | have not advanced for `request-timeout` | revokes them |
 //! | advance | waits: it applies nothing while they are about to use the reserve |
 //! | advance, and a majority is as short | also has the cluster slow its producers |
 //!
@@ -19,9 +19,6 @@ use super::inputs::Situation;
 use super::ladder::Crowding;
 use super::orders::Orders;
 use super::reports::Reports;
-
-/// A view has stalled if it has not advanced in this time.
-const STALL_US: u64 = 1_000_000;
 
 /// The node waits for views that it does not need for this fraction of `request-timeout`.
 const WAIT_PARTS: u64 = 5;
@@ -156,7 +153,8 @@ impl Views {
             episode.waited_us = 0;
             Some(Revocation::All)
         } else if crowding > Crowding::None && now_us >= self.next_check_us {
-            self.next_check_us = now_us + STALL_US;
+            // The view's thread has a low priority, and may first have to free an old file.
+            self.next_check_us = now_us + situation.request_timeout_ms * 1_000;
             Some(Revocation::Stalled)
         } else {
             None

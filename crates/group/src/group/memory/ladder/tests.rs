@@ -112,6 +112,28 @@ fn the_copies_of_one_node_crowd_its_memory_and_ask_nothing_of_the_cluster() {
 }
 
 #[test]
+fn the_memory_of_a_view_refuses_nothing_while_the_allocator_returns_it() {
+    // Snapshots follow each other, and the process does not shrink between them.
+    let mut ladder = Ladder::default();
+    let plain = ladder.climb(sample(500), cache(400), 0);
+    let mut climb = |second: u64, has_views| {
+        let holdings = Holdings {
+            has_views,
+            ..cache(400)
+        };
+        ladder.climb(sample(590), holdings, second * 1_000_000)
+    };
+    for second in 1..20 {
+        let rung = climb(second, second % 2 == 1);
+        assert_eq!(
+            (rung.room_bytes, rung.demand),
+            (plain.room_bytes, plain.demand)
+        );
+    }
+    assert!((20..26).any(|second| climb(second, false).room_bytes == 0));
+}
+
+#[test]
 fn a_node_asks_for_evictions_and_delays_only_where_they_help() {
     let changed = |change: fn(&mut Holdings)| {
         let mut holdings = cache(400);
