@@ -5,7 +5,7 @@
 //! | `command` | the type of a row, its facts, its builder, and the index of rows |
 //! | `context`, `tables` | a handler's access to keys and to system tables |
 //! | `state` | the databases, and the caches of system tables |
-//! | `views` | the frozen views of the keys, which the store can revoke |
+//! | `views`, `allowance` | the frozen views of the keys, which the store can revoke; the limit on copies for them |
 //! | `local` | this node's search workers and statistics, which no write can read |
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
 //! | `memory` | the memory limit, eviction, and the use of keys |
@@ -27,6 +27,7 @@
 //! These parts form one layer because they name each other. A row holds a handler, a handler gets
 //! the state, and the state's scripts and users look up rows.
 
+mod allowance;
 mod budget;
 mod changes;
 mod command;

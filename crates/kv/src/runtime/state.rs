@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use siphasher::sip::SipHasher13;
 
+use super::allowance::Allowance;
 use super::changes::Changes;
 use super::command::CommandTable;
 use super::feeds::{self, Feeds, Listed};
@@ -89,6 +90,7 @@ pub(crate) struct State {
     feature_level: u32,
     commands: &'static CommandTable,
     pub(crate) views: Views,
+    pub(crate) allowance: Allowance,
     /// The place of the pass that merges the patches which frozen views have left.
     unsettled: Option<(u8, Position)>,
     /// True if a view has existed since that pass began, so that another must follow.
@@ -161,6 +163,7 @@ impl State {
             feature_level: FEATURE_LEVEL,
             commands,
             views: Views::default(),
+            allowance: Allowance::default(),
             unsettled: None,
             needs_settling: false,
             is_settling_hurried: false,

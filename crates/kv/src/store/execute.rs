@@ -205,7 +205,7 @@ impl Store {
     /// pause.
     pub fn begin_turn(&mut self, steps: u64) {
         self.state.work().begin_turn(steps);
-        self.state.work().allowance.begin_turn(self.shares_data());
+        self.state.allowance.begin_turn(self.shares_data());
         if self.is_paused() {
             // A long command allocates in every turn.
             self.tidy();
@@ -220,7 +220,7 @@ impl Store {
     /// Returns true if the commands of this turn have taken so long, or copied so much, that the next one must wait.
     #[inline]
     pub fn is_turn_over(&self) -> bool {
-        self.state.work().is_overdrawn() | self.state.work().allowance.check()
+        self.state.work().is_overdrawn() | self.state.allowance.check()
     }
 
     /// Returns true if keys can change only by expiry, or within the [`Footprint`] of

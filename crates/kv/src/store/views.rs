@@ -13,7 +13,7 @@ impl Store {
     /// Lets the writes that share data take this many bytes more than this thread has now. Without an allocator, they
     /// have no limit.
     pub fn allow_copies(&mut self, allocator: Option<&'static dyn Allocator>, bytes: u64) {
-        self.state.work().allowance.renew(allocator, bytes);
+        self.state.allowance.renew(allocator, bytes);
     }
 
     /// Revokes the views that have not advanced since the last call. Returns true if there was one.
@@ -54,12 +54,12 @@ impl Store {
     /// Returns true if no write may begin or go on before the next [`Store::allow_copies`].
     #[inline]
     pub fn has_used_allowance(&self) -> bool {
-        self.state.work().allowance.is_used()
+        self.state.allowance.is_used()
     }
 
     /// Returns true if the next allowance is due, so that the writes need not wait for it.
     pub fn has_used_half_allowance(&self) -> bool {
-        self.state.work().allowance.is_half_used()
+        self.state.allowance.is_half_used()
     }
 
     /// Returns true if a write may have to copy what it changes.

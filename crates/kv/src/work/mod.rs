@@ -3,10 +3,8 @@
 //! - [`meter`] counts steps and bytes, and stops a command that exceeds its budget.
 //! - [`Task`] runs the loops of a long command, and pauses between their parts.
 //! - A [`Quantum`] lets other work pause, such as a search through a document.
-//! - An allowance ends a turn whose writes have copied much shared data.
 //! - [`Work`] holds the steps that the node's turn has left.
 
-mod allowance;
 pub(crate) mod meter;
 mod quantum;
 mod rows;

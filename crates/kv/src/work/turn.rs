@@ -11,7 +11,6 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 
-use super::allowance::Allowance;
 use super::meter::Meter;
 use crate::spill::{self, Fetch};
 
@@ -71,7 +70,6 @@ pub(crate) struct Work {
     is_stopped: Cell<bool>,
     /// The error of the last command that a limit has stopped.
     stop_error: RefCell<String>,
-    pub(crate) allowance: Allowance,
 }
 
 impl Work {
@@ -235,7 +233,6 @@ impl Default for Work {
             charged_bytes: Cell::new(0),
             is_stopped: Cell::new(false),
             stop_error: RefCell::default(),
-            allowance: Allowance::default(),
         }
     }
 }

@@ -206,7 +206,7 @@ impl<T: Target> Commands<'_, T> {
         let unfinished = self.progress.unfinished.take();
         let begun = unfinished.map_or_else(|| self.begin(spec, args), Ok)?;
         let (state, database) = (self.target.state(), self.progress.database);
-        let awaits_sample = || spec.is_write() && state.work().allowance.check();
+        let awaits_sample = || spec.is_write() && state.allowance.check();
         if may_pause && (awaits_sample() || !gate::admits(state, (spec, database, args))) {
             self.progress.unfinished = Some(begun);
             return Ok(None);
