@@ -12,8 +12,8 @@ use crate::state::Machine;
 use crate::state::head::{Head, HeadError};
 
 /// The reason why a snapshot fails if its blocks end early.
-pub const GAVE_WAY: &str = "writes changed more data during the snapshot than this node's free memory could keep, so the \
-    node gave the snapshot up and will try again; if this repeats, add memory or use a faster disk";
+pub const GAVE_WAY: &str = "the snapshot did not end before the old values of changed keys had filled this node's \
+    memory, so the node gave it up and will try again; if this repeats, check the disk or add memory";
 
 /// The frozen state after one entry, which a background thread writes.
 ///
