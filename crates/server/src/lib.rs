@@ -15,6 +15,7 @@
 //! | `follow`, `archive` | the links to the Redis servers that the cluster follows; the threads that reach the archive's store |
 //! | [`status`] | the node's and the cluster's state, for people |
 //! | `ports`, `data_dir` | listeners and certificates; the small files beside the log |
+//! | `space` | the free space of the data directory, also under a quota |
 //! | `error`, [`inspect`] | [`ServeError`]; reading a log without a node |
 //! | `disk`, `snapshots` | the threads that write the log and the snapshots |
 //! | `migrate` | the threads that send the keys of MIGRATE |
@@ -66,6 +67,7 @@ mod reactor;
 mod release;
 mod server;
 mod snapshots;
+mod space;
 mod spill;
 
 pub use self::archive::own_objects;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use super::space::Space;
+use crate::space::Space;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const UNKNOWN: u64 = u64::MAX;

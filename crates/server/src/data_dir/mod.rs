@@ -7,6 +7,5 @@ pub(crate) mod last_backup;
 pub(crate) mod ownership;
 pub(crate) mod receipt;
 pub(crate) mod rejoin;
-pub(crate) mod space;
 pub(crate) mod upgrade;
 mod write_probe;

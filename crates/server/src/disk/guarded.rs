@@ -25,7 +25,7 @@ use wal::oldest::OLDEST_NEW_NAME;
 
 use super::SPACE_POLL;
 use super::ballast::{Ballast, PIECE_BYTES, PIECES};
-use crate::data_dir::space::Space;
+use crate::space::Space;
 
 /// Pieces of ballast that log records leave for a snapshot, which lets the log be cut.
 const KEPT_BY_LOG: usize = 5;

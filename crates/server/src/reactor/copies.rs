@@ -23,7 +23,7 @@ use replica::{ClientId, FullCopy, Now, Pressure, Replica};
 use tracing::error;
 
 use self::outlet::Outlet;
-use crate::data_dir::space::Space;
+use crate::space::Space;
 
 /// The copies that are being written or sent.
 #[derive(Debug)]

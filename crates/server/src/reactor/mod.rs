@@ -40,7 +40,6 @@ use crate::archive::{Archive, warn_of_tail};
 use crate::audit::AuditLog;
 use crate::config::reload::Reload;
 use crate::config::user_files::UserFiles;
-use crate::data_dir::space::Space;
 use crate::disk::{Completion, Disk, OnFailure};
 use crate::error::ServeError;
 use crate::follow::Links;
@@ -55,6 +54,7 @@ use crate::peer::{PeerEvent, Peers};
 use crate::ports::listener::{Listener, Origin};
 use crate::ports::tls::Renewal;
 use crate::snapshots::Snapshots;
+use crate::space::Space;
 use crate::status::progress::ReplayProgress;
 use crate::status::{Observer, Published, Snapshot};
 

@@ -15,7 +15,7 @@ use snapshot::{Directory, SnapshotError, Source, identify};
 use tracing::warn;
 
 use super::{Completion, Outbox};
-use crate::data_dir::space::{ReaderSpace, Space};
+use crate::space::{ReaderSpace, Space};
 
 /// A file is closed after this long without a read.
 const IDLE_MAX: Duration = Duration::from_secs(60);

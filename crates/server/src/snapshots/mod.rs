@@ -64,9 +64,9 @@ use self::deliver::Delivery;
 use self::receive::{Arrival, Receiving};
 use self::scrub::Scrub;
 use self::write::{Job, Urgency, Writing};
-use crate::data_dir::space::{Needs, Space};
 use crate::peer::codec::Scope;
 use crate::peer::{Detached, SnapshotTarget};
+use crate::space::{Needs, Space};
 
 pub(crate) use self::fetch::{FetchError, FetchStage, Supplier, fetch};
 pub use self::load::ParallelLoader;

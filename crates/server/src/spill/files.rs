@@ -8,7 +8,7 @@ use std::time::Instant;
 use replica::{FileRange, SPILL_FILE_BYTES};
 use vfs::{File, StdVfs, Vfs};
 
-use crate::data_dir::space::Space;
+use crate::space::Space;
 
 const EXTENSION: &str = "spill";
 

@@ -16,8 +16,8 @@ use self::files::Files;
 use self::threads::{Settings, Threads};
 use crate::config::Config;
 use crate::data_dir::ownership::check_writable;
-use crate::data_dir::space::Space;
 use crate::error::ServeError;
+use crate::space::Space;
 
 /// The folder in the data directory that is the default of `spill-dir`.
 const DEFAULT_NAME: &str = "spill";

@@ -11,10 +11,10 @@ use super::{NodeInfo, Snapshot};
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
 use crate::data_dir::last_backup::LastBackup;
-use crate::data_dir::space::Space;
 use crate::disk::DiskMetrics;
 use crate::peer::Peers;
 use crate::ports::tls::CertificateMetrics;
+use crate::space::Space;
 
 /// The model's observer, with the sources of its [`Readings`].
 #[derive(Debug)]

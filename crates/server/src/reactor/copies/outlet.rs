@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::spool::{STEP_BYTES, Spool};
 use super::{Answer, Message, Signals};
-use crate::data_dir::space::Space;
+use crate::space::Space;
 
 /// The pieces that may be on their way to the reactor, and the size of one from the file.
 const PIECES_MAX: usize = 2;
@@ -236,7 +236,7 @@ mod tests {
     use std::thread;
 
     use super::*;
-    use crate::data_dir::space::Needs;
+    use crate::space::Needs;
 
     /// The other side of an outlet whose credit is used up.
     struct Reactor {

@@ -9,8 +9,8 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::thread;
 
-use crate::data_dir::space::{ReaderSpace, Space};
 use crate::snapshots::disposal::Disposal;
+use crate::space::{ReaderSpace, Space};
 
 /// The bytes between two syncs, and between two returns of space.
 pub(super) const STEP_BYTES: u64 = 2 << 20;
