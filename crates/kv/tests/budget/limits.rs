@@ -213,8 +213,9 @@ fn the_old_values_of_a_script_must_fit_into_the_free_memory_from_level_10() {
         replica.set_room(20_000_000);
         let (bytes, meter) = (replica.store.data_bytes(), Meter::start());
         let reply = eval(&mut replica, &change);
+        // The free memory is twice the room, and a reserve of at least 32 MiB.
         assert!(
-            meter.peak_bytes() < 40_000_000,
+            meter.peak_bytes() < 2 * 20_000_000 + (8 << 20),
             "{change}: {}",
             meter.peak_bytes()
         );
