@@ -56,7 +56,7 @@ pub(super) enum Purpose {
 /// The views that must give way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Revocation {
-    /// Those that have not advanced since the last such order.
+    /// The views that have not advanced since the last such order.
     Stalled,
     All,
 }
