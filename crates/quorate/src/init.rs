@@ -2,6 +2,7 @@
 //!
 //! [`plan`] checks the arguments, [`files`] makes all contents in memory, and this module stores them.
 
+mod balancer;
 mod files;
 mod plan;
 

@@ -5,7 +5,10 @@ use std::fmt::Display;
 use server::config::value::Value as _;
 use sha2::{Digest as _, Sha256};
 
-use super::plan::{ADMIN_PORT, CLIENT_PORT, Machine, PEER_PORT, Plan, SENTINEL_PORT};
+use super::{
+    balancer,
+    plan::{ADMIN_PORT, CLIENT_PORT, Machine, PEER_PORT, Plan, SENTINEL_PORT},
+};
 use crate::{cert::issue, failure::Failure};
 
 pub(super) const BALANCER: &str = "balancer/haproxy.cfg";
@@ -52,7 +55,7 @@ pub(super) fn all(plan: &Plan) -> Result<Vec<NewFile>, Failure> {
         NewFile::public("README", readme(plan)),
         NewFile::public("authority/ca.crt", &authority.cert),
         NewFile::secret("authority/ca.key", &authority.key),
-        NewFile::public(BALANCER, balancer(plan)),
+        NewFile::public(BALANCER, balancer::configuration(plan)),
         NewFile::public("application/ca.crt", &authority.cert),
         NewFile::secret(APPLICATION, application(plan, &user_password)),
     ];
@@ -138,36 +141,6 @@ REDIS_PASSWORD={password}
 REDIS_SENTINELS={sentinels}
 REDIS_SENTINEL_MASTER=mymaster
 "
-    )
-}
-
-fn balancer(plan: &Plan) -> String {
-    let (name, bind) = (&plan.name, &plan.balancer);
-    let bind = plan.bind(&bind.host, bind.port);
-    let server = |it: &Machine| format!("    server node-{} {}\n", it.id, it.address(CLIENT_PORT));
-    let servers = Vec::from_iter(plan.machines.iter().map(server)).concat();
-    format!(
-        "
-# HAProxy for the cluster {name}. TLS passes through it.
-defaults
-    mode tcp
-    option tcpka
-    option redispatch 1
-    timeout connect 1s
-    timeout client 24h
-    timeout server 24h
-
-listen {name}
-    bind {bind}
-    # All connections go to one node, and stay there until it fails or stops. Some libraries rely on the order of
-    # commands on different connections, which several nodes do not keep.
-    balance first
-    stick-table type integer size 8
-    stick on int(1)
-    # A stopping node turns unready, and then closes its connections itself, between two requests.
-    option httpchk GET /readyz
-    default-server check port {ADMIN_PORT} inter 500ms fall 2 rise 2
-{servers}"
     )
 }
 
