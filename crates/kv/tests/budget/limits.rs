@@ -195,7 +195,11 @@ fn the_old_values_of_a_script_must_fit_into_the_free_memory_from_level_10() {
     let strings = each(2_000, "'set', i, string.rep('x', 20000)");
     let hash = each(160_000, "'hset', 'h', i, string.rep('x', 220)");
     let list = each(40_000, "'rpush', 'q', string.rep('x', 1000)");
+    let stream = each(160_000, "'xadd', 'log', i, 'f', string.rep('x', 220)");
     for (fill, change, fits) in [
+        (&stream, each(16_000, "'xdel', 'log', i * 10"), false),
+        (&stream, each(1_000, "'xdel', 'log', i"), true),
+        (&stream, each(20_000, "'xadd', 'log', '*', 'f', 'v'"), true),
         (&strings, each(2_000, "'setbit', i, 0, 1"), false),
         (&strings, each(2_000, "'append', i, 'x'"), false),
         (&strings, each(20_000, "'setbit', i % 500 + 1, 0, 1"), true),

@@ -41,7 +41,8 @@ impl Copies {
         let is_fast = spec.flags.contains(CommandFlags::FAST);
         self.command_bytes = match spec.group {
             // These work at the ends of a value, which the first change copies.
-            Group::String | Group::List | Group::Stream if is_fast => 0,
+            Group::String | Group::List if is_fast => 0,
+            Group::Stream if is_fast && spec.flags.contains(CommandFlags::DENYOOM) => 0,
             Group::String | Group::Bitmap | Group::HyperLogLog => element_count * 2 * LEAF_BYTES,
             // An item sets bits all over the filter.
             Group::Bloom => element_count * FLAT_BYTES_MAX,
