@@ -120,7 +120,7 @@ class Scene:
         assert process
         wait_until(f"{node} to stop", lambda: process.poll() is not None, seconds=2 * SPILL_PATIENCE_SECONDS, pause_seconds=0.2)
         node.kill()
-        if "spill has not answered" not in process.log.read_text(errors="replace")[-2000:]:
+        if f"{node.spill} has not answered" not in process.log.read_text(errors="replace")[-2000:]:
             raise Failure(f"{node} has not named its spill disk: {process.last_words()}")
 
     def unsettle(self) -> Node:
