@@ -1,15 +1,66 @@
 //! The configuration of HAProxy, which gives the cluster one address.
+//!
+//! The text suits HAProxy 2.4 and later. Each of its names contains the cluster's name, so one
+//! HAProxy can serve several clusters.
+//!
+//! HAProxy has one check for each server, and can close connections only when that check fails. An
+//! unready node must keep its connections, and a silent node must lose them. So the servers that
+//! carry connections check `/healthz`, and a further backend for each node checks `/readyz`.
+
+use std::net::IpAddr;
 
 use super::plan::{ADMIN_PORT, CLIENT_PORT, Machine, Plan};
 
+/// The number of a name's addresses in DNS that the balancer tries.
+const DNS_ADDRESSES: usize = 3;
+
+/// A way to find a machine's address. Each way has its own servers.
+///
+/// HAProxy asks the system's resolver only at its start, and takes one address. Its own resolver
+/// follows changes, but knows neither /etc/hosts nor search domains, and disables a server whose
+/// name it does not find. So one server cannot use both.
+#[derive(Clone, Copy)]
+enum Lookup {
+    /// A name's first IPv4 address, because a node may listen on no other. A literal address stays.
+    Preferred,
+    /// The system's first address of any family.
+    System,
+    Dns,
+}
+
+impl Lookup {
+    /// HAProxy retries a refused connection at the first other server. The servers are listed in
+    /// this order, so that server belongs to another node.
+    const ALL: [Lookup; 3] = [Lookup::Preferred, Lookup::System, Lookup::Dns];
+
+    /// Returns the line of a machine's servers, or `None` if this way does not apply.
+    fn servers(self, cluster: &str, machine: &Machine) -> Option<String> {
+        let (id, address) = (machine.id, machine.address(CLIENT_PORT));
+        let line = match (self, has_name(machine)) {
+            (Lookup::Preferred, false) => format!("server node-{id} {address}"),
+            (Lookup::Preferred, true) => format!("server node-{id} ipv4@{address}"),
+            (Lookup::System, true) => format!("server node-{id}-any {address}"),
+            (Lookup::Dns, true) => format!(
+                "server-template node-{id}-dns {DNS_ADDRESSES} {address} \
+                 resolvers {cluster} resolve-prefer ipv4 init-addr none"
+            ),
+            (Lookup::System | Lookup::Dns, false) => return None,
+        };
+        Some(format!("    {line}\n"))
+    }
+}
+
+fn has_name(machine: &Machine) -> bool {
+    machine.host.parse::<IpAddr>().is_err()
+}
+
 /// Returns the text that the owner appends to the package's haproxy.cfg.
 pub(super) fn configuration(plan: &Plan) -> String {
-    let (name, bind) = (&plan.name, &plan.balancer);
-    let bind = plan.bind(&bind.host, bind.port);
-    let server = |it: &Machine| format!("    server node-{} {}\n", it.id, it.address(CLIENT_PORT));
-    let servers = Vec::from_iter(plan.machines.iter().map(server)).concat();
+    let name = &plan.name;
+    let (resolvers, listener) = (resolvers(plan), listener(plan));
+    let backends = String::from_iter(plan.machines.iter().map(|it| readiness(name, it)));
     format!(
-        "
+        r#"
 # HAProxy for the cluster {name}. TLS passes through it.
 defaults
     mode tcp
@@ -18,17 +69,90 @@ defaults
     timeout connect 1s
     timeout client 24h
     timeout server 24h
+    # Connections from before a reload have no checks. They notice a dead machine by keepalives.
+    srvtcpka-idle 4s
+    srvtcpka-intvl 1s
+    srvtcpka-cnt 4
+    default-server check port {ADMIN_PORT} init-addr last,libc,none
 
+# At a reload, the old process tells the new one which node it has chosen.
+peers {name}
+    peer "$HAPROXY_LOCALPEER" abns@quorate:{name}
+{resolvers}{listener}
+# These backends carry no connections. They only find out which nodes are ready.{backends}# End of the cluster {name}.
+"#
+    )
+}
+
+fn resolvers(plan: &Plan) -> String {
+    if !plan.machines.iter().any(has_name) {
+        return String::new();
+    }
+    let name = &plan.name;
+    format!(
+        "
+# The servers node-N-dns follow the names in DNS, and keep their addresses while DNS fails.
+# The other servers have the addresses that the system gave at the last start or reload.
+resolvers {name}
+    parse-resolv-conf
+    timeout resolve 2s
+    hold nx 20d
+    hold refused 20d
+    hold timeout 20d
+    hold other 20d
+"
+    )
+}
+
+fn listener(plan: &Plan) -> String {
+    let (name, machines) = (&plan.name, &plan.machines);
+    let bind = plan.bind(&plan.balancer.host, plan.balancer.port);
+    let choices = String::from_iter(machines.iter().map(|Machine { id, .. }| {
+        format!(
+            "    tcp-request content sc-set-gpt0(0) {id} \
+             if !chosen_is_ready {{ nbsrv({name}:node-{id}) gt 0 }}\n"
+        )
+    }));
+    let mut endings = vec![String::new()];
+    if machines.iter().any(has_name) {
+        endings.push("-any".to_owned());
+        endings.extend((1..=DNS_ADDRESSES).map(|number| format!("-dns{number}")));
+    }
+    let route = |ending| format!("    use-server node-%[sc_get_gpt0(0)]{ending} if TRUE\n");
+    let routes = String::from_iter(endings.iter().map(route));
+    let servers =
+        Lookup::ALL.map(|way| machines.iter().filter_map(move |it| way.servers(name, it)));
+    let servers = String::from_iter(servers.into_iter().flatten());
+    format!(
+        "
 listen {name}
     bind {bind}
-    # All connections go to one node, and stay there until it fails or stops. Some libraries rely on the order of
-    # commands on different connections, which several nodes do not keep.
-    balance first
-    stick-table type integer size 8
-    stick on int(1)
-    # A stopping node turns unready, and then closes its connections itself, between two requests.
+    # All connections go to one node, until it fails or stops. Some libraries rely on the order of
+    # commands on different connections, which several nodes do not keep. The table holds that
+    # node's number. While it is empty, a connection waits for the number from before a reload.
+    stick-table type integer size 8 store gpt0 peers {name}
+    tcp-request inspect-delay 500ms
+    tcp-request content track-sc0 int(1) if {{ table_cnt gt 0 }} || WAIT_END
+    acl chosen_is_ready sc_get_gpt0(0),regsub(^,{name}:node-),nbsrv gt 0
+{choices}{routes}    balance first
+    # A node that is silent for five seconds loses its connections. An unready node keeps them,
+    # and closes them itself, between two requests.
+    option httpchk GET /healthz
+    timeout check 1s
+    default-server inter 1s fastinter 100ms downinter 500ms fall 4 rise 1 on-marked-down shutdown-sessions
+{servers}"
+    )
+}
+
+fn readiness(cluster: &str, machine: &Machine) -> String {
+    let servers = Lookup::ALL.map(|way| way.servers(cluster, machine));
+    let (id, servers) = (machine.id, String::from_iter(servers.into_iter().flatten()));
+    format!(
+        "
+backend {cluster}:node-{id}
     option httpchk GET /readyz
-    default-server check port {ADMIN_PORT} inter 500ms fall 2 rise 2
+    timeout check 1500ms
+    default-server inter 500ms fall 2 rise 2
 {servers}"
     )
 }
