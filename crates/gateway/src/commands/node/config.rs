@@ -1,7 +1,9 @@
 //! CONFIG.
 
+use kv::users::UserId;
 use kv::{Setting, glob};
 
+use crate::commands::COMMANDS;
 use crate::commands::prelude::*;
 use crate::node::Gateway;
 use crate::session::output_limits::{ClassLimits, OutputLimits};
@@ -61,8 +63,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
     ])];
 
 /// `CONFIG GET pattern [pattern ...]`. A literal name is echoed as typed, and unknown names are
-/// ignored.
-fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+/// ignored. A secret is empty for a client that may not read it.
+fn get(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let patterns = &args[2..];
     let shown: Vec<(&[u8], Vec<u8>)> = parameters::named()
         .filter_map(|(name, parameter)| {
@@ -75,7 +77,10 @@ fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
             } else {
                 name
             };
-            Some((shown, parameter.value(node)))
+            match parameter.is_secret() && !may_read_secrets(node, client) {
+                true => Some((shown, Vec::new())),
+                false => Some((shown, parameter.value(node))),
+            }
         })
         .collect();
     out.map(shown.len());
@@ -83,6 +88,22 @@ fn get(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         out.bulk(name);
         out.bulk(&value);
     }
+}
+
+/// Returns true if the default user's password gives a client no new right. That holds for the
+/// default user, and for a user who may replace that password.
+fn may_read_secrets(node: &Node, client: ClientId) -> bool {
+    // A connection that has lost its login has the default user's id.
+    let session = node.gateway.sessions.find(client);
+    let Some(session) = session.filter(|it| it.is_authenticated()) else {
+        return false;
+    };
+    let (id, store) = (session.login.user(), node.group.store());
+    let may_run = |name: &[u8]| {
+        let found = store.users().by_id(id).zip(COMMANDS.lookup_full_name(name));
+        found.is_some_and(|(user, spec)| user.check(spec, &[]).is_ok())
+    };
+    id == UserId::DEFAULT || may_run(b"config|set") || may_run(b"acl|setuser")
 }
 
 /// A CONFIG SET of `requirepass` changes the default user.

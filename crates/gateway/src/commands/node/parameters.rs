@@ -23,6 +23,9 @@ pub(super) struct Parameter {
     kind: Kind,
 }
 
+/// The parameters whose values only administrators may read.
+const SECRETS: [&str; 1] = ["requirepass"];
+
 enum Kind {
     /// CONFIG SET changes it at once. The error is the reason in Redis's message.
     Settable {
@@ -156,6 +159,11 @@ impl Parameter {
             }
             Kind::Shared(setting) => node.group.store().setting_text(setting).into(),
         }
+    }
+
+    /// Returns true if only administrators may read the value.
+    pub(super) fn is_secret(&self) -> bool {
+        SECRETS.contains(&self.name)
     }
 
     /// Returns false if nothing but its present value can be set.
