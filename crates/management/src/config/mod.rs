@@ -135,6 +135,10 @@ settings! {
     /// File of users in Redis's format. Changes to it apply to the whole cluster.
     "acl-file" acl_file: Option<PathBuf>, "FILE", "";
 
+    /// User that may also log in with its password alone, for clients that cannot send a name. The
+    /// password of the user `default` keeps working.
+    "password-only-user" password_only_user: Option<String>, "NAME", "";
+
     /// Refuse to listen on a network address without authentication. Clients need a password or a
     /// certificate, and peers need a certificate.
     "protected-mode" protected_mode: bool, "yes|no", "yes";

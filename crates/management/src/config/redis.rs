@@ -72,6 +72,7 @@ impl Config {
             ("archive-log-max", Some(self.archive_log_max.0.to_string())),
             ("io-threads", Some(self.io_thread_count().to_string())),
             ("loglevel", Some(level.into())),
+            ("password-only-user", self.password_only_user.clone()),
             ("protected-mode", Some(protected.into())),
             (
                 "supervised",

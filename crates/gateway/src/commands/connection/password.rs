@@ -1,7 +1,9 @@
 //! Passwords of AUTH and HELLO, and entries of ACL LOG.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use kv::users::{Context, DEFAULT_NAME, Denial, Reason, Sha256};
+use kv::users::{Context, DEFAULT_NAME, Denial, Reason, Sha256, User};
 
 use crate::client::ClientId;
 use crate::commands::replication::sentinel::{self, access::excludes_users};
@@ -27,7 +29,7 @@ pub(super) fn authenticate(
 ) -> bool {
     let digest = Some(Sha256::of(password));
     if !excludes_users(node.session(client))
-        && let Some(user) = node.user(username).filter(|user| user.accepts(digest))
+        && let Some(user) = user_of_login(node, username, digest)
     {
         node.log_in(client, &user, digest);
         node.gateway.audit_login(client, command);
@@ -42,6 +44,21 @@ pub(super) fn authenticate(
     let shown = node.user(username).map_or(&b"(redacted)"[..], |_| username);
     log_entry(node.gateway, client, &denial, Context::Request, Some(shown));
     false
+}
+
+/// Returns the user that a name and a password log in.
+///
+/// A password that the default user refuses may belong to the `password-only-user`. The name
+/// `default` counts as no name, because HELLO needs one and libraries fill it in. A user with
+/// `nopass` never matches, or every wrong password would log in.
+fn user_of_login(node: &Node, name: &[u8], password: Option<Sha256>) -> Option<Arc<User>> {
+    let accepting = |name: &[u8]| node.user(name).filter(|user| user.accepts(password));
+    accepting(name).or_else(|| {
+        let parameters = &node.gateway.config.info.parameters;
+        let other = parameters.get("password-only-user");
+        let other = other.filter(|_| name == DEFAULT_NAME)?;
+        accepting(other.as_bytes()).filter(|user| !user.takes_any_password())
+    })
 }
 
 /// Puts a certificate that names no usable user into ACL LOG.
@@ -74,7 +91,7 @@ pub(crate) fn is_wrong_login(node: &Node, args: &[&[u8]]) -> bool {
         },
     };
     let password = Some(Sha256::of(password));
-    !node.user(name).is_some_and(|user| user.accepts(password))
+    user_of_login(node, name, password).is_none()
 }
 
 /// Puts a refused command into ACL LOG.

@@ -438,6 +438,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     }),
     fixed("node-id", |node| number(node.gateway.config.node.0)),
     shared(&kv::NOTIFY_KEYSPACE_EVENTS),
+    configured("password-only-user", ""),
     shared(&kv::PIPELINE_ORDER),
     fixed("port", |node| number(node.gateway.config.info.tcp_port)),
     overruled("proto-max-bulk-len", Unit::Bytes, |_| {
