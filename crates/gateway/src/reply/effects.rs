@@ -185,7 +185,7 @@ impl Effects for Delivery<'_> {
             tracking.note_event(event, key, may_learn);
             tracking.limit_queues(self.sessions.account.short_bytes());
         }
-        if self.notifications.selects(event) {
+        if self.watchers.pubsub.needs_events() && self.notifications.selects(event) {
             for (channel, message) in self.notifications.messages(event, database, key) {
                 self.publish(false, &channel, &message);
             }

@@ -33,6 +33,8 @@ pub(crate) struct PubSub {
     pub(crate) subscribing: Subscribing,
     /// The subscriptions to shard channels on the ordinary port. They follow all shards.
     ordinary_shard_count: usize,
+    /// The subscribed channels and patterns that a keyspace event could match.
+    event_name_count: usize,
     /// The messages of PUBLISH and of SPUBLISH in the current entry, which other shards get too. `None` unless
     /// the cluster is sharded.
     pub(crate) published: [Option<Published>; 2],
@@ -62,6 +64,7 @@ impl PubSub {
             let count = clients.len();
             self.reported.set(topic, &name, count);
             self.ordinary_shard_count += usize::from(is_ordinary_shard(topic, session));
+            self.event_name_count += usize::from(count == 1 && may_match_events(topic, &name));
         }
         count_of(session, topic)
     }
@@ -214,6 +217,12 @@ impl PubSub {
         }
     }
 
+    /// Returns false if no client and no other shard could get a keyspace event from this node.
+    #[inline]
+    pub(crate) fn needs_events(&self) -> bool {
+        self.event_name_count > 0 || self.published[0].is_some()
+    }
+
     /// Returns the subscribed names in order.
     pub(crate) fn names(&self, topic: Topic) -> impl Iterator<Item = &[u8]> {
         self.listeners(topic).keys().map(|name| &name[..])
@@ -238,6 +247,7 @@ impl PubSub {
             let count = clients.len();
             if count == 0 {
                 listeners.remove(name);
+                self.event_name_count -= usize::from(may_match_events(topic, name));
             }
             self.reported.set(topic, name, count);
         }
@@ -273,6 +283,18 @@ impl PubSub {
 /// Returns the rest of a channel of keyspace events, from the number of its database on.
 fn after_event_prefix(channel: &[u8]) -> Option<&[u8]> {
     (channel.strip_prefix(b"__keyspace@")).or_else(|| channel.strip_prefix(b"__keyevent@"))
+}
+
+/// Returns false if a subscription certainly matches no channel of keyspace events.
+fn may_match_events(topic: Topic, name: &[u8]) -> bool {
+    match topic {
+        Topic::Channel => after_event_prefix(name).is_some(),
+        Topic::Pattern => {
+            let literal = name.iter().take_while(|byte| !b"*?[\\".contains(byte));
+            literal.zip(b"__key").all(|(own, wanted)| own == wanted)
+        }
+        Topic::ShardChannel => false,
+    }
 }
 
 /// Returns the database whose keyspace events a channel carries. Other shards send their events as plain messages, so
