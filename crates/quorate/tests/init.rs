@@ -1,5 +1,7 @@
 //! `quorate init`. The tests of the package and of the applications run its output unchanged.
 
+mod user;
+
 use std::{
     fs,
     os::unix::fs::PermissionsExt as _,
@@ -187,13 +189,24 @@ fn a_node_joins_once_its_name_is_allowed_and_the_application_has_its_rights() {
     };
     let (mut first, mut second) = (start(&setup, 1, &ports), start(&setup, 2, &ports));
     wait_until("the application writes", || ask("SET k v") == "OK\n");
-    for line in ["ROLE", "INFO server", "KEYS *", "PUBLISH news 1"] {
+    for line in [
+        "ROLE",
+        "INFO server",
+        "KEYS *",
+        "PUBLISH news 1",
+        "-n 1 FLUSHDB",
+    ] {
         assert!(!ask(line).contains("NOPERM"), "{line}");
     }
     for line in ["FLUSHALL", "CONFIG SET maxmemory 1", "ACL LIST"] {
         assert!(ask(line).contains("NOPERM"), "{line}");
     }
     first.wait_for("\"event\":\"refusal\"");
+    assert!(ask("CLIENT LIST").contains(" user=app "));
+    wait_until("the events of sessions", || {
+        ask("CONFIG GET notify-keyspace-events") == "notify-keyspace-events\ngxE\n"
+    });
+    assert_eq!(ask("CONFIG GET requirepass"), "requirepass\n\n");
 
     let mut reload = |text: &str, count: usize| {
         fs::write(&file, text).expect("written");

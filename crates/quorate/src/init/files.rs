@@ -20,8 +20,12 @@ pub(super) const DATA_DIR: &str = "/var/lib/quorate/cluster";
 /// The only place for an archive to which the package's service may write.
 const ARCHIVE_DIR: &str = "/var/lib/quorate-archive";
 
-/// The rights of the application. Redis counts five commands as dangerous that ordinary libraries send.
-const USER_RULES: &str = "~* &* +@all -@dangerous +info +role +keys +sort +sort_ro";
+/// The rights of the application, with the commands of `@dangerous` that ordinary libraries send.
+///
+/// Caches clear themselves with FLUSHDB. FLUSHALL stays out: it would also delete the queues and
+/// sessions in other databases. CONFIG GET shows this user no password.
+const USER_RULES: &str = "~* &* +@all -@dangerous +info +role +keys +sort +sort_ro +flushdb \
+    +client|list +config|get +module|list";
 
 /// A file below the setup's folder.
 pub(super) struct NewFile {
@@ -81,7 +85,7 @@ fn settings(plan: &Plan, machine: &Machine) -> String {
     let zone = zone.map_or(String::new(), |it| format!("zone = \"{it}\"\n"));
     let [clients, peers, sentinels, admin] = [CLIENT_PORT, PEER_PORT, SENTINEL_PORT, ADMIN_PORT]
         .map(|port| plan.bind(&machine.host, port));
-    let hosts = list(plan, |it| it.host.clone());
+    let (hosts, user) = (list(plan, |it| it.host.clone()), &plan.user);
     let archive = match plan.archive.as_ref().and_then(|it| it.print()) {
         Some(address) => format!("archive = {address}"),
         None => "# archive = \"s3://BUCKET/PREFIX\"".to_owned(),
@@ -105,6 +109,8 @@ redis-mode = "plain"
 maxmemory = "60%"
 # A planned stop delays each client's last request by 250 ms or more, so that it cuts no pipeline.
 drain-hold = "all"
+# Spring's indexed sessions need these events, and the application may not turn them on itself.
+notify-keyspace-events = "Egx"
 
 # TLS for clients and peers. Only a certificate with one of these names can act as a node.
 certs-dir = "/etc/quorate"
@@ -112,6 +118,8 @@ peer-tls-allowed-names = "{hosts}"
 # The password of the administrator, whose user is `default`, and the other users.
 requirepass-file = "/etc/quorate/password"
 acl-file = "/etc/quorate/users.acl"
+# The application may leave its user's name out, and log in with its password alone.
+password-only-user = "{user}"
 # Logins, refusals and administrative changes go to standard output, and so to the journal.
 audit-log = "-"
 
@@ -135,6 +143,7 @@ fn application(plan: &Plan, password: &str) -> String {
         "\
 # The balancer's address, with the application's login. The client must trust ca.crt.
 REDIS_URL=rediss://{user}:{password}@{balancer}
+# A client that cannot send a user's name needs only the password.
 REDIS_USER={user}
 REDIS_PASSWORD={password}
 # A client that supports Sentinel needs no balancer. The Sentinels take TLS too, and no password.
