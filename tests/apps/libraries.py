@@ -86,6 +86,9 @@ def install(languages: Collection[str]) -> None:
     if "python" in languages:
         pip = "bin/python -m pip install --disable-pip-version-check --no-compile --no-deps -r requirements.txt"
         install_once(HERE / "python/requirements.txt", [sys.executable, "-m", "venv", "."], pip.split())
+    if "rq2" in languages:
+        pip = "../python/bin/python -m pip install --disable-pip-version-check --no-compile --no-deps -r requirements.txt"
+        install_once(HERE / "rq2/requirements.txt", ["rm", "-rf", "packages"], [*pip.split(), "--target", "packages"])
     if "node" in languages:
         require("npm", "nodejs and npm")
         npm = "npm install --ignore-scripts --omit=optional --no-audit --no-fund --no-package-lock"

@@ -1,0 +1,32 @@
+// BullMQ runs jobs, and finds its worker in CLIENT LIST. The queue logs in with the password alone.
+const assert = require("node:assert");
+const fs = require("node:fs");
+const { Queue, QueueEvents, Worker } = require("bullmq");
+const Redis = require("ioredis");
+
+const { CA_FILE, REDIS_URL, REDIS_USER } = process.env;
+
+function connect(url) {
+  // ioredis would repeat a refused login for ever.
+  return new Redis(url, { tls: { ca: fs.readFileSync(CA_FILE) }, maxRetriesPerRequest: null }).on("error", fail);
+}
+
+function fail(error) {
+  console.error(String(error));
+  process.exit(1);
+}
+
+async function main() {
+  const queue = new Queue("jobs", { connection: connect(REDIS_URL.replace(`//${REDIS_USER}:`, "//:")) });
+  const events = new QueueEvents("jobs", { connection: connect(REDIS_URL), lastEventId: "0" });
+  const worker = new Worker("jobs", async (job) => 2 * job.data, { connection: connect(REDIS_URL) });
+  await Promise.all([events.waitUntilReady(), worker.waitUntilReady()]);
+  const jobs = await Promise.all([{}, { delay: 20 }, { priority: 3 }].map((options, index) => queue.add("job", index + 1, options)));
+  assert.deepStrictEqual(await Promise.all(jobs.map((job) => job.waitUntilFinished(events))), [2, 4, 6]);
+  assert.strictEqual((await queue.getWorkers()).length, 1);
+  await worker.close();
+  await queue.obliterate();
+  process.exit(0);
+}
+
+main().catch(fail);
