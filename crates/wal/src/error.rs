@@ -82,10 +82,7 @@ pub enum WalError {
     #[error("the disk is full: no space for another segment")]
     Full,
     /// Caller: the record can never be written. Nothing of the call was.
-    #[error(
-        "a record of {bytes} bytes does not fit in a segment, which has room for {bytes_max}: \
-         give all nodes the same max-entry-size and wal-segment-size"
-    )]
+    #[error("records of {bytes} bytes exceed the longest segment, which has room for {bytes_max}")]
     TooLarge { bytes: u64, bytes_max: u64 },
     /// Caller: the record does not follow its group's last one. Nothing was written.
     #[error("group {group}: a record {kind:?} of index {index} cannot follow; expected {expected}")]

@@ -42,7 +42,7 @@ const REMOVAL_BYTES: u64 = 16 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The size of new segments: a multiple of 4096, at least [`SEGMENT_BYTES_MIN`] and at most
-    /// [`SEGMENT_BYTES_MAX`]. Bounds the size of a record.
+    /// [`SEGMENT_BYTES_MAX`]. A larger record gets a longer segment.
     pub segment_bytes: u64,
     /// The number of segments to prepare in advance. [`Wal::space`] is ample when they exist.
     pub reserve_segments: usize,
@@ -207,6 +207,7 @@ impl Wal {
     /// [`WalError::Full`], [`WalError::TooLarge`] and [`WalError::OutOfOrder`] write nothing and
     /// leave the log usable. A failed write latches.
     ///
+    /// A record that exceeds a normal segment gets a longer one, which holds all records of the call.
     /// If a normal segment no longer fits on the disk, a shorter one is used. Large entries get
     /// `Full` while some space remains. That space is for votes, bases and entries up to
     /// [`SMALL_ENTRY_BYTES`], which keep the node working and let it free space.
@@ -221,7 +222,8 @@ impl Wal {
             needed.segments += 2;
         }
         match self.ensure(&needed) {
-            Ok(()) => {}
+            Ok(()) => is_full_early |= needed.is_long,
+            Err(PrepareError::NoSpace) if needed.is_long => return Err(WalError::Full),
             Err(PrepareError::NoSpace) => {
                 self.make_short_for(&needed)?;
                 is_full_early = true;
@@ -436,12 +438,13 @@ impl Wal {
         };
         let segment_bytes = self.options.segment_bytes;
         let bytes_max = segment_bytes.saturating_sub(SEGMENT_HEADER_BYTES as u64 + carried);
-        let mut segments = 0;
+        let (mut segments, mut is_long) = (0, false);
         for record in records {
             let bytes = record_bytes(record.body.len() as u64);
             if bytes > room {
                 if bytes > bytes_max {
-                    return Err(WalError::TooLarge { bytes, bytes_max });
+                    is_long = true;
+                    break;
                 }
                 segments += 1;
                 room = bytes_max;
@@ -450,8 +453,15 @@ impl Wal {
         }
         let alone =
             SEGMENT_HEADER_BYTES as u64 + self.carried_bytes_max(records) + total + left_free;
+        if is_long && alone > SEGMENT_BYTES_MAX {
+            return Err(WalError::TooLarge {
+                bytes: total,
+                bytes_max: SEGMENT_BYTES_MAX - (alone - total),
+            });
+        }
         Ok(Needed {
             segments,
+            is_long,
             leaves_room,
             is_room_left: room >= left_free,
             alone: alone.next_multiple_of(SEGMENT_BYTES_MIN),
@@ -460,6 +470,15 @@ impl Wal {
 
     /// Prepares the needed segments, and one more if they would leave no room for small records.
     fn ensure(&mut self, needed: &Needed) -> Result<(), PrepareError> {
+        if needed.is_long {
+            // The reserve gives way only to a segment that fits, so a retry does not churn it.
+            let free = self.vfs.free_bytes(&self.dir).unwrap_or(u64::MAX);
+            if free.saturating_add(self.reserve.bytes()) < needed.alone + REMOVAL_BYTES {
+                return Err(PrepareError::NoSpace);
+            }
+            self.reserve.discard()?;
+            return self.reserve.make_exact(needed.alone);
+        }
         let is_next_there = self.reserve.allocated() > needed.segments;
         let behind = usize::from(!needed.is_room_left && !is_next_there);
         self.reserve.ensure(needed.segments + behind)
@@ -479,7 +498,7 @@ impl Wal {
         if is_last_room_taken {
             return Err(WalError::Full);
         }
-        self.reserve.make_short(needed.alone).map_err(|error| {
+        self.reserve.make_exact(needed.alone).map_err(|error| {
             self.is_latched |= matches!(error, PrepareError::Io { .. });
             prepare_failed(error)
         })
@@ -581,6 +600,8 @@ impl std::fmt::Debug for Wal {
 struct Needed {
     /// Segments of the usual length.
     segments: usize,
+    /// True if a record exceeds that length.
+    is_long: bool,
     /// True if the records must leave room for votes, bases and small entries.
     leaves_room: bool,
     /// True if the last segment has that room.

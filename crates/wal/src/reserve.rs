@@ -84,8 +84,26 @@ impl Reserve {
         self.begin_of(self.segment_bytes)
     }
 
-    /// Prepares a shorter segment for immediate use.
-    pub(crate) fn make_short(&mut self, segment_bytes: u64) -> Result<(), PrepareError> {
+    /// Deletes all spares, from the highest number down, so that no crash leaves a gap.
+    pub(crate) fn discard(&mut self) -> Result<(), PrepareError> {
+        if let Some(Spare { segment, .. }) = self.filling.take() {
+            self.remove(segment, &preparing_name(segment))?;
+        }
+        while let Some(Spare { segment, .. }) = self.ready.pop_back() {
+            self.remove(segment, &segment_name(segment))?;
+            self.next = segment;
+        }
+        Ok(())
+    }
+
+    fn remove(&self, segment: u64, name: &str) -> Result<(), PrepareError> {
+        let removed = self.vfs.remove(&self.dir.join(name));
+        (removed.and_then(|()| self.vfs.sync_dir(&self.dir)))
+            .map_err(|source| PrepareError::Io { segment, source })
+    }
+
+    /// Prepares a segment of an unusual length for immediate use.
+    pub(crate) fn make_exact(&mut self, segment_bytes: u64) -> Result<(), PrepareError> {
         self.begin_of(segment_bytes)?;
         self.complete()
     }

@@ -118,6 +118,12 @@ fn run(disk: &MemVfs, ledger: &mut Ledger) -> Option<()> {
             while log.prepare_next().ok()? == Preparation::More {}
         }
     }
+    // The first long segment replaces a spare that is ready, and the second a spare that is begun.
+    for index in [31, 32] {
+        ledger.append(&mut log, vec![entry_of(1, index, SEGMENT_BYTES as usize)])?;
+        log.space();
+    }
+    ledger.sync(&mut log)?;
     drop((log, dir));
     let (_dir, mut log, _) = open(disk, ledger)?;
     for round in 0..6_u64 {

@@ -413,3 +413,21 @@ fn a_sync_without_space_latches_if_the_owner_gives_up_or_the_disk_breaks() {
         assert!(log.is_latched());
     }
 }
+
+#[test]
+fn a_record_beyond_a_segment_waits_for_space_and_leaves_the_reserve_alone() {
+    let disk = MemVfs::new(1);
+    disk.set_capacity(Some(SEGMENT_BYTES * 4));
+    let (mut log, _) = open(&disk).unwrap();
+    assert_eq!(log.space(), Space::Ample);
+    let (long, bytes) = (entry(1, 5 * SEGMENT_BYTES as usize), log.disk_bytes());
+    let refused = log.append(std::slice::from_ref(&long));
+    assert!(matches!(refused, Err(WalError::Full)), "{refused:?}");
+    assert_eq!(log.disk_bytes(), bytes);
+    disk.set_capacity(None);
+    log.append(std::slice::from_ref(&long)).unwrap();
+    log.sync().unwrap();
+    drop(log);
+    let (log, _) = open(&disk).unwrap();
+    assert_eq!(log.read(GROUP, 1, 1, usize::MAX).unwrap(), [long]);
+}

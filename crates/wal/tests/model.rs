@@ -350,10 +350,6 @@ fn what_cannot_follow_is_refused_and_changes_nothing() {
         assert!(matches!(error, WalError::OutOfOrder { .. }), "{error}");
         assert_eq!(log.position(), position);
     }
-    let error = log
-        .append(&[crate::common::entry(3, SEGMENT_BYTES as usize)])
-        .unwrap_err();
-    assert!(matches!(error, WalError::TooLarge { .. }), "{error}");
     log.append(&[
         Record::truncate(group, 2),
         crate::common::entry(2, 11),

@@ -193,7 +193,7 @@ impl Writer {
                 self.sync_and_report(is_sync_wanted, last)?;
                 Ok(Progress::Done)
             }
-            Err(WalError::Full) => self.write_singly(),
+            Err(WalError::Full | WalError::TooLarge { .. }) => self.write_singly(),
             Err(source) => Err(self.wal_error(source)),
         }
     }
