@@ -19,6 +19,7 @@ mod common;
 mod drain;
 mod feeds;
 mod intake;
+pub(crate) mod large;
 mod levels;
 mod limits;
 mod loaders;
@@ -40,6 +41,7 @@ use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::{encoded_length, push_command};
 use kv::users::{Context, Denial, Reason, supplied};
 use kv::{Bound, CommandFlags, CommandSpec, error_text};
+use large::Size;
 use limits::Partial;
 use multi::leaves_queue;
 use resp::{Limits, RequestParser};
@@ -545,6 +547,8 @@ impl Node<'_> {
     #[inline]
     fn lacks_room_for(&self, bytes: usize) -> bool {
         let outbox = &self.gateway.outbox;
+        // A steady stream of small writes must not starve a large one.
+        let bytes = bytes.min(self.gateway.config.entry_bytes_max);
         let is_full = outbox.unapplied_bytes() + bytes > self.gateway.config.unapplied_bytes_max
             && outbox.unapplied_count() > 0;
         is_full || self.outruns_samples()
@@ -614,7 +618,15 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> Taken {
         let bytes = encoded_length(args.iter().copied());
-        if let Some(taken) = self.refuse_write(client, run, Some(spec), bytes) {
+        if let Some(taken) = self.refuse_write(
+            client,
+            run,
+            Some(spec),
+            Size {
+                bytes,
+                count: args.len(),
+            },
+        ) {
             return taken;
         }
         let db = self.session(client).db();
@@ -635,13 +647,21 @@ impl Node<'_> {
         client: ClientId,
         run: &mut Run,
         command: Option<&CommandSpec>,
-        bytes: usize,
+        size: Size,
     ) -> Option<Taken> {
+        let bytes = size.bytes;
         if !self.may_write(client, run) {
             return Some(Taken::No);
         }
         if let Some(text) = self.size_error(bytes + HEADER_LENGTH) {
             return Some(self.reply_error(client, run, text.as_bytes()));
+        }
+        if size.is_large()
+            && let Some(error) = self.refuse_large(client, run, size)
+        {
+            return Some(
+                error.map_or(Taken::No, |it| self.reply_error(client, run, it.as_bytes())),
+            );
         }
         if self.lacks_space_for(command, bytes) {
             return Some(self.reply_error(client, run, errors::disk_full().as_bytes()));

@@ -122,10 +122,38 @@ pub(crate) fn disk_full() -> &'static str {
 }
 
 /// The reply to a command that does not fit into an entry of the log.
-pub(crate) fn too_large(bytes: usize, limit: usize) -> String {
+pub(crate) fn too_large(bytes: usize, limit: usize, awaits_level: bool) -> String {
+    let remedy = match awaits_level {
+        true => "finish the upgrade to feature level 10",
+        false => "raise that setting",
+    };
     format!(
         "ERR the command takes {bytes} bytes in the log, more than max-entry-size ({limit}), \
-         nothing was written"
+         nothing was written; send less at a time, or {remedy}"
+    )
+}
+
+/// The reply to a large request for which some member lacks memory.
+pub(crate) fn no_memory_for(bytes: u64, left_bytes: u64) -> String {
+    format!(
+        "OOM the request needs {bytes} bytes, and the nodes' free memory allows {left_bytes} now, \
+         nothing was written; send less at a time, or add memory"
+    )
+}
+
+/// The reply to a large request for which the clients of this node have no room.
+pub(crate) fn beyond_client_memory(bytes: u64) -> String {
+    format!(
+        "OOM the request needs {bytes} bytes, more than maxmemory-clients has left, nothing was \
+         written; send less at a time, or raise that setting"
+    )
+}
+
+/// The reply to a large request for which some member lacks disk space.
+pub(crate) fn no_disk_for(bytes: usize) -> String {
+    format!(
+        "DISKFULL a node's disk is too full for a request of {bytes} bytes, nothing was written; \
+         send less at a time, or free space in the data directories"
     )
 }
 

@@ -12,6 +12,7 @@ mod distances;
 mod failover;
 mod health;
 mod install;
+mod large_writes;
 mod leases;
 mod levels;
 mod marks;
@@ -70,6 +71,7 @@ use self::repair::Repairs;
 use self::verdicts::Verdicts;
 
 pub use self::install::KEYS_LOST;
+pub use self::large_writes::LARGE_WRITE_BYTES;
 pub use self::marks::{MarkProgress, MarkStep};
 pub use self::members::{Consensus, Member};
 pub use self::membership::{Answer, Begun, Goal, MemberChange};
@@ -78,7 +80,8 @@ pub use self::refusal::{ChangeRefusal, Obstacle};
 pub use self::regions::{RegionRole, StandbyLag};
 pub use self::start::StartError;
 
-/// A forwarded batch may be twice this node's `max-entry-size`, but at most this much more: it must fit a frame.
+/// Below [`levels::LARGE_WRITES`], a forwarded batch may be twice this node's `max-entry-size`, but at most this much
+/// more. An older member could stop at a larger one.
 const FORWARD_SLACK_BYTES_MAX: usize = 32 << 20;
 
 /// Raft and the state machine that it drives.
@@ -121,6 +124,7 @@ pub struct Group {
     health: Health,
     /// The members' free memory.
     memories: Memories,
+    large_writes: large_writes::LargeWrites,
     /// The members' zones and priorities.
     placements: Placements,
     announced_regions: AnnouncedRegions,
@@ -238,6 +242,7 @@ impl Group {
             disks: Disks::default(),
             health: Health::new(now.mono_us),
             memories: Memories::default(),
+            large_writes: large_writes::LargeWrites::default(),
             placements: Placements::default(),
             announced_regions: AnnouncedRegions::default(),
             failover: Failover::new(now.mono_us),
@@ -486,6 +491,7 @@ impl Group {
             }
             Notice::Lineage(lineage) => self.on_lineage(from, lineage),
             Notice::Snapshotting => self.compaction.turns.note_other(self.now.mono_us),
+            Notice::FreeDisk(bytes) => self.on_free_disk(from, bytes),
             Notice::Demand(_)
             | Notice::MemorySize(_)
             | Notice::Capacity(_)
@@ -529,7 +535,8 @@ impl Group {
             return;
         }
         let limit = self.config.entry_bytes_max;
-        let oversized = forward.batch.len() > limit + limit.min(FORWARD_SLACK_BYTES_MAX);
+        let oversized = forward.batch.len() > limit + limit.min(FORWARD_SLACK_BYTES_MAX)
+            && self.machine.feature_level() < ::levels::LARGE_WRITES;
         let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
         let reason = if oversized {
             Refusal::Malformed
@@ -575,6 +582,7 @@ impl Group {
             let group = self.config.group;
             let records = storage::records(group, &persist, self.raft.snapshot().time_ms);
             self.compaction.note_written(&self.config, &records);
+            self.note_large_entries(&records);
             Write {
                 id: persist.write,
                 records,

@@ -25,6 +25,7 @@ const CAPACITY: u8 = 6;
 const OVERFULL: u8 = 7;
 const FITS: u8 = 8;
 const VIEW_PACE: u8 = 9;
+const FREE_DISK: u8 = 10;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -92,6 +93,9 @@ pub enum Notice {
     /// advanced are a little-endian `u64`.
     #[doc(hidden)]
     ViewPace(u64),
+    /// A member with a nearly full data disk repeats its free bytes, as a little-endian `u64`.
+    #[doc(hidden)]
+    FreeDisk(u64),
 }
 
 /// The data that a member's disks can still take, and its need for a pause.
@@ -192,6 +196,7 @@ impl Notice {
             [TAG, CAPACITY, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Capacity),
             [TAG, OVERFULL, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Overfull),
             [TAG, VIEW_PACE, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::ViewPace),
+            [TAG, FREE_DISK, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::FreeDisk),
             [TAG, FITS, rest @ ..] => Some(Notice::Fits(LogIndex(borsh::from_slice(rest).ok()?))),
             [TAG, LINEAGE, rest @ ..] => {
                 let lineage: Lineage = borsh::from_slice(rest).ok()?;
@@ -264,6 +269,10 @@ impl From<Notice> for PeerMessage {
                 out.extend([TAG, VIEW_PACE]);
                 out.extend(pace.to_le_bytes());
             }
+            Notice::FreeDisk(bytes) => {
+                out.extend([TAG, FREE_DISK]);
+                out.extend(bytes.to_le_bytes());
+            }
             Notice::Overfull(bytes) => {
                 out.extend([TAG, OVERFULL]);
                 out.extend(bytes.to_le_bytes());
@@ -327,6 +336,7 @@ mod tests {
     fn the_notices_about_an_overfull_standby_have_fixed_bytes() {
         for (notice, bytes) in [
             (Notice::Overfull(2), b"\xff\x07\x02\0\0\0\0\0\0\0"),
+            (Notice::FreeDisk(4), b"\xff\x0a\x04\0\0\0\0\0\0\0"),
             (Notice::ViewPace(4), b"\xff\x09\x04\0\0\0\0\0\0\0"),
             (Notice::Fits(LogIndex(3)), b"\xff\x08\x03\0\0\0\0\0\0\0"),
         ] {

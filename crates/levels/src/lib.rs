@@ -322,3 +322,7 @@ pub const HIDDEN_DATABASES: u32 = 9;
 /// The copies that a write makes beside the old values in its journal must fit into the members' room.
 #[doc(hidden)]
 pub const JOURNAL_COPIES: u32 = 10;
+
+/// Every node takes an entry of any size from its peers, so the default limit on a write rises above 16 MiB.
+#[doc(hidden)]
+pub const LARGE_WRITES: u32 = 10;

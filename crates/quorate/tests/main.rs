@@ -30,6 +30,7 @@ mod import;
 mod init;
 mod io_threads;
 mod json_transfer;
+mod large_writes;
 mod largest;
 mod latency;
 mod linearizable;

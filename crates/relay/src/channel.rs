@@ -185,6 +185,8 @@ pub(crate) enum Control {
     Follow(kv::Extent),
     /// The zone of the endpoint's node, if it has one. It follows the first offer, and earlier releases skip it.
     Zone(String),
+    /// The size of the largest batch that the endpoint's shard has memory for. Earlier releases skip it.
+    BatchLimit(u64),
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -51,6 +51,8 @@ pub(crate) struct Outbound {
     pub(crate) connection_count: usize,
     /// The endpoint's last offer.
     pub(crate) offer: Option<Offer>,
+    /// Its last limit on a batch.
+    pub(crate) batch_bytes_max: u64,
     /// True if the endpoint has answered without one.
     pub(crate) is_of_old_release: bool,
     /// True if caches depend on the channel, so that its silence must end it soon.
@@ -217,6 +219,7 @@ impl Gateways {
                 channel: Channel::new(now_us),
                 connection_count: 0,
                 offer: None,
+                batch_bytes_max: u64::MAX,
                 is_of_old_release: false,
                 has_tracking: false,
                 address: address.to_owned(),

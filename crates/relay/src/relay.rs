@@ -495,6 +495,12 @@ impl<K: Copy + Ord> Relay<K> {
                     self.take_offer(id, offer);
                     continue;
                 }
+                Frame::Control(Control::BatchLimit(bytes)) => {
+                    if let Some(outbound) = self.shared.gateways.get(id) {
+                        outbound.batch_bytes_max = bytes;
+                    }
+                    continue;
+                }
                 Frame::Control(Control::Zone(zone)) => {
                     self.shared.gateways.note_zone(id, &zone, place.now_us);
                     continue;

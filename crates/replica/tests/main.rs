@@ -22,6 +22,7 @@ mod health;
 mod holdings;
 mod jobs;
 mod json;
+mod large_writes;
 mod leases;
 mod ledger;
 mod long_scripts;

@@ -31,10 +31,9 @@ impl Limits {
         authenticated: false,
     };
 
-    /// The normal limits: the argument count of Redis before 7.0, and the default
-    /// `proto-max-bulk-len`.
+    /// The normal limits: the argument count of Redis 7.0, and the default `proto-max-bulk-len`.
     pub const AUTHENTICATED: Limits = Limits {
-        args_max: 1024 * 1024,
+        args_max: i32::MAX as usize,
         bulk_bytes_max: 512 * 1024 * 1024,
         inline_bytes_max: 64 * 1024,
         authenticated: true,

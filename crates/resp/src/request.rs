@@ -49,6 +49,8 @@ pub struct RequestParser {
     discarding: Option<usize>,
     /// The number of arguments after the last [split](Self::split_after), or 0 without one.
     rest_count: usize,
+    /// The number of the first arguments whose lengths were added up, and that sum.
+    summed: (usize, usize),
 }
 
 /// The parser's position within a request.
@@ -160,6 +162,18 @@ impl RequestParser {
         self.args.iter().map(Range::len).chain(current)
     }
 
+    /// Returns the sum of the [announced lengths](Self::announced_lengths). It visits each argument only once.
+    #[doc(hidden)]
+    pub fn announced_bytes(&mut self) -> usize {
+        let (count, bytes) = self.summed;
+        let bytes = bytes + self.args.iter().skip(count).map(Range::len).sum::<usize>();
+        self.summed = (self.args.len(), bytes);
+        match self.stage {
+            Stage::Argument(length) => bytes + length,
+            _ => bytes,
+        }
+    }
+
     /// Gives up the incomplete multibulk request, and returns the bytes of it that the caller takes away now.
     /// The rest goes through [`discard`](Self::discard).
     pub fn begin_discarding(&mut self) -> usize {
@@ -171,6 +185,7 @@ impl RequestParser {
             _ => 0,
         });
         self.stage = Stage::Start;
+        self.args = Vec::new();
         self.position
     }
 
@@ -237,6 +252,7 @@ impl RequestParser {
         if self.args.capacity() > ARGS_RETAINED_MAX {
             self.args.shrink_to(ARGS_RETAINED_MAX);
         }
+        self.summed = (0, 0);
         if self.quoted {
             self.quoted = false;
             self.words.clear();

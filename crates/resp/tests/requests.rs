@@ -207,8 +207,8 @@ fn the_count_of_arguments_is_limited() {
         MULTIBULK_UNAUTHENTICATED,
     );
     assert_incomplete(b"*11\r\n", &Limits::AUTHENTICATED);
-    assert_incomplete(b"*1048576\r\n", &Limits::AUTHENTICATED);
-    assert_refused(b"*1048577\r\n", &Limits::AUTHENTICATED, MULTIBULK);
+    assert_incomplete(b"*2147483647\r\n", &Limits::AUTHENTICATED);
+    assert_refused(b"*2147483648\r\n", &Limits::AUTHENTICATED, MULTIBULK);
 }
 
 #[test]

@@ -99,6 +99,24 @@ fn clients_speak_tls_where_a_certificate_is_configured() {
 }
 
 #[test]
+fn a_request_past_the_limit_gets_its_error_and_keeps_its_session() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let pki = Pki::new(dir.path(), "node");
+    for threads in ["1", "3"] {
+        let settings = [
+            ("tls-cert", text(&pki.cert)),
+            ("tls-key", text(&pki.key)),
+            ("io-threads", threads),
+        ];
+        let node = Node::start(&config(&dir.path().join(threads), &settings), options());
+        let mut client = connect(&node, pki.connector(None));
+        let reply = client.call(&["SET", "k", &"x".repeat(20 << 20)]);
+        assert!(format!("{reply:?}").contains("max-entry-size"), "{reply:?}");
+        assert_eq!(client.call(&["SET", "k", "v"]), ok());
+    }
+}
+
+#[test]
 fn the_direct_port_speaks_the_tls_of_the_clients() {
     let dir = tempfile::tempdir().expect("a directory");
     let pki = Pki::new(dir.path(), "node");

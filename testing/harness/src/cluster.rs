@@ -62,7 +62,7 @@ impl Plan {
         self.on_bed()
     }
 
-    /// Gives the nodes the product's limit on the size of a write, instead of a small log.
+    /// Gives the nodes a limit of 16 MiB on the size of a write, instead of a small log.
     pub fn for_large_writes(self) -> Plan {
         self.set("max-entry-size", "16MiB")
             .set("wal-segment-size", "18MiB")

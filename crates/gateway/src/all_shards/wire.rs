@@ -135,7 +135,7 @@ impl Post {
     }
 }
 
-/// Returns the size of the largest body. A link takes an entry and 4 MiB more.
+/// Returns the size of the largest body. A link of an older release takes an entry and 4 MiB more.
 pub(crate) fn bytes_max(group: &Group) -> usize {
     group.config().entry_bytes_max + (3 << 20)
 }

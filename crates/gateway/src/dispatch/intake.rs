@@ -9,6 +9,8 @@ use crate::errors;
 use crate::node::Node;
 use crate::users::shards::lacks_users;
 
+use super::large::{Admission, Size};
+
 impl Log for Node<'_> {
     fn has_users(&self) -> bool {
         !lacks_users(self.group)
@@ -21,11 +23,17 @@ impl Log for Node<'_> {
             .or_else(|| {
                 (self.lacks_space_for_batch(batch)).then(|| errors::disk_full().to_owned())
             });
+        let size = Size { bytes, count: 0 };
+        let (refusal, must_wait) = match size.is_large().then(|| self.admit_large(size, 0)) {
+            Some(Admission::Refused(error)) => (refusal.or(Some(error)), false),
+            admission => (refusal, matches!(admission, Some(Admission::Waits(_)))),
+        };
         match refusal {
             // The relay turns to another member, so its clients get no error.
             _ if self.group.is_aside() => Verdict::Wait,
             Some(error) => Verdict::Refuse(error),
-            None if gateway.holds_requests()
+            None if must_wait
+                || gateway.holds_requests()
                 || self.lacks_room_for(bytes)
                 || self.holds_back(None) =>
             {

@@ -2,6 +2,7 @@
 
 use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::length_of_arguments;
+use group::internal::LARGE_WRITE_BYTES;
 use kv::CommandSpec;
 use kv::users::CHANGE;
 use resp::{Limits, RequestParser};
@@ -12,10 +13,14 @@ use crate::errors;
 use crate::node::Node;
 use crate::settings::QUORATE_SET;
 
+use super::large::Size;
 use super::{Run, Taken};
 
-/// Requests up to this size are read whole even if `max-entry-size` is less: reads need no entry.
-const REQUEST_BYTES_MIN: usize = 16 << 20;
+/// An incomplete request is judged once it announces this many bytes. No smaller one is large.
+const JUDGED_BYTES_MIN: usize = 4 << 20;
+
+/// The announced number of arguments counts once this many have arrived. Redis ignores a bare count too.
+const ARRIVED_COUNT_MIN: usize = 1_024;
 
 /// The largest entry that a node of the first release can receive.
 const ENTRY_BYTES_AT_LEVEL_1: usize = 32 << 20;
@@ -53,19 +58,30 @@ impl Node<'_> {
         if parser.is_discarding() {
             return self.discard(client, run, parser, input);
         }
-        let entry_bytes_max = self.gateway.config.entry_bytes_max;
-        let limit = entry_bytes_max.max(REQUEST_BYTES_MIN);
-        let least_bytes = input.len().saturating_add(parser.bytes_needed());
-        let bytes = (least_bytes > limit)
-            .then(|| HEADER_LENGTH + length_of_arguments(parser.announced_lengths()));
-        let Some(bytes) = bytes.filter(|bytes| *bytes > limit) else {
+        if input.len().saturating_add(parser.bytes_needed()) < JUDGED_BYTES_MIN {
             return Partial::Incomplete;
+        }
+        let size = announced_size(parser, self.session(client).queued_bytes());
+        // A smaller request is read whole even if `max-entry-size` is less: reads need no entry.
+        if !size.is_large() {
+            return Partial::Incomplete;
+        }
+        let error = match size.bytes > self.write_bytes_max().max(LARGE_WRITE_BYTES) {
+            true => self.too_large(size.bytes),
+            false => match self.refuse_large(client, run, size) {
+                None => {
+                    self.session(client).input.waiting_since_us = None;
+                    return Partial::Incomplete;
+                }
+                Some(None) => return Partial::Stalled,
+                Some(Some(error)) => error,
+            },
         };
-        let text = errors::too_large(bytes, entry_bytes_max).into_bytes();
-        let text = self.fail_transaction(client, b"", text);
+        let text = error.into_bytes();
         if self.reply_error(client, run, &text) == Taken::No {
             return Partial::Stalled;
         }
+        self.session(client).drop_transaction();
         self.gateway.stats.count_error(&text);
         Partial::Skip(parser.begin_discarding())
     }
@@ -86,11 +102,23 @@ impl Node<'_> {
         }
     }
 
+    /// Returns true if a write of this size exceeds the `max-entry-size` that is in force.
+    #[inline]
+    pub(super) fn exceeds_limit(&self, bytes: usize) -> bool {
+        bytes > self.gateway.config.entry_bytes_max && bytes > self.write_bytes_max()
+    }
+
+    /// Returns the error for such a write.
+    #[cold]
+    pub(super) fn too_large(&self, bytes: usize) -> String {
+        let awaits_level = bytes <= self.group.write_bytes_max(levels::LARGE_WRITES);
+        errors::too_large(bytes, self.write_bytes_max(), awaits_level)
+    }
+
     /// Returns the error for an entry that is too large.
     pub(super) fn size_error(&self, bytes: usize) -> Option<String> {
-        let limit = self.gateway.config.entry_bytes_max;
-        if bytes > limit {
-            return Some(errors::too_large(bytes, limit));
+        if self.exceeds_limit(bytes) {
+            return Some(self.too_large(bytes));
         }
         (bytes > ENTRY_BYTES_AT_LEVEL_1 && self.group.machine().feature_level() < levels::LARGE_ENTRIES).then(|| {
             "ERR a command of more than 32 MiB needs feature level 2, nothing was written; upgrade all nodes".to_owned()
@@ -117,5 +145,22 @@ impl Node<'_> {
         // This node makes the reply, so the entry must fit into its own log too.
         let needed = record_bytes((outbox.unapplied_bytes() + HEADER_LENGTH + bytes) as u64);
         group.consensus().disk_full && needed + left_bytes > group.disk_room()
+    }
+}
+
+/// Returns the least size of an incomplete request, with the commands that are queued before it.
+fn announced_size(parser: &mut RequestParser, queued_bytes: usize) -> Size {
+    let count = match parser.args().len() {
+        count @ ..ARRIVED_COUNT_MIN => count + 1,
+        count => count + parser.args_left(),
+    };
+    let (empty, one) = (
+        length_of_arguments([].into_iter()),
+        length_of_arguments([0].into_iter()),
+    );
+    let bytes = empty + count * (one - empty) + parser.announced_bytes();
+    Size {
+        bytes: HEADER_LENGTH + queued_bytes + bytes,
+        count,
     }
 }

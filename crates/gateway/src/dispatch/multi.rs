@@ -3,12 +3,15 @@
 use group::entry::command::encoded_length;
 use kv::{CommandFlags, CommandSpec};
 
+use super::large::Size;
 use super::{Run, Taken, Target};
 use crate::client::ClientId;
 use crate::commands::kinds::Kind;
 use crate::commands::{Schedule, transaction};
-use crate::errors;
 use crate::node::Node;
+
+/// A large transaction is judged again whenever it has grown by this much.
+const JUDGED_BYTES: usize = 1 << 20;
 
 impl Node<'_> {
     /// Marks the open transaction as failed after a refused command, or ends it if that command is
@@ -50,7 +53,10 @@ impl Node<'_> {
     ) -> Taken {
         let bytes = encoded_length(args.iter().copied());
         let queued = self.session(client).queued_bytes();
-        let limit = self.gateway.config.entry_bytes_max;
+        let size = Size {
+            bytes: queued + bytes,
+            count: args.len() + self.session(client).queued_count(),
+        };
         let refused = match kind {
             Kind::Watch => Some(transaction::WATCH_INSIDE_MULTI.to_owned()),
             Kind::Unsupported => Some(super::unsupported(spec)),
@@ -60,7 +66,16 @@ impl Node<'_> {
             _ if spec.flags.contains(CommandFlags::NO_MULTI) => {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }
-            _ if queued + bytes > limit => Some(errors::too_large(queued + bytes, limit)),
+            _ if self.exceeds_limit(size.bytes) => {
+                return self.refuse_queue(client, run, &self.too_large(size.bytes));
+            }
+            _ if size.is_large() && size.bytes / JUDGED_BYTES > queued / JUDGED_BYTES => {
+                match self.refuse_large(client, run, size) {
+                    Some(Some(error)) => return self.refuse_queue(client, run, &error),
+                    Some(None) => return Taken::No,
+                    None => None,
+                }
+            }
             _ => None,
         };
         if let Some(text) = refused {
@@ -76,6 +91,16 @@ impl Node<'_> {
             let is_solo = matches!(kind, Kind::Session(it) if it.schedule != Schedule::InPlace);
             self.session(client)
                 .enqueue(spec, args, is_session, is_solo);
+        }
+        taken
+    }
+
+    /// Refuses a command that makes its transaction too large, and frees the queue.
+    #[cold]
+    fn refuse_queue(&mut self, client: ClientId, run: &mut Run, error: &str) -> Taken {
+        let taken = self.reply_error(client, run, error.as_bytes());
+        if taken == Taken::Yes {
+            self.session(client).drop_transaction();
         }
         taken
     }
@@ -142,8 +167,11 @@ impl Node<'_> {
 
     /// EXEC with a write: one record of the batch, with the versions that WATCH saw.
     fn start_logged_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        let bytes = self.session(client).transaction_bytes();
-        let refused = self.refuse_write(client, run, None, bytes);
+        let size = Size {
+            bytes: self.session(client).transaction_bytes(),
+            count: self.session(client).queued_count(),
+        };
+        let refused = self.refuse_write(client, run, None, size);
         if refused == Some(Taken::No) {
             return Taken::No;
         }

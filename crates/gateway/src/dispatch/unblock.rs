@@ -31,7 +31,11 @@ impl Node<'_> {
         };
         let args = WaitNote::Unblock(wait, reply).to_args();
         let args = args.iter().map(Vec::as_slice);
-        if let Some(taken) = self.refuse_write(client, run, None, encoded_length(args.clone())) {
+        let size = super::Size {
+            bytes: encoded_length(args.clone()),
+            count: args.len(),
+        };
+        if let Some(taken) = self.refuse_write(client, run, None, size) {
             return Some(taken);
         }
         self.target_log(run);

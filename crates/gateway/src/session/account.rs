@@ -84,6 +84,11 @@ impl Account {
         bytes
     }
 
+    /// Returns the bytes of all holdings, and their limit.
+    pub(crate) fn holdings(&self) -> (usize, usize) {
+        (self.holding_bytes, self.holding_bytes_max)
+    }
+
     /// Returns true if uploads must take turns. Each is copied twice when it runs, and its buffer may be half empty.
     pub(super) fn has_many_uploads(&self) -> bool {
         self.upload_bytes > self.holding_bytes_max / 8

@@ -58,6 +58,11 @@ impl Holdings {
             (allocated, charged, upload);
     }
 
+    /// Returns the session's share of all holdings, as of its last audit.
+    pub(crate) fn charged_bytes(&self) -> usize {
+        self.charged_bytes
+    }
+
     /// Notes a change that may be large, and so must not wait for a later tick.
     pub(crate) fn outdate(&mut self) {
         self.audited_name_bytes = None;

@@ -1,6 +1,7 @@
 //! A connection's replies and messages that the shell has not written.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 
@@ -28,6 +29,8 @@ pub(crate) struct OutputBuffer {
     pub(super) open_reply_bytes: usize,
     /// The bytes that the account has for this client, apart from the pieces.
     pub(super) charged_bytes: usize,
+    /// The positions of a large message, which the limit on a subscriber's output does not count.
+    excused: Range<u64>,
     /// True once bytes were dropped. The shell gets nothing after that gap.
     is_dropped: bool,
 }
@@ -50,6 +53,19 @@ impl OutputBuffer {
             self.pieces.push_back(own.slice(start..));
         }
         self.pieces.push_back(piece);
+    }
+
+    /// Excuses the message of this size that comes next, unless an earlier one is still excused.
+    pub(super) fn excuse(&mut self, bytes: usize) {
+        if self.excused_bytes() == 0 {
+            self.excused = self.end()..self.end() + bytes as u64;
+        }
+    }
+
+    /// Counts the unwritten bytes of that message.
+    pub(crate) fn excused_bytes(&self) -> usize {
+        let Range { start, end } = self.excused;
+        end.saturating_sub(start.max(self.written_bytes)) as usize
     }
 
     /// Takes out the buffer, so that a command can append its reply.

@@ -138,6 +138,11 @@ impl OutputLimits {
         }
     }
 
+    /// Returns true if a subscriber may have a large message beside these other bytes.
+    pub(crate) fn excuses(self, other_bytes: usize) -> bool {
+        !self.is_hard_for_replies && other_bytes <= self.bytes_max
+    }
+
     /// Returns the hard limit.
     pub(crate) fn bytes_max(self) -> usize {
         self.bytes_max

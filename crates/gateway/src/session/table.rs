@@ -221,6 +221,9 @@ impl Sessions {
     /// Appends a message to a client's output, and flushes it.
     pub(crate) fn send(&mut self, client: ClientId, message: &mut Message) {
         if let Some((session, account)) = self.find_with_account(client) {
+            if message.bytes().len() > group::internal::LARGE_WRITE_BYTES {
+                session.output.excuse(message.bytes().len());
+            }
             match message.share(account) {
                 Some(piece) => session.output.push_shared(piece, account),
                 None => session.output.push(message.bytes()),

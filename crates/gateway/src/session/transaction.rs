@@ -15,6 +15,8 @@ pub(crate) struct Multi {
     pub(crate) count: u32,
     /// A command was refused while queueing: EXEC answers EXECABORT.
     pub(crate) aborted: bool,
+    /// The transaction is aborted for its size, so it keeps no commands.
+    is_dropped: bool,
     pub(crate) write_count: u32,
     /// A queued command reads the keyspace.
     pub(crate) has_read: bool,
@@ -60,7 +62,9 @@ impl Session {
             Protocol::Resp2 => b"3",
             Protocol::Resp3 => b"2",
         };
-        let Some(multi) = &mut self.multi else { return };
+        let Some(multi) = self.multi.as_mut().filter(|it| !it.is_dropped) else {
+            return;
+        };
         push_command(&mut multi.commands, spec.id, db, args.iter().copied());
         multi.count += 1;
         multi.write_count += u32::from(spec.is_write());
@@ -85,6 +89,18 @@ impl Session {
     pub(crate) fn abort_transaction(&mut self) {
         if let Some(multi) = &mut self.multi {
             multi.aborted = true;
+        }
+    }
+
+    /// Like [`Session::abort_transaction`], and frees its commands.
+    pub(crate) fn drop_transaction(&mut self) {
+        if let Some(multi) = &mut self.multi {
+            *multi = Multi {
+                aborted: true,
+                is_dropped: true,
+                ..Multi::default()
+            };
+            self.holdings.outdate();
         }
     }
 
@@ -151,6 +167,11 @@ impl Session {
     /// Returns the bytes of the commands queued since MULTI.
     pub(crate) fn queued_bytes(&self) -> usize {
         self.multi().map_or(0, |multi| multi.commands.len())
+    }
+
+    /// Returns the number of those commands.
+    pub(crate) fn queued_count(&self) -> usize {
+        self.multi().map_or(0, |multi| multi.count as usize)
     }
 
     /// Returns the most bytes that the transaction takes in a batch, with its watched keys.

@@ -69,6 +69,16 @@ impl Gateway {
         session.map_or(0, |session| session.output.released_bytes())
     }
 
+    /// Returns true if a subscriber exceeds its hard limit only by one large message. A limit that
+    /// `client-output-buffer-limit` has set counts every byte, as in Redis.
+    #[doc(hidden)]
+    pub fn is_client_output_excused(&self, client: ClientId) -> bool {
+        let limits = self.settings.class_limits.subscriber;
+        (self.sessions.find(client).map(|it| &it.output)).is_some_and(|it| {
+            limits.excuses(it.released_bytes().saturating_sub(it.excused_bytes()))
+        }) && self.client_is_subscriber(client)
+    }
+
     /// Drops the first `count` bytes of the next piece.
     #[inline]
     pub fn client_written(&mut self, client: ClientId, count: usize) {

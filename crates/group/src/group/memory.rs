@@ -45,6 +45,8 @@ pub(crate) struct Memories {
     control: Control,
     conduct: Conduct,
     limits: Limits,
+    /// The memory for large writes, as of the last sample or tick.
+    spare_bytes: Option<u64>,
     disk_sample: Option<DiskSample>,
     allocator: Option<&'static dyn Allocator>,
     /// False if the shell would take the blocks of a revoked view for a whole snapshot.
@@ -75,6 +77,14 @@ impl Group {
     #[doc(hidden)]
     pub fn set_disk_sample(&mut self, sample: DiskSample) {
         self.memories.disk_sample = Some(sample);
+        self.report_free_disk(sample.free_bytes);
+    }
+
+    /// Returns the memory that every member can spare for the entries of large writes.
+    #[doc(hidden)]
+    #[inline]
+    pub fn spare_memory_bytes(&self) -> u64 {
+        self.memories.spare_bytes.unwrap_or(u64::MAX)
     }
 
     /// Lends the allocator, which counts the copies that writes make between two samples.
@@ -286,7 +296,11 @@ impl Group {
     /// Gives the control one input, and carries out its orders.
     fn control_memory(&mut self, input: Input<'_>) {
         let situation = self.situation();
+        let is_periodic = matches!(input, Input::Sample(_) | Input::Tick);
         let orders = self.memories.control.step(&situation, input);
+        if is_periodic {
+            self.memories.spare_bytes = Some(self.memories.control.spare_bytes(&situation));
+        }
         self.memories.conduct = orders.conduct;
         self.memories.limits = orders.limits.unwrap_or(self.memories.limits);
         self.messages.extend(orders.messages);

@@ -2,6 +2,7 @@
 
 use std::{fmt::Display, time::Duration};
 
+use super::derive::OLD_ENTRY_SIZE;
 use super::{Address, ByteSize, Config, ConfigError, Problem, TlsClientAuth, value::duration_text};
 
 /// An election needs several heartbeats to go missing (Raft paper, section 5.6: the broadcast time
@@ -204,11 +205,12 @@ fn check_order(config: &Config) -> Vec<ConfigError> {
             errors.push(too_small(config, key, value, other, other_value, least));
         }
     }
-    let record = ByteSize(config.max_entry_size.0 + RECORD_OVERHEAD);
+    // A large write gets a segment of its own, and has its disk space checked first.
+    let record = ByteSize(config.max_entry_size.min(OLD_ENTRY_SIZE).0 + RECORD_OVERHEAD);
     for (key, value, other, other_value, least) in [
         (
             "max-entry-size",
-            config.max_entry_size,
+            config.usual_entry_size(),
             "max-batch-size",
             config.max_batch_size,
             config.max_batch_size,
@@ -217,7 +219,7 @@ fn check_order(config: &Config) -> Vec<ConfigError> {
             "wal-segment-size",
             config.wal_segment_size,
             "max-entry-size",
-            config.max_entry_size,
+            config.usual_entry_size(),
             record,
         ),
         (

@@ -10,7 +10,10 @@ use super::{ByteSize, Config, Origin};
 /// The value of `node-id` that takes the id from the host name.
 pub(super) const FROM_HOST_NAME: &str = "hostname";
 
-/// The largest entry that the default timeouts and segments are made for.
+/// The default `max-entry-size` of the releases before feature level 10.
+pub(super) const OLD_ENTRY_SIZE: ByteSize = ByteSize(16 << 20);
+
+/// The largest configured `max-entry-size` that leaves the default timeouts and segments alone.
 const USUAL_ENTRY_BYTES_MAX: u64 = 32 << 20;
 
 /// The most threads by default. The reactor cannot keep more of them busy.
@@ -26,6 +29,19 @@ words! {
 }
 
 impl Config {
+    /// Returns the size of the writes that a node takes at every feature level. Its buffers and
+    /// timeouts follow from this size.
+    #[doc(hidden)]
+    pub fn usual_entry_size(&self) -> ByteSize {
+        match self.origin("max-entry-size") {
+            // A program may have set the field itself.
+            Origin::Default if self.max_entry_size == Config::default().max_entry_size => {
+                OLD_ENTRY_SIZE
+            }
+            _ => self.max_entry_size,
+        }
+    }
+
     /// Returns `io-threads`, or its default for the cores that affinity and the cgroup allow.
     #[doc(hidden)]
     pub fn io_thread_count(&self) -> u32 {
@@ -75,9 +91,13 @@ pub(super) fn node_id_of(host: &str) -> Result<u64, String> {
     })
 }
 
-/// Raises the defaults that very large entries need. A segment must hold an entry, and heartbeats wait behind one.
+/// Raises the defaults for a very large configured `max-entry-size`. An older release needs a segment that holds an
+/// entry, and heartbeats wait behind one.
 pub(super) fn fit_large_entries(config: &mut Config) {
-    let entry_bytes = config.max_entry_size.0.min(super::check::ENTRY_SIZE_MAX.0);
+    let entry_bytes = config
+        .usual_entry_size()
+        .0
+        .min(super::check::ENTRY_SIZE_MAX.0);
     let factor = entry_bytes.div_ceil(USUAL_ENTRY_BYTES_MAX) as u32;
     if factor <= 1 {
         return;

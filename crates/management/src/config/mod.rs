@@ -218,10 +218,10 @@ settings! {
     /// yet. With 75 a supervisor can tell it from a mistake, which has code 2.
     "retry-exit-code" retry_exit_code: u32, "CODE", "2";
 
-    /// Maximum size of a log entry, and so of a write command, up to 512MiB. Use the same value on
-    /// all nodes. Above 32MiB the defaults of `election-timeout`, `request-timeout` and
-    /// `wal-segment-size` grow with it.
-    "max-entry-size" max_entry_size: ByteSize, "SIZE", "16MiB";
+    /// Maximum size of a write or transaction that this node accepts from its clients, up to 512MiB.
+    /// Below feature level 10, the default is 16MiB. If you set more than 32MiB, the defaults of
+    /// `election-timeout`, `request-timeout` and `wal-segment-size` grow with it.
+    "max-entry-size" max_entry_size: ByteSize, "SIZE", "160MiB";
 
     /// Size at which a batch of commands is closed.
     "max-batch-size" max_batch_size: ByteSize, "SIZE", "1MiB";

@@ -31,6 +31,10 @@ pub(super) fn to_toml(config: &Config) -> String {
             continue;
         }
         let line = match (setting.read)(config) {
+            // As a setting of the file, it would hold below feature level 10 too.
+            Some(value) if setting.key == "max-entry-size" && *origin == Origin::Default => {
+                format!("# {} = {value}", setting.key)
+            }
             Some(value) => format!("{} = {value}", setting.key),
             None => format!("# {} is not set", setting.key),
         };

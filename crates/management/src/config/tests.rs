@@ -627,6 +627,15 @@ fn an_empty_variable_is_one_that_is_not_set() {
 }
 
 #[test]
+fn the_default_limit_on_a_write_changes_no_timeout_and_needs_no_larger_segment() {
+    let config = with_flags(&[]).expect("good");
+    assert_eq!(config.election_timeout, Config::default().election_timeout);
+    assert_eq!(config.wal_segment_size, ByteSize(64 << 20));
+    assert!(config.to_toml().contains("\n# max-entry-size = \"160MiB\""));
+    with_flags(&[("wal-segment-size", "17MiB")]).expect("it started before");
+}
+
+#[test]
 fn the_largest_entries_need_no_other_setting() {
     let config = with_flags(&[("max-entry-size", "512MiB")]).expect("enough");
     assert_eq!(config.election_timeout, Duration::from_secs(8));

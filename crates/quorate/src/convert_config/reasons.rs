@@ -311,7 +311,7 @@ const LOST: &[(&str, &[&str], &str)] = &[
     (
         "proto-max-bulk-len",
         &[],
-        "A write is limited to max-entry-size, which is 16MiB unless you raise it.",
+        "A write is limited to max-entry-size, which is 160MiB unless you raise it.",
     ),
     (
         "databases cluster-databases",

@@ -21,7 +21,7 @@ use crate::{failure::Failure, login::Login, serve_arguments::ServeArguments};
 
 const DEFAULT_DIRECTORY: &str = "quorate-dev";
 /// A node allocates two segments at its start, so the default would take 128 MiB. This size still holds
-/// the largest entry.
+/// a write of 16 MiB, and a larger one gets its own segment.
 const SEGMENT_SIZE: &str = "17MiB";
 /// Per-node settings, which the shared flags must not contain.
 const OWN_SETTINGS: &[&str] = &[

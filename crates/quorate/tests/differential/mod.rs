@@ -641,7 +641,6 @@ fn raw_bytes_get_equal_answers_and_ends() {
         if redis != quorate
             && !refuses_sooner(&redis, &quorate)
             && !has_long_header(&input)
-            && !counts_too_many(&input, &quorate)
             && !spells_another_command(&redis, &quorate)
         {
             report.add("raw", &[input], &redis, &quorate);
@@ -699,18 +698,6 @@ fn has_long_header(input: &[u8]) -> bool {
         let line = line.trim_ascii_start();
         (line.starts_with(b"*") || line.starts_with(b"$")) && line.len() > NUMBER_MAX
     })
-}
-
-/// Returns true if Quorate refused an argument count that Redis accepts. This difference is
-/// intended.
-fn counts_too_many(input: &[u8], quorate: &[u8]) -> bool {
-    let announces = |line: &[u8]| {
-        let count = line.trim_ascii_start().strip_prefix(b"*")?;
-        std::str::from_utf8(count).ok()?.parse::<u32>().ok()
-    };
-    let mut counts = input.split(|byte| *byte == b'\r').filter_map(announces);
-    quorate.ends_with(b"-ERR Protocol error: invalid multibulk length\r\n")
-        && counts.any(|count| (1_048_577..=2_147_483_647).contains(&count))
 }
 
 #[test]

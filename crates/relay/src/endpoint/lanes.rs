@@ -1,6 +1,7 @@
 //! Serves the connections of lanes, and tells each relay how this shard takes writes.
 
 use group::Group;
+use group::internal::LARGE_WRITE_BYTES;
 
 use crate::channel::{Context, Control, Frame, Place};
 use crate::reports::Reports;
@@ -8,6 +9,12 @@ use crate::wire::{Offer, Terms, ToIntake};
 
 use super::intake::{Intake, Log};
 use super::{Endpoint, Inbound, Sessions};
+
+/// The limit on a batch changes in steps of this size, so that it is rarely sent.
+const LIMIT_STEP_BYTES: u64 = 8 << 20;
+
+/// A limit of this size refuses nothing, because no write is larger.
+const AMPLE_BYTES: u64 = 576 << 20;
 
 impl<S: Copy + Ord> Endpoint<S> {
     /// Logs the batches that have come, and sends the new reports. Call it before [`Endpoint::poll`].
@@ -19,7 +26,11 @@ impl<S: Copy + Ord> Endpoint<S> {
         node: &mut impl Log<Id = S>,
     ) -> bool {
         let (offer, mut has_logged) = (offer(group, node), false);
+        let bytes_max = batch_bytes_max(group, self.channels.len());
         for inbound in self.channels.values_mut().filter(|it| !it.has_said_bye) {
+            if std::mem::replace(&mut inbound.batch_bytes_max, bytes_max) != bytes_max {
+                inbound.channel.push(0, &Control::BatchLimit(bytes_max));
+            }
             let last = inbound.offer.replace(offer);
             if last != Some(offer) {
                 inbound.channel.push(0, &Control::Offer(offer));
@@ -83,6 +94,19 @@ impl<S: Copy> Inbound<S> {
             other => return Some(other),
         }
         None
+    }
+}
+
+/// Returns one relay's share of the shard's spare memory. A batch arrives whole before the node can
+/// refuse it, and all relays can send one at the same moment.
+fn batch_bytes_max(group: &Group, relay_count: usize) -> u64 {
+    match group.spare_memory_bytes() / group.share_count().max(relay_count as u64) {
+        AMPLE_BYTES.. => u64::MAX,
+        bytes => {
+            // The margin above the usual limit holds the head of a batch.
+            let usual_bytes = group.config().entry_bytes_max.max(LARGE_WRITE_BYTES) as u64;
+            (bytes - bytes % LIMIT_STEP_BYTES).max(usual_bytes + (64 << 10))
+        }
     }
 }
 

@@ -145,6 +145,8 @@ struct Inbound<S> {
     intakes: BTreeMap<u64, Intake<S>>,
     /// The last offer that was sent.
     offer: Option<Offer>,
+    /// The last limit on a batch that was sent.
+    batch_bytes_max: u64,
     has_said_bye: bool,
 }
 
@@ -232,6 +234,7 @@ impl<S: Copy + Ord> Endpoint<S> {
                 guests: BTreeMap::new(),
                 intakes: BTreeMap::new(),
                 offer: None,
+                batch_bytes_max: u64::MAX,
                 has_said_bye: false,
             });
             return inbound.channel.hurry();

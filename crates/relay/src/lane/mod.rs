@@ -352,6 +352,14 @@ impl<K: Copy + Ord> Lane<K> {
             && sent_bytes < SENT_BYTES_MAX
         {
             if batch.sequence == 0 {
+                let (bytes, bytes_max) = (batch.bytes() as u64, outbound.batch_bytes_max);
+                if bytes > bytes_max {
+                    let error = format!(
+                        "OOM the request needs {bytes} bytes, and the free memory of its shard allows \
+                         {bytes_max} now, nothing was written; send less at a time, or add memory"
+                    );
+                    batch.answer_all(self.shard, &Answer::Failed(Failure::Refused(error)), out);
+                }
                 let sequence = self.next_sequence;
                 self.next_sequence += 1;
                 batch.number(&BatchHeader {

@@ -77,6 +77,12 @@ impl Replica {
         self.gateway.client_output_limits(is_subscriber)
     }
 
+    /// Returns true if a subscriber exceeds its hard limit only by one large message.
+    #[doc(hidden)]
+    pub fn is_client_output_excused(&self, client: ClientId) -> bool {
+        self.gateway.is_client_output_excused(client)
+    }
+
     /// Sets the limits on unread output, and then the parameters of this node's configuration.
     pub fn configure_node(&mut self, limits: OutputLimits, parameters: &[NodeParameter]) {
         self.gateway.configure_node(limits, parameters)

@@ -47,6 +47,8 @@ pub struct Startup<'a> {
     pub protection: Protection,
     /// True if the shell fails a snapshot whose blocks end early. Views then give way if the memory runs short.
     pub handles_revocation: bool,
+    /// The limit on a write from feature level 10 on, if it exceeds that of `config`.
+    pub large_write_bytes_max: usize,
 }
 
 impl Replica {
@@ -79,6 +81,7 @@ impl Replica {
             upgraded_ms: None,
             protection: Protection::None,
             handles_revocation: false,
+            large_write_bytes_max: 0,
         })
     }
 
@@ -106,6 +109,7 @@ impl Replica {
             upgraded_ms,
             protection,
             handles_revocation,
+            large_write_bytes_max,
         } = startup;
         if let Some(snapshot) = &snapshot {
             let is_same = Arc::ptr_eq(snapshot.store().spill(), &spill);
@@ -114,6 +118,7 @@ impl Replica {
         let mut group = Group::with_spill(config, &COMMANDS, recovered, snapshot, spill, now)?;
         let mut gateway = Gateway::new(&group, now);
         group.check_own_numbers(gateway.next_sequence());
+        group.allow_large_writes(large_write_bytes_max);
         group.set_placement(placement);
         group.set_region(region);
         group.recover_regions(memberships);

@@ -111,6 +111,12 @@ fn open(
     now: Now,
 ) -> Result<Replica, StartError> {
     Replica::open(Startup {
+        // As in the program, only the default limit rises.
+        large_write_bytes_max: if config.entry_bytes_max == 16 << 20 {
+            160 << 20
+        } else {
+            0
+        },
         output_limits: OutputLimits::new(config.output_bytes_max),
         config,
         now,

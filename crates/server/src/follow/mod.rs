@@ -123,7 +123,7 @@ impl Links {
         };
         // An odd multiple of the golden ratio keeps the ranges of all links far apart.
         self.last_token = self.last_token.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let sender = Steps::new(channel, index, source, replica.config(), self.last_token);
+        let sender = Steps::new(channel, index, source, replica, self.last_token);
         let login = Login {
             user: replica.source_login("masteruser"),
             password: replica.source_login("masterauth"),

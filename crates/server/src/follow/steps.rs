@@ -63,14 +63,14 @@ impl Steps {
         channel: Channel,
         index: usize,
         source: &Source,
-        config: &replica::Config,
+        replica: &replica::Replica,
         first_token: u64,
     ) -> Steps {
         Steps {
             channel,
             source: index,
-            cluster: config.cluster.0,
-            entry_bytes_max: config.entry_bytes_max,
+            cluster: replica.config().cluster.0,
+            entry_bytes_max: replica.group().affordable_write_bytes(),
             progress: RefCell::new(source.progress.clone()),
             last_token: Cell::new(first_token),
             json_version: Cell::new(None),

@@ -20,12 +20,6 @@ use super::steps::{Chunk, End, Steps};
 /// The interval of acknowledgements while nothing arrives, as in Redis.
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The limits of a command. Its size has a limit of its own.
-const LIMITS: Limits = Limits {
-    args_max: i32::MAX as usize,
-    ..Limits::AUTHENTICATED
-};
-
 /// The commands that are parsed but not committed.
 struct Stream<'a> {
     steps: &'a Steps,
@@ -96,14 +90,16 @@ impl Stream<'_> {
         let limit = self.steps.entry_bytes_max();
         while !self.steps.is_full(&self.chunk) {
             let input = connection.pending();
-            let parsed = parser.parse(input, &LIMITS).map_err(|error| {
-                let message = String::from_utf8_lossy(&error.message()).into_owned();
-                End::Stopped(format!("the source's stream is malformed: {message}"))
-            })?;
+            let parsed = parser
+                .parse(input, &Limits::AUTHENTICATED)
+                .map_err(|error| {
+                    let message = String::from_utf8_lossy(&error.message()).into_owned();
+                    End::Stopped(format!("the source's stream is malformed: {message}"))
+                })?;
             // An argument's frame takes at most twice as many bytes in the stream as in the log.
             if self.unit.byte_count() > limit || (parsed.is_none() && input.len() > 2 * limit) {
                 return Err(End::Stopped(format!(
-                    "a write exceeds max-entry-size, {limit} bytes"
+                    "a write exceeds {limit} bytes, which max-entry-size and the free memory allow"
                 )));
             }
             let Some(length) = parsed else { break };

@@ -19,16 +19,20 @@ const BATCH_TAG: u32 = 2;
 /// The number of `payload` in [`wire::Entry`].
 const PAYLOAD_TAG: u32 = 5;
 
-/// Returns the head and the payload of the message's frame, if it ends with a large payload.
-pub(super) fn split_frame(scope: Scope, message: &PeerMessage) -> Option<(Vec<u8>, Bytes)> {
+/// Returns the large payload with which the message ends, if it has one.
+#[inline]
+pub(super) fn payload(message: &PeerMessage) -> Option<&Bytes> {
     let payload = match message {
         PeerMessage::Forward(forward) => &forward.batch,
         PeerMessage::Raft(Message::AppendEntries(append)) => &append.entries.last()?.payload,
         _ => return None,
     };
-    if payload.len() < LARGE_BYTES {
-        return None;
-    }
+    (payload.len() >= LARGE_BYTES).then_some(payload)
+}
+
+/// Returns the head and the payload of the message's frame, if it ends with a large payload.
+pub(super) fn split_frame(scope: Scope, message: &PeerMessage) -> Option<(Vec<u8>, Bytes)> {
+    let payload = payload(message)?;
     let (tag, body) = match message_body(message) {
         Body::Forward(mut forward) => {
             forward.batch.clear();

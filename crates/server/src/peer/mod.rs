@@ -98,7 +98,7 @@ pub(crate) struct PeerSettings {
     pub(crate) compression: PeerCompression,
     /// A connection that is silent for this long is closed.
     pub(crate) idle_timeout_us: u64,
-    /// `max-entry-size`, which also bounds a message of another shard.
+    /// The usual limit on an entry, which sizes the queues to other shards.
     pub(crate) entry_bytes_max: usize,
     /// Seeds the jitter of reconnects.
     pub(crate) seed: u64,

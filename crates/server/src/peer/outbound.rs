@@ -46,6 +46,8 @@ pub(super) struct Outbound {
     is_ping_due: bool,
     /// The time of the last ping that was answered.
     answered_ping_us: u64,
+    /// The size of the last large payload. Small messages may wait behind it beyond the queue's limit.
+    large_bytes: usize,
     compression: LinkPolicy,
     tls_failures: TlsFailures,
     pub(super) statistics: OutboundStatistics,
@@ -86,6 +88,7 @@ impl Outbound {
             last_ping_us: 0,
             is_ping_due: false,
             answered_ping_us: 0,
+            large_bytes: 0,
             compression: LinkPolicy::Never,
             tls_failures: TlsFailures::default(),
             statistics: OutboundStatistics::default(),
@@ -161,11 +164,16 @@ impl Outbound {
     ) -> bool {
         let is_up = self.dialler.is_up();
         let stream = self.dialler.stream.as_mut().filter(|_| is_up);
-        let Some(stream) = stream.filter(|stream| stream.queued_bytes() <= QUEUE_BYTES_MAX) else {
+        let bytes_max = match super::large::payload(message) {
+            Some(_) => QUEUE_BYTES_MAX,
+            None => QUEUE_BYTES_MAX + self.large_bytes,
+        };
+        let Some(stream) = stream.filter(|stream| stream.queued_bytes() <= bytes_max) else {
             self.statistics.messages_dropped += 1;
             return false;
         };
         if let Some((head, payload)) = super::large::split_frame(context.scope, message) {
+            self.large_bytes = payload.len();
             stream.push_shared(&head, payload);
         } else if self.compression.compresses() {
             self.statistics.saved_bytes +=

@@ -409,6 +409,7 @@ impl Run {
         let loaded = state.as_ref().map(|state| (state.meta.last, state.bytes));
         let mut replica = Replica::open(Startup {
             handles_revocation: true,
+            large_write_bytes_max: config.max_entry_size.bytes(),
             config: replica_config,
             now: clock.now(),
             spill: Arc::clone(self.spill.spill()),
@@ -694,7 +695,7 @@ fn install_signals(poll: &Poll) -> Result<Signals, ServeError> {
 fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> replica::Config {
     let (identity, drawn) = (&run.identity, &run.drawn);
     let announced = announced_address(config, client_addrs);
-    let entry_bytes = config.max_entry_size.bytes();
+    let entry_bytes = config.usual_entry_size().bytes();
     let clients_max = config.max_clients as usize;
     let clients_possible = descriptors::clients_possible().min(clients_max);
     if clients_possible < clients_max {
@@ -850,7 +851,7 @@ fn peer_settings(
         tls,
         compression: config.peer_compression,
         idle_timeout_us: micros(idle),
-        entry_bytes_max: config.max_entry_size.bytes(),
+        entry_bytes_max: config.usual_entry_size().bytes(),
         seed: run.drawn.seed,
         known: known.expect("the directory was opened here, and its memory is taken once"),
     }

@@ -338,6 +338,7 @@ impl Node {
         let lease = super::leases::draw(config.node.0, swarm, tape);
         let startup = Startup {
             handles_revocation: true,
+            large_write_bytes_max: 0,
             now,
             spill,
             snapshot: loaded,

@@ -411,9 +411,7 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    fixed("max-entry-size", |node| {
-        number(node.gateway.config.entry_bytes_max)
-    }),
+    fixed("max-entry-size", |node| number(node.write_bytes_max())),
     shared(&kv::MAXMEMORY),
     settable(
         "maxmemory-clients",

@@ -95,7 +95,7 @@ pub(super) struct LastSample {
     at_us: u64,
     applied: LogIndex,
     leader: (Term, Option<NodeId>),
-    room: MemoryRoom,
+    pub(super) room: MemoryRoom,
     pub(super) sample: MemorySample,
     pub(super) promised_bytes: u64,
 }

@@ -74,6 +74,11 @@ impl Reports {
         self.all(situation).filter_map(|it| it.size_bytes).min()
     }
 
+    /// Returns the last size that a peer has told, even if it is a standby.
+    pub(super) fn last_size_bytes(&self, id: NodeId) -> Option<u64> {
+        self.0.get(&id)?.size_bytes
+    }
+
     /// Returns true if the leader has the room of each member that it can expect one from.
     pub(super) fn are_complete(&self, situation: &Situation) -> bool {
         let mut expected = (situation.members.iter()).filter(|it| it.may_report(situation));

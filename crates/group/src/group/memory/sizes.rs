@@ -1,7 +1,7 @@
 //! The sizes of the members' memory, which each member tells all others.
 //!
 //! The leader keeps a cache small enough for the smallest member. A `maxmemory` that is configured as
-//! a share refers to the largest voter.
+//! a share refers to the largest voter. A large write must fit into the smallest member.
 
 use raft::NodeId;
 
@@ -49,6 +49,41 @@ impl Control {
         };
         let peers = situation.connected_peers();
         (orders.messages).extend(peers.map(|it| (it.id, Notice::MemorySize(bytes).into())));
+    }
+
+    /// Returns the memory that every member can spare for entries on their way. It equals the room,
+    /// which is the half of the free memory that new data cannot take.
+    pub(super) fn spare_bytes(&self, situation: &Situation) -> u64 {
+        let data_bytes = situation.data_bytes;
+        let rooms = situation
+            .room
+            .into_iter()
+            .chain(self.last.map(|it| it.room));
+        let mut room_bytes = rooms
+            .map(|it| it.left(data_bytes))
+            .min()
+            .unwrap_or(u64::MAX);
+        let own = self.last.map(|it| it.sample).filter(|it| it.is_in_force());
+        let mut reserve_bytes = own.map_or(u64::MAX, MemorySample::reserve_bytes);
+        // The room omits standbys and the members that are down, but they get the entry too.
+        for member in &situation.members {
+            let size_bytes = self.reports.last_size_bytes(member.id);
+            let Some(total_bytes) = size_bytes.filter(|it| *it < UNCHECKED_BYTES) else {
+                continue;
+            };
+            let sample = MemorySample {
+                total_bytes,
+                ..own.unwrap_or_default()
+            };
+            let used_bytes = sample.reserve_bytes() + data_bytes * u64::from(!situation.spills);
+            room_bytes = room_bytes.min(total_bytes.saturating_sub(used_bytes) / 2);
+            reserve_bytes = reserve_bytes.min(sample.reserve_bytes());
+        }
+        match reserve_bytes {
+            u64::MAX => room_bytes,
+            // A full node still takes a large deletion from its reserve.
+            bytes => room_bytes.max(bytes / 4),
+        }
     }
 
     /// Returns `None` if no size is known, or the feature level has no announcements.

@@ -35,7 +35,7 @@ pub(crate) use self::estimate::argument_steps;
 const BYTES_UNDER_MAXMEMORY_MIN: u64 = 64 << 20;
 
 /// The bytes that a unit may use however little memory is free, and by which the data may exceed
-/// `maxmemory`. The largest default request fits.
+/// `maxmemory`. Every request that is not a large write fits.
 const SLACK_BYTES_MIN: u64 = 16 << 20;
 
 /// One write may take the data beyond `maxmemory` by this fraction of it.

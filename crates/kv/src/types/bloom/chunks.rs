@@ -12,7 +12,7 @@ use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{or_reply, or_return, parse_integer};
 use crate::work::meter;
 
-/// The chunks of RedisBloom have up to 16 MiB, which the default `max-entry-size` cannot take back.
+/// The chunks of RedisBloom have up to 16 MiB, which only a large write can take back.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 
 const BAD_DATA: &str = "ERR received bad data";

@@ -68,12 +68,13 @@ impl Limits {
     };
 
     fn sharded(entry_bytes_max: usize) -> Limits {
-        let message_bytes = (entry_bytes_max + MESSAGE_EXTRA_BYTES).min(FRAME_BYTES_MAX);
+        let usual_bytes = entry_bytes_max + MESSAGE_EXTRA_BYTES;
         Limits {
             link_count: Source::LINKS_MAX,
-            message_bytes,
-            queue_bytes: message_bytes + (16 << 20),
-            queues_bytes: message_bytes + (128 << 20),
+            // A node with a higher `max-entry-size` may have accepted the element that moves here.
+            message_bytes: FRAME_BYTES_MAX,
+            queue_bytes: usual_bytes + (16 << 20),
+            queues_bytes: usual_bytes + (128 << 20),
         }
     }
 }

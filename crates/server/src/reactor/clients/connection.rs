@@ -293,6 +293,9 @@ impl Connection {
             Backlog::Small => self.soft_since_us = None,
             Backlog::Shrinking => self.soft_since_us = Some(now.mono_us),
             Backlog::Large => self.soft_since_us = self.soft_since_us.or(Some(now.mono_us)),
+            Backlog::TooLarge if replica.is_client_output_excused(self.id) => {
+                self.soft_since_us.get_or_insert(now.mono_us);
+            }
             Backlog::TooLarge => {
                 let client = &*self.address;
                 warn!(
