@@ -99,6 +99,18 @@ groups:
           summary: The audit log of node {{ $labels.node }} of {{ $labels.cluster }} has dropped lines.
           first_command: quorate cli acl log
 
+      - alert: QuorateScriptStopped
+        expr: |
+          max by (cluster, script, limit) (quorate_script_stops
+            * on (job, instance) group_left (cluster, node) quorate_node_info) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The budget ({{ $labels.limit }}) stops the script {{ $labels.script }} in {{ $labels.cluster }}.
+          description: >-
+            A stopped call has no effect, so a job queue can be stuck. Make the script do less, as by trimming the
+            queue's history in small steps, or raise that limit. The status and the log name its first key.
+          first_command: quorate status
+
       - alert: QuorateSpillDisk
         expr: |
           (quorate_spill_disk_faulty == 1)

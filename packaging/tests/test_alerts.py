@@ -14,6 +14,7 @@ LAG = "archive_lag_seconds"
 GAP = "archive_last_gap_timestamp_seconds"
 RESTORABLE = "archive_restorable_to_timestamp_seconds"
 SPREAD = "shards_clock_spread_seconds"
+STOPS = 'script_stops script="finish" limit="command-steps-max"'
 
 # The series of a healthy node in promtool's notation. A `*` repeats a value to the end.
 HEALTHY = {
@@ -28,6 +29,7 @@ HEALTHY = {
     "shard_number": "1*", "shard_open": "1*", "shards_silent": "0*", "shards_pending": "0*", "slots_lacking": "0*",
     "shards_outdated": "0*", "shards_full": "0*", SPREAD: "0*", "shards_balanced": "1*",
     "standby_lag_seconds": "0*", "region_stopped": "0*", "feature_level_held_seconds": "0*",
+    'script_stops script="other" limit="other"': "0*",
 }
 
 # The name, the minute of the check, the number of affected nodes, their series, the firing alerts.
@@ -51,6 +53,8 @@ CASES = [
     ("slow disk", 15, 1, {f'{SYNCS} le="0.1"': "0+90*"}, ["SlowDisk warning"]),
     ("faulty spill disk", 2, 1, {"spill_disk_faulty": "1*"}, ["SpillDisk warning"]),
     ("a hung audit log", 3, 1, {"audit_lost_lines_total": "0+9*"}, ["AuditLoss warning"]),
+    ("a stopped script", 2, 3, {STOPS: "_ 1+6*"}, ["ScriptStopped warning"]),
+    ("a script that has recovered", 3, 3, {STOPS: "_ 1 stale"}, []),
     ("lagging standbys", 3, 1, {"standby_lag_seconds": "0+60*"}, ["StandbyBehind warning"]),
     ("a superseded node", 2, 1, {"region_stopped": "1*"}, ["RegionStopped warning"]),
     ("rolling update", 12, 3, {"raft_leader_changes_total": "1 2 3 4*"}, []),
@@ -128,6 +132,17 @@ class Alerts(Case):
                 file.write_text(yaml.dump(
                     {"rule_files": [str(ALERTS)], "evaluation_interval": step, "tests": [scenario(*case)]}))
                 run("promtool", "test", "rules", file)
+
+    def test_a_stopped_script_is_one_alert_with_its_name(self) -> None:
+        test = scenario("named", 2, 3, {STOPS: "1*"}, [])
+        test["promql_expr_test"] = [{
+            "expr": 'count by (script, limit) (ALERTS{alertstate="firing"})',
+            "eval_time": "2m",
+            "exp_samples": [{"labels": '{script="finish",limit="command-steps-max"}', "value": 1}],
+        }]
+        file = self.directory / "test.yaml"
+        file.write_text(yaml.dump({"rule_files": [str(ALERTS)], "tests": [test]}))
+        run("promtool", "test", "rules", file)
 
     def test_every_alert_is_tested_and_documented(self):
         run("promtool", "check", "rules", ALERTS)

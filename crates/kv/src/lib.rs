@@ -89,6 +89,8 @@ pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 #[doc(hidden)]
+pub use runtime::StoppedScript;
+#[doc(hidden)]
 pub use runtime::ViewLease;
 pub use runtime::indexes::{
     Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,

@@ -92,7 +92,7 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
             .filter_map(|row| row.address.clone())
             .chain(seeds.clone())
             .collect();
-        Status::new(rows)
+        Status::new(rows).showing_keys()
     };
     if arguments.watch {
         return watch(look, arguments);

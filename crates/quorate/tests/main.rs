@@ -57,6 +57,7 @@ mod slow_readers;
 mod slowness;
 mod snapshots;
 mod spilling;
+mod stopped_scripts;
 mod streams;
 mod tls;
 mod upgrade;

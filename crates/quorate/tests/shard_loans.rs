@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use harness::{Plan, Shards, free_ports, output, poll, quorate, wait_until};
 use serde_json::{Value, json};
 
-fn get(port: u16, path: &str) -> String {
+pub(crate) fn get(port: u16, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the admin port");
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").expect("sent");
     std::io::read_to_string(stream).expect("text")

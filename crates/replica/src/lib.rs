@@ -97,6 +97,7 @@ pub mod internal {
         SpillReport, StandbyReport,
     };
     pub use group::internal::{ChangeRefusal, DiskSample, Fork, GAVE_WAY, RegionRole};
+    pub use kv::StoppedScript;
 
     pub use crate::failover::{
         Failover, FailoverError, Region, check_switchover, fail_over, parse_report,

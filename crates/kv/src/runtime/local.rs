@@ -6,7 +6,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
+use super::budget::Limit;
 use super::indexes::Workers;
+use super::scripts::{EndedCall, Stops};
 use super::state::{Flush, State};
 
 /// The number of flushes that a store remembers.
@@ -27,6 +29,7 @@ pub(crate) struct Counters {
     pub(crate) evicted: Cell<u64>,
     /// The latest flushes, oldest first.
     pub(crate) flushes: VecDeque<Flush>,
+    pub(crate) stops: RefCell<Stops>,
 }
 
 /// The [`Counters`] as a command sees them. No method may return a value.
@@ -62,6 +65,16 @@ impl Recorder {
     pub(super) fn undo_flushes(&mut self, count: usize) {
         let kept_count = self.0.flushes.len().saturating_sub(count);
         self.0.flushes.truncate(kept_count);
+    }
+
+    /// Notes the end of a script, with the limit if one has stopped it.
+    #[inline]
+    pub(super) fn end_script(&self, call: &EndedCall<'_>, limit: Option<Limit>) {
+        let mut stops = self.0.stops.borrow_mut();
+        match limit {
+            Some(limit) => stops.note_stop(call, limit),
+            None => stops.note_completion(call),
+        }
     }
 
     #[inline]

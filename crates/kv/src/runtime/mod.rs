@@ -78,7 +78,7 @@ pub(crate) use self::memory::StatedUse;
 pub use self::memory::{
     EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM, VictimChooser, spill_room_args,
 };
-pub use self::scripts::{Kill, KillableScript, PausedCommand, Verdict};
+pub use self::scripts::{Kill, KillableScript, PausedCommand, StoppedScript, Verdict};
 pub(crate) use self::scripts::{Limits, Run, Runner};
 pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Flush};
 pub(crate) use self::state::{State, VERSION_OPERATION_BITS, empty_databases};

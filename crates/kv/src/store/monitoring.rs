@@ -1,8 +1,8 @@
-//! Facts about memory, flushes and feeds for the status. They name no key, and no entry depends on them.
+//! Facts about memory, flushes, feeds and stopped scripts for the status. No entry depends on them.
 
 use crate::data::Stream;
 use crate::data::values::stream::{Progress, StreamId};
-use crate::runtime::{Feed, Flush};
+use crate::runtime::{Feed, Flush, StoppedScript};
 use crate::store::Store;
 use crate::work::meter;
 
@@ -72,6 +72,13 @@ impl Store {
         let is_final = !self.is_paused();
         let flushes = &self.local.counters(&self.state).flushes;
         flushes.iter().copied().filter(move |_| is_final)
+    }
+
+    /// Returns the scripts that a limit has stopped shortly before the log's time `now_ms`, latest first.
+    #[doc(hidden)]
+    pub fn stopped_scripts(&self, now_ms: u64) -> Vec<StoppedScript> {
+        let stops = self.local.counters(&self.state).stops.borrow();
+        stops.recent(now_ms).cloned().collect()
     }
 
     /// Measures the feeds whose streams are in this store.

@@ -14,6 +14,7 @@
 //! | `events`, `journal` | find and keep the events |
 //! | `writes`, `health`, `problems`, `certificates`, `safeguards`, `totals` | judge the rows, and add them up |
 //! | `text`, `screen`, `json`, `page`, `lists`, `memory`, `spill` | show them |
+//! | `stopped_scripts` | finds, logs and explains the scripts that the budget stops |
 //! | `shards` | does all that for the other shards |
 
 mod archive_info;
@@ -43,6 +44,7 @@ mod shards;
 mod slowest;
 mod spill;
 mod splits;
+mod stopped_scripts;
 mod text;
 mod totals;
 mod writes;
@@ -101,6 +103,8 @@ pub struct Status {
     now_ms: u64,
     /// The reason why the observing node knows nothing current: it is starting, or stuck.
     outage: Option<String>,
+    /// True if problems may name keys. The admin port has no login, so it never does that.
+    shows_keys: bool,
 }
 
 impl Status {
@@ -111,6 +115,16 @@ impl Status {
             rows,
             now_ms: UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64),
             outage: None,
+            shows_keys: false,
+        }
+    }
+
+    /// Lets problems name the keys that the rows hold. Use it for rows that a login has fetched.
+    #[doc(hidden)]
+    pub fn showing_keys(self) -> Status {
+        Status {
+            shows_keys: true,
+            ..self
         }
     }
 

@@ -25,6 +25,7 @@ use super::shards::{
 };
 use super::slowest::{CommandTime, SlowCommands};
 use super::splits::{TimeReport, Window};
+use super::stopped_scripts::{StopReport, StopWatch};
 use super::text::clock_text;
 use super::writes::Refusals;
 use super::{Absence, CertificateReport, Network, NodeInfo, Readings, Row, Status};
@@ -47,6 +48,7 @@ pub struct Observer {
     health: HealthWatch,
     sampler: Sampler,
     slow_commands: SlowCommands,
+    stops: StopWatch,
     times: Window,
     history: Recorder,
     /// The last counts of the clients, and their time.
@@ -123,6 +125,7 @@ record! {
     /// Newest first.
     "event_" pub(super) events: BTreeMap<u64, Event> = numbered(observer.events.journal.events().cloned());
     "slow_" pub(super) slowest: BTreeMap<u64, CommandTime> = numbered(observer.slow_commands.slowest.clone());
+    "stopped_script_" pub(super) stopped_scripts: BTreeMap<u64, StopReport> = numbered(observer.stops.reports.clone());
     /// `None` without the setting `archive`.
     "" pub archive: Option<ArchiveInfo> =
         observer.archive.as_ref().and_then(|it| Some(ArchiveInfo::of(it, &replica.archive_status()?)));
@@ -191,6 +194,7 @@ impl Observer {
             health: HealthWatch::default(),
             sampler: Sampler::default(),
             slow_commands: SlowCommands::default(),
+            stops: StopWatch::default(),
             times: Window::default(),
             history: Recorder::default(),
             clients: None,
@@ -230,6 +234,7 @@ impl Observer {
             .observe_shards(now.mono_us, replica.shards(), peers);
         self.health.observe_links(now.mono_us, &readings.peers);
         self.newcomers.observe(replica.shards(), now.mono_us);
+        self.stops.observe(now.mono_us, replica);
         let report = self.report(now, readings, replica, peers);
         let own: &NodeInfo = &report;
         self.health.log(now.mono_us, own);

@@ -116,6 +116,7 @@ impl Status {
         problems.extend(self.shard_problems());
         problems.extend(self.archive_problems());
         problems.extend(self.long_scripts());
+        problems.extend(self.stopped_script_problems());
         problems.extend(self.pauses());
         problems.extend(self.nodes().find_map(misled_library));
         problems.extend(self.unfinished_upgrade());

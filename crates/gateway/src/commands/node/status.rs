@@ -282,7 +282,12 @@ pub(super) fn section(node: &Node, fields: &mut Fields) {
 
 fn add_shell_fields(node: &Node, fields: &mut Fields) {
     if let Some(pairs) = &node.gateway.stats.status_fields {
-        fields.extend(pairs);
+        for (name, value) in pairs.iter() {
+            // The last part of a stopped script's record is the name of a key.
+            let hides_key = !fields.shows_keys && name.contains("stopped_script_");
+            let parts = value.split_once(",first_key=").filter(|_| hides_key);
+            fields.add(name, parts.map_or(value.as_str(), |(rest, _)| rest));
+        }
     }
 }
 

@@ -188,12 +188,12 @@ fn apply_call(
     out: &mut Encoder<'_>,
 ) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.apply(context, out);
+        return run.apply(context, args, out);
     }
     let (database, seed) = (context.database_number(), context.seed(0));
     let (state, budget) = (context.state(), context.budget());
     match prepare(state, budget, args, only_reads, database, seed) {
-        Ok(run) => run.begin(context, out),
+        Ok(run) => run.begin(context, args, out),
         Err(error) => out.error(error),
     }
     note_pause(context.state(), args);
@@ -202,12 +202,12 @@ fn apply_call(
 /// `FCALL_RO function numkeys [key [key ...]] [arg [arg ...]]`
 pub(crate) fn call_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.serve(context, out);
+        return run.serve(context, args, out);
     }
     let (database, seed) = (context.database_number(), context.seed());
     let (state, budget) = (context.state(), context.budget());
     match prepare(state, budget, args, true, database, seed) {
-        Ok(run) => run.serve(context, out),
+        Ok(run) => run.serve(context, args, out),
         Err(error) => out.error(error),
     }
     note_pause(context.state(), args);

@@ -17,46 +17,46 @@ const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 /// `EVAL script numkeys [key [key ...]] [arg [arg ...]]`
 pub(crate) fn eval(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.apply(context, out);
+        return run.apply(context, args, out);
     }
     let (digest, source) = or_reply!(out, sent_source(context.state(), args));
     let call = Call::of_write(context, args, source.len());
     if let Some(run) = prepare(context.state(), call, &digest, || source.to_vec(), out) {
         sources::keep_evaluated(context, &digest, source);
-        run.begin(context, out);
+        run.begin(context, args, out);
     }
 }
 
 /// `EVALSHA sha1 numkeys [key [key ...]] [arg [arg ...]]`
 pub(crate) fn evalsha(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.apply(context, out);
+        return run.apply(context, args, out);
     }
     let digest = digest_of(args[1]);
     let value = or_reply!(out, sources::use_source(context, &digest).ok_or(NO_SCRIPT));
     let call = Call::of_write(context, args, DataType::length(&value));
     let source = || value.with_bytes(<[u8]>::to_vec);
     if let Some(run) = prepare(context.state(), call, &digest, source, out) {
-        run.begin(context, out);
+        run.begin(context, args, out);
     }
 }
 
 /// `EVAL_RO script numkeys [key [key ...]] [arg [arg ...]]`
 pub(crate) fn eval_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.serve(context, out);
+        return run.serve(context, args, out);
     }
     let (digest, source) = or_reply!(out, sent_source(context.state(), args));
     let call = Call::of_read(context, args, source.len());
     if let Some(run) = prepare(context.state(), call, &digest, || source.to_vec(), out) {
-        run.serve(context, out);
+        run.serve(context, args, out);
     }
 }
 
 /// `EVALSHA_RO sha1 numkeys [key [key ...]] [arg [arg ...]]`
 pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.serve(context, out);
+        return run.serve(context, args, out);
     }
     let digest = digest_of(args[1]);
     let entry = tables::SCRIPTS.entry(context.state().system(), &digest);
@@ -64,7 +64,7 @@ pub(crate) fn evalsha_read_only(context: &ReadContext<'_>, args: &[&[u8]], out: 
     let call = Call::of_read(context, args, entry.value.data_bytes());
     let source = || tables::SCRIPTS.decode(entry).unwrap_or_default();
     if let Some(run) = prepare(context.state(), call, &digest, source, out) {
-        run.serve(context, out);
+        run.serve(context, args, out);
     }
 }
 
@@ -75,12 +75,12 @@ pub(crate) fn apply_eval_read_only(
     out: &mut Encoder<'_>,
 ) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.apply(context, out);
+        return run.apply(context, args, out);
     }
     let (digest, source) = or_reply!(out, sent_source(context.state(), args));
     let call = Call::of_applied_read(context, args, source.len());
     if let Some(run) = prepare(context.state(), call, &digest, || source.to_vec(), out) {
-        run.begin(context, out);
+        run.begin(context, args, out);
     }
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn apply_evalsha_read_only(
     out: &mut Encoder<'_>,
 ) {
     if let Some(run) = Run::paused(context.state()) {
-        return run.apply(context, out);
+        return run.apply(context, args, out);
     }
     let digest = digest_of(args[1]);
     let entry = tables::SCRIPTS.entry(context.state().system(), &digest);
@@ -99,7 +99,7 @@ pub(crate) fn apply_evalsha_read_only(
     let call = Call::of_applied_read(context, args, entry.value.data_bytes());
     let source = || tables::SCRIPTS.decode(entry).unwrap_or_default();
     if let Some(run) = prepare(context.state(), call, &digest, source, out) {
-        run.begin(context, out);
+        run.begin(context, args, out);
     }
 }
 

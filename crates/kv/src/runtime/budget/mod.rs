@@ -402,6 +402,19 @@ impl Limit {
         amount
     }
 
+    /// Returns the limit's name in the status, which is that of its setting if it has one.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Limit::CommandSteps(_) => "command-steps-max",
+            Limit::ScriptSteps(_) => "script-steps-max",
+            Limit::CommandBytes(_) => "command-bytes-max",
+            Limit::BytesUnderMaxmemory(_) | Limit::Ceiling(_) => "maxmemory",
+            Limit::Room(_) | Limit::Unspillable(_) => "node-memory",
+            Limit::SpillRoom(_) => "spill-disk",
+            Limit::ScriptHeap(_) | Limit::ScriptWrites(_) => "script-memory",
+        }
+    }
+
     /// Returns the error for `subject`, such as "the command", which this limit has stopped.
     pub(crate) fn error(self, subject: &str) -> String {
         const RAISE: &str = "do less at a time, or raise that setting";

@@ -18,8 +18,11 @@ mod old_cost;
 mod permitted;
 mod reports;
 mod run;
+mod stops;
 
 pub(super) use self::clock::follow_skew;
 pub use self::kill::{KillableScript, Verdict};
 pub use self::run::{Kill, PausedCommand};
 pub(crate) use self::run::{Limits, PausedScript, Run, Runner};
+pub use self::stops::StoppedScript;
+pub(super) use self::stops::{EndedCall, Stops};

@@ -13,6 +13,7 @@ use super::clock;
 use super::host::{Applied, Commands, Progress, Served, Target};
 use super::kill::{Gate, KILLABLE_AFTER_STEPS, KillableScript, Verdict};
 use super::old_cost::WRITTEN_BYTES_MAX;
+use super::stops::EndedCall;
 use crate::runtime::budget::Limit;
 use crate::runtime::loans::{self, Attempt};
 use crate::runtime::routing::Need;
@@ -149,7 +150,9 @@ enum Ended {
     Paused,
     /// The script returned or failed. Its changes are kept.
     Completed,
-    /// It has reached a limit. Holds the error.
+    /// It has reached a limit.
+    Exceeded(Limit),
+    /// It has used keys that this shard cannot give it. Holds the error.
     Stopped(String),
     /// The engine has panicked, and is not used again.
     Broken,
@@ -188,16 +191,26 @@ impl Run {
     }
 
     /// Begins a script that is applied.
-    pub(crate) fn begin(mut self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
+    pub(crate) fn begin(
+        mut self,
+        context: &mut WriteContext<'_>,
+        args: &[&[u8]],
+        out: &mut Encoder<'_>,
+    ) {
         self.id = context.version();
         self.progress
             .keep_time(|| clock::reserve_time_us(context.state_mut()));
         context.state_mut().begin_script();
-        self.apply(context, out);
+        self.apply(context, args, out);
     }
 
     /// Goes on with a script that is applied.
-    pub(crate) fn apply(mut self, context: &mut WriteContext<'_>, out: &mut Encoder<'_>) {
+    pub(crate) fn apply(
+        mut self,
+        context: &mut WriteContext<'_>,
+        args: &[&[u8]],
+        out: &mut Encoder<'_>,
+    ) {
         match self.verdict {
             Some(Verdict::Kill) => {
                 // The script has changed nothing.
@@ -238,7 +251,33 @@ impl Run {
         // A command that a limit has stopped reports no steps to the engine.
         let exceeded_steps = self.progress.exceeded.map(|_| self.limits.steps_max);
         state.work().count_applied(exceeded_steps.unwrap_or(steps));
+        let (database, index) = (context.database_number(), Some(state.applied()));
+        self.record(&ended, state, (database, args), (state.time_ms(), index));
         self.end(ended, state, state.budget(), out);
+    }
+
+    /// Tells this node's monitoring that the script has completed, or has reached a limit.
+    fn record(
+        &self,
+        ended: &Ended,
+        state: &State,
+        (database, args): (u8, &[&[u8]]),
+        (time_ms, index): (u64, Option<u64>),
+    ) {
+        let limit = match ended {
+            Ended::Completed => None,
+            Ended::Exceeded(limit) => Some(*limit),
+            _ => return,
+        };
+        let call = EndedCall {
+            name: &self.name,
+            is_function: self.runner.is_library(),
+            args,
+            database,
+            time_ms,
+            index,
+        };
+        state.recorder.end_script(&call, limit);
     }
 
     fn may_be_killed(&self) -> bool {
@@ -252,6 +291,9 @@ impl Run {
             self.runner.put_back(state);
         }
         let error = match ended {
+            Ended::Exceeded(limit) => {
+                limit.error(&format!("the script {}", self.name.escape_ascii()))
+            }
             Ended::Stopped(error) => error,
             Ended::Broken => BROKEN.to_owned(),
             _ => return budget.into_iter().for_each(|budget| budget.spend(steps)),
@@ -285,7 +327,12 @@ impl Run {
     }
 
     /// Begins or continues a read-only script.
-    pub(crate) fn serve(mut self, context: &ReadContext<'_>, out: &mut Encoder<'_>) {
+    pub(crate) fn serve(
+        mut self,
+        context: &ReadContext<'_>,
+        args: &[&[u8]],
+        out: &mut Encoder<'_>,
+    ) {
         if self.verdict == Some(Verdict::Kill) {
             return self.end_killed(context.state(), out);
         }
@@ -296,7 +343,13 @@ impl Run {
                 self.is_served = true;
                 self.pause(context.state());
             }
-            ended => self.end(ended, context.state(), context.budget(), out),
+            ended => {
+                if !context.is_due() {
+                    let request = (context.database_number(), args);
+                    self.record(&ended, context.state(), request, (context.now_ms(), None));
+                }
+                self.end(ended, context.state(), context.budget(), out);
+            }
         }
     }
 
@@ -371,7 +424,6 @@ impl Run {
     /// Judges the engine's last result. Replies if the script has returned or failed.
     fn conclude(&mut self, result: EngineResult, has_budget: bool, out: &mut Encoder<'_>) -> Ended {
         let (engine, limits, name) = (self.runner.engine(), self.limits, self.name.escape_ascii());
-        let stopped = |limit: Limit| Ended::Stopped(limit.error(&format!("the script {name}")));
         let Some(outcome) = result else {
             return Ended::Broken;
         };
@@ -379,15 +431,15 @@ impl Run {
             return Ended::Stopped(refusal.to_string());
         }
         match outcome {
-            Outcome::Paused => stopped(limits.steps),
-            Outcome::Stopped(Stop::Memory) => stopped(limits.heap),
-            Outcome::Stopped(Stop::Writes) => stopped(
+            Outcome::Paused => Ended::Exceeded(limits.steps),
+            Outcome::Stopped(Stop::Memory) => Ended::Exceeded(limits.heap),
+            Outcome::Stopped(Stop::Writes) => Ended::Exceeded(
                 self.progress
                     .exceeded
                     .unwrap_or(Limit::ScriptWrites(WRITTEN_BYTES_MAX)),
             ),
             // A node that notices the limit within a command must agree with one that does not.
-            _ if has_budget && engine.steps() > limits.steps_max => stopped(limits.steps),
+            _ if has_budget && engine.steps() > limits.steps_max => Ended::Exceeded(limits.steps),
             Outcome::Done => {
                 if !out.is_discarding() {
                     engine.reply(out);

@@ -13,6 +13,7 @@ use super::ShardTable;
 use crate::status::Status;
 use crate::status::journal::{Event, merged};
 use crate::status::slowest::{CommandTime, slowest};
+use crate::status::stopped_scripts::{StopReport, most_stopped};
 use crate::status::totals::Vitals;
 
 /// The least time between two bulletins for one node.
@@ -35,6 +36,7 @@ record! {
     "slow_" slowest: BTreeMap<u64, CommandTime> = numbered(slowest(status.own_slowest()));
     "feed_" feeds: BTreeMap<u64, FeedReport> = numbered(status.own_feeds().copied());
     "attached_" attached: BTreeMap<u64, AttachedReport> = numbered(status.own_attached().take(ITEMS_MAX).cloned());
+    "stopped_script_" stopped_scripts: BTreeMap<u64, StopReport> = numbered(status.own_stopped_scripts().cloned());
 }
 
 /// Sends this shard's bulletins, and keeps the newest of each other shard.
@@ -112,6 +114,8 @@ impl Bulletins {
                 .flat_map(|it| it.attached.values().cloned())
                 .take(ITEMS_MAX),
         );
+        let stopped = current.iter().flat_map(|it| it.stopped_scripts.values());
+        table.stopped_scripts = numbered(most_stopped(stopped).cloned());
         table.events = numbered(self.events(std::mem::take(&mut table.events).into_values()));
     }
 

@@ -7,6 +7,7 @@ use shards::{Move, Overview, Shard, ShardId, ShardView, SlotSet, Standing, State
 
 use crate::status::journal::Event;
 use crate::status::slowest::CommandTime;
+use crate::status::stopped_scripts::StopReport;
 use crate::status::totals::Vitals;
 
 record! {
@@ -41,6 +42,8 @@ record! {
     "shards_feed_" pub(in crate::status) feeds: BTreeMap<u64, FeedReport> = BTreeMap::new();
     /// The Redis replicas of the other shards.
     "shards_attached_" pub(in crate::status) attached: BTreeMap<u64, AttachedReport> = BTreeMap::new();
+    /// The scripts that the budget stops in the other shards.
+    "shards_stopped_script_" pub(in crate::status) stopped_scripts: BTreeMap<u64, StopReport> = BTreeMap::new();
 }
 
 record! {

@@ -39,6 +39,12 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -
             /// 1 while new certificates, users or settings cannot be used and the old ones stay in force
             Gauge reload_failed[kind]: own.shell.failed_reloads(),
         }
+        let help = "Calls that the budget has stopped, of each script that still fails";
+        let mut stops = encoder.encode_descriptor("script_stops", help, None, MetricType::Gauge)?;
+        for (script, limit, count) in own.script_stops() {
+            let labels = [("script", script), ("limit", limit)];
+            (stops.encode_family(&labels)?).encode_gauge(&count.cast_signed())?;
+        }
     }
     let [voters, connected, spare] = status.voter_counts();
     figures! { encoder,
