@@ -38,6 +38,7 @@ mod live_repair;
 mod membership;
 mod memory;
 mod migrate;
+mod monitors;
 mod one_history;
 mod plain_mode;
 mod power;

@@ -66,6 +66,25 @@ impl Store {
         (sum / count.max(1) as u128) as u64
     }
 
+    /// Returns the percentage of the expiring keys that are due at `now_ms`, and not removed yet.
+    #[doc(hidden)]
+    pub fn overdue_percentage(&self, now_ms: u64) -> f64 {
+        let (mut due_count, mut count) = (0, 0);
+        for keys in self.databases().iter().map(|it| it.volatile()) {
+            // The keys are in the order of their expiries.
+            let (mut low, mut high) = (0, keys.len());
+            while low < high {
+                let middle = low.midpoint(high);
+                match meter::free(|| keys.at(middle)).is_some_and(|it| it.0 < now_ms) {
+                    true => low = middle + 1,
+                    false => high = middle,
+                }
+            }
+            (due_count, count) = (due_count + low, count + keys.len());
+        }
+        100.0 * due_count as f64 / count.max(1) as f64
+    }
+
     /// Returns the latest flushes that this store has applied, oldest first. It returns none during a long
     /// command, which may still be undone.
     pub fn flushes(&self) -> impl Iterator<Item = Flush> {
@@ -106,5 +125,24 @@ impl Store {
             lag: lags.max().map(|lag| lag.max(0).cast_unsigned()),
             pending_count: pending.map(|places| places.len() as u64).sum(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::Expiry;
+
+    #[test]
+    fn the_overdue_keys_of_all_databases_are_counted() {
+        let mut store = Store::new();
+        store.begin_entry(1, 1);
+        for number in 0..200 {
+            let (key, expiry) = (number.to_string(), Expiry::At(10 + number));
+            let database = store.state.database_mut((number % 3) as u8);
+            database.set(key.as_bytes(), b"v".as_slice().into(), expiry, 1, 1);
+        }
+        let percentages = [10, 11, 60, 999].map(|now_ms| store.overdue_percentage(now_ms));
+        assert_eq!(percentages, [0.0, 0.5, 25.0, 100.0]);
     }
 }

@@ -229,6 +229,8 @@ fn memory(node: &Node, fields: &mut Fields) {
     fields.add("mem_not_counted_for_evict", 0);
     fields.add_bytes("total_system_memory", host.system_memory_bytes);
     fields.add_bytes("used_memory_lua", figures.allocations.script_bytes);
+    let engine_bytes = figures.allocations.script_bytes + figures.allocations.function_bytes;
+    fields.add_bytes("used_memory_scripts", engine_bytes);
     let script_count = match &fields.of_cluster {
         None => Some(store.script_count() as u64),
         Some(counts) => counts.as_ref().ok().map(|it| it.script_count),
@@ -248,6 +250,18 @@ fn memory(node: &Node, fields: &mut Fields) {
         fields.add_bytes("memory_room", bytes);
     }
     fields.add("allocator_allocated", figures.allocated_bytes);
+    // All resident memory counts as the allocator's, as in a Redis that is built without jemalloc.
+    fields.add("allocator_active", host.rss_bytes);
+    fields.add("allocator_resident", host.rss_bytes);
+    fields.add(
+        "allocator_frag_ratio",
+        format_args!("{:.2}", figures.fragmentation),
+    );
+    fields.add("allocator_frag_bytes", figures.report.waste_bytes);
+    fields.add("allocator_rss_ratio", "1.00");
+    fields.add("allocator_rss_bytes", 0);
+    fields.add("rss_overhead_ratio", "1.00");
+    fields.add("rss_overhead_bytes", 0);
     fields.extend(&written(&figures.report));
     fields.add("mem_promised", node.group.promised_bytes());
     if let Some(bytes) = store.relief().limit_bytes {
@@ -258,6 +272,7 @@ fn memory(node: &Node, fields: &mut Fields) {
         format_args!("{:.2}", figures.fragmentation),
     );
     fields.add("mem_fragmentation_bytes", figures.report.waste_bytes);
+    fields.add("mem_replication_backlog", 0);
     fields.add("mem_clients_normal", figures.normal_bytes);
     fields.add("mem_clients_slaves", figures.replica_bytes);
     fields.add("mem_clients_output", node.gateway.sessions.account.bytes());
@@ -302,9 +317,14 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("sync_partial_ok", 0);
     fields.add("sync_partial_err", stats.refused_resumptions);
     fields.add("expired_keys", store.expired_keys);
+    let overdue = node.group.store().overdue_percentage(node.group.due_ms());
+    fields.add("expired_stale_perc", format_args!("{overdue:.2}"));
+    fields.add("expired_time_cap_reached_count", 0);
     fields.add("evicted_keys", store.evicted_keys);
     fields.add("active_defrag_hits", node.gateway.defrag.moved_blocks);
     fields.add("active_defrag_misses", node.gateway.defrag.kept_blocks);
+    fields.add("active_defrag_key_hits", 0);
+    fields.add("active_defrag_key_misses", 0);
     let evicted_count = gateway.sessions.account.evicted_count;
     fields.add("evicted_clients", evicted_count - base.evicted_clients);
     fields.add("reads_leased", stats.reads_leased);
@@ -319,6 +339,8 @@ fn stats(node: &Node, fields: &mut Fields) {
     );
     fields.add("latest_fork_usec", 0);
     fields.add("total_forks", 0);
+    fields.add("migrate_cached_sockets", 0);
+    fields.add("slave_expires_tracked_keys", 0);
     let reads = host.threaded_reads.saturating_sub(base.threaded_reads);
     fields.add("io_threaded_reads_processed", reads);
     let writes = host.threaded_writes.saturating_sub(base.threaded_writes);

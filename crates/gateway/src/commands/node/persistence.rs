@@ -130,18 +130,31 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
         "rdb_current_bgsave_time_sec",
         seconds(compaction.running_seconds(node.gateway.now)),
     );
+    fields.add("rdb_last_cow_size", 0);
     // Redisson 3.46 to 3.52 read INFO ALL. With 1, their locks pass `connected_slaves` to WAITAOF, which counts only
     // members, and would wait or fail. With 0, they use WAIT.
     let needs_wait = fields.is_all && role::counts_more_than_members(node, fields.is_direct);
     fields.add("aof_enabled", u8::from(!needs_wait));
     fields.add("aof_rewrite_in_progress", 0);
     fields.add("aof_rewrite_scheduled", 0);
+    fields.add("aof_last_rewrite_time_sec", -1);
+    fields.add("aof_current_rewrite_time_sec", -1);
     fields.add("aof_last_bgrewrite_status", "ok");
     fields.add(
         "aof_last_write_status",
         status(!node.group.consensus().disk_full),
     );
+    fields.add("aof_last_cow_size", 0);
     fields.add("aof_current_size", node.gateway.host().log_bytes);
+    // The log continues the last snapshot, as an append-only file continues its base.
+    fields.add("aof_base_size", last.map_or(0, |last| last.bytes));
+    fields.add("aof_pending_rewrite", 0);
+    fields.add("aof_buffer_length", node.gateway.outbox.unapplied_bytes());
+    fields.add("aof_rewrite_buffer_length", 0);
+    let consensus = node.group.consensus();
+    let is_syncing = consensus.durable < consensus.last;
+    fields.add("aof_pending_bio_fsync", u8::from(is_syncing));
+    fields.add("aof_delayed_fsync", 0);
     fields.add("snapshot_index", last.map_or(0, |last| last.last.index.0));
     fields.add("snapshot_bytes", last.map_or(0, |last| last.bytes));
     fields.add("snapshot_disk_bytes", node.gateway.host().snapshot_bytes);
