@@ -1,5 +1,6 @@
 //! The continuous archive as a whole: nodes that upload to a real S3 server, and the tools that read it.
 
+mod busy_start;
 mod crafted;
 mod disaster;
 mod empty_start;

@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use archive::{Kind, Object, Origin};
-use bucket::Bucket;
+use bucket::{Bucket, ErrorKind};
 use tracing::{info, warn};
 
 use super::Start;
@@ -30,8 +30,11 @@ use crate::ports::tls::CertificateMetrics;
 use crate::server::{bind_admin, start_admin};
 use crate::status::Published;
 
-/// The longest time by which a store that hangs delays a first start.
+/// The longest time by which a store that hangs or fails delays a first start.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The time between two attempts to read the store.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The data that the archive has of the clusters that a node would begin again.
 pub(super) enum Archived {
@@ -119,27 +122,40 @@ impl Archived {
         }
     }
 
-    /// Runs a search on another thread, because the store may hang.
+    /// Repeats a search until it succeeds, fails for good, or [`PATIENCE`] has passed. Each attempt
+    /// has its own thread, because one request may hang while the store answers others.
     fn look(
         bucket: Option<Bucket>,
-        search: impl FnOnce(&Bucket) -> Result<Archived, bucket::Error> + Send + 'static,
+        search: impl Fn(&Bucket) -> Result<Archived, bucket::Error> + Send + Sync + 'static,
     ) -> Result<Archived, ServeError> {
         let Some(bucket) = bucket else {
             return Ok(Archived::Ignored);
         };
-        let (sender, answer) = channel();
-        thread::Builder::new()
-            .name("archive".into())
-            .spawn(move || sender.send(search(&bucket)).is_ok())
-            .map_err(ServeError::system("start a thread for the archive"))?;
-        Ok(match answer.recv_timeout(PATIENCE) {
-            Ok(Ok(archived)) => archived,
-            Ok(Err(error)) => Archived::Unknown(error.to_string()),
-            Err(_) => Archived::Unknown(format!(
-                "the store has not answered for {} s; check the store and the network",
-                PATIENCE.as_secs()
-            )),
-        })
+        let search = Arc::new(move || search(&bucket));
+        let (sender, answers) = channel();
+        let deadline = Instant::now() + PATIENCE;
+        let time_left = || deadline.saturating_duration_since(Instant::now());
+        let mut reason = format!(
+            "the store has not answered for {} s; check the store and the network",
+            PATIENCE.as_secs()
+        );
+        while !time_left().is_zero() {
+            let (search, sender) = (Arc::clone(&search), sender.clone());
+            thread::Builder::new()
+                .name("archive".into())
+                .spawn(move || sender.send(search()).is_ok())
+                .map_err(ServeError::system("start a thread for the archive"))?;
+            let next_attempt = deadline.min(Instant::now() + ATTEMPT_INTERVAL);
+            let wait = || next_attempt.saturating_duration_since(Instant::now());
+            while let Ok(answer) = answers.recv_timeout(wait()) {
+                match answer {
+                    Ok(archived) => return Ok(archived),
+                    Err(error) if may_pass(&error) => reason = error.to_string(),
+                    Err(error) => return Ok(Archived::Unknown(error.to_string())),
+                }
+            }
+        }
+        Ok(Archived::Unknown(reason))
     }
 
     /// Reads only the start of each listing, because a timeline begins with a snapshot.
@@ -207,6 +223,15 @@ impl std::fmt::Debug for Waiting {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("Waiting")
     }
+}
+
+/// Returns true if a failure can end without a change of settings. The service that gives a role its
+/// credentials has outages too, and a failing proxy or disk can answer anything.
+fn may_pass(error: &bucket::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Unreachable | ErrorKind::NoCredentials | ErrorKind::Other
+    )
 }
 
 /// Returns the refusal of a restored directory whose cluster has already run elsewhere.
