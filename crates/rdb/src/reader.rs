@@ -15,7 +15,10 @@
 mod error;
 mod input;
 
-use std::{collections::BTreeMap, io::BufRead};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::BufRead,
+};
 
 pub use self::error::{Damage, RdbError};
 use self::input::Input;
@@ -41,6 +44,40 @@ const PROPERTY_BYTES_MAX: usize = 256;
 
 /// The [`Item::Skipped`] for data that a module keeps outside of keys. See [`Reader::module_data`].
 pub const MODULE_DATA: &str = "module data";
+
+/// The [`Item::Skipped`] for a time that KeyDB's EXPIREMEMBER has given to a field or member of the
+/// last key. See [`Reader::member_expiry`].
+#[doc(hidden)]
+pub const MEMBER_EXPIRY: &str = "member's expiry";
+
+/// The [`Item::Skipped`] for data that modules attach to the next key.
+#[doc(hidden)]
+pub const KEY_METADATA: &str = "module metadata";
+
+/// The auxiliary fields that describe the file or its server, and hold no data. Redis, Valkey, KeyDB
+/// and Dragonfly write them.
+const DESCRIPTIONS: &[&str] = &[
+    "aof-base",
+    "aof-preamble",
+    "ctime",
+    "df-ver",
+    "mvcc-tstamp",
+    "redis-bits",
+    "redis-ver",
+    "repl-id",
+    "repl-masters",
+    "repl-offset",
+    "repl-stream-db",
+    "shard-count",
+    "shard-id",
+    "slot-info",
+    "table-mem",
+    "used-mem",
+    "valkey-ver",
+];
+
+/// The bytes of an unknown field's name that are shown.
+const NAME_BYTES_SHOWN: usize = 64;
 
 /// An item of an RDB file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +119,10 @@ pub struct Reader<R> {
     properties: BTreeMap<Vec<u8>, Vec<u8>>,
     has_checksum: bool,
     module_data: module::OwnData,
+    /// The member that KeyDB's next time belongs to.
+    expiring_member: Option<Vec<u8>>,
+    member_expiry: (Vec<u8>, u64),
+    ignored: BTreeSet<String>,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -123,6 +164,9 @@ impl<R: BufRead> Reader<R> {
             properties: BTreeMap::new(),
             has_checksum: false,
             module_data: module::OwnData::default(),
+            expiring_member: None,
+            member_expiry: (Vec::new(), 0),
+            ignored: BTreeSet::new(),
         })
     }
 
@@ -159,6 +203,19 @@ impl<R: BufRead> Reader<R> {
         self.module_data.indexes.as_deref()
     }
 
+    /// Returns the member and the time of the last [`MEMBER_EXPIRY`], in milliseconds since 1970.
+    #[doc(hidden)]
+    pub fn member_expiry(&self) -> (&[u8], u64) {
+        (&self.member_expiry.0, self.member_expiry.1)
+    }
+
+    /// Describes the auxiliary fields so far that gave no item, although they may hold something
+    /// that the user misses. The list is bounded.
+    #[doc(hidden)]
+    pub fn ignored(&self) -> impl Iterator<Item = &str> {
+        self.ignored.iter().map(String::as_str)
+    }
+
     /// Returns the next item, or `None` after a correct checksum. Then the source stands at the
     /// first byte after the file.
     pub fn next_item(&mut self) -> Result<Option<Item>, RdbError> {
@@ -175,7 +232,11 @@ impl<R: BufRead> Reader<R> {
                 252 => self.expires_at_ms = Some(i64::from_le_bytes(self.input.array()?)),
                 // The numbers of keys and of expiring keys in the database.
                 251 => self.input.skip_numbers(2)?,
-                250 => self.read_property()?,
+                250 => {
+                    if let Some(item) = self.read_property()? {
+                        return Ok(Some(item));
+                    }
+                }
                 // How often, and how long ago, the next key was used.
                 249 => self.input.skip(1)?,
                 248 => self.input.skip_numbers(1)?,
@@ -206,7 +267,7 @@ impl<R: BufRead> Reader<R> {
                         self.input.skip(4)?;
                         module::skip_parts(&mut self.input)?;
                     }
-                    return Ok(Some(Item::Skipped("module metadata")));
+                    return Ok(Some(Item::Skipped(KEY_METADATA)));
                 }
                 242 if self.dialect == Dialect::Redis => self.decoder.template(&mut self.input)?,
                 encoding => return self.key(at, encoding).map(Some),
@@ -244,7 +305,8 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    fn read_property(&mut self) -> Result<(), RdbError> {
+    /// Reads an auxiliary field. Returns an item if the field is known to hold data.
+    fn read_property(&mut self) -> Result<Option<Item>, RdbError> {
         let (mut name, mut value) = (Text::default(), Text::default());
         let (name, value) = (name.read(&mut self.input)?, value.read(&mut self.input)?);
         if self.properties.len() < PROPERTY_COUNT_MAX
@@ -252,7 +314,42 @@ impl<R: BufRead> Reader<R> {
         {
             self.properties.insert(name.to_vec(), value.to_vec());
         }
-        Ok(())
+        let time_ms = || std::str::from_utf8(value).ok()?.parse::<i64>().ok();
+        let ignored = match name {
+            b"keydb-subexpire-key" => {
+                self.expiring_member = Some(value.to_vec());
+                return Ok(None);
+            }
+            b"keydb-subexpire-when" => match self.expiring_member.take().zip(time_ms()) {
+                Some((member, time_ms)) => {
+                    self.member_expiry = (member, time_ms.max(1).cast_unsigned());
+                    return Ok(Some(Item::Skipped(MEMBER_EXPIRY)));
+                }
+                None => return Ok(Some(Item::Skipped("damaged expiry of KeyDB"))),
+            },
+            b"search-index" => return Ok(Some(self.unread_data("a search index of Dragonfly"))),
+            b"search-synonyms" => return Ok(Some(self.unread_data("synonyms of Dragonfly"))),
+            b"lua" => "the cached Lua scripts, which clients load again after NOSCRIPT".to_owned(),
+            _ if DESCRIPTIONS.iter().any(|it| it.as_bytes() == name) => return Ok(None),
+            _ if self.ignored.len() >= PROPERTY_COUNT_MAX => {
+                "further unknown auxiliary fields of the RDB file".to_owned()
+            }
+            _ => format!(
+                "the unknown auxiliary field \"{}\" of the RDB file",
+                name[..name.len().min(NAME_BYTES_SHOWN)].escape_ascii()
+            ),
+        };
+        self.ignored.insert(ignored);
+        Ok(None)
+    }
+
+    /// Returns the item for data outside of keys that nothing here can read.
+    fn unread_data(&mut self, description: &str) -> Item {
+        self.module_data = module::OwnData {
+            description: description.to_owned(),
+            indexes: None,
+        };
+        Item::Skipped(MODULE_DATA)
     }
 
     fn library(&mut self) -> Result<Item, RdbError> {

@@ -6,21 +6,23 @@
 
 mod commands;
 mod layout;
+mod member_times;
 mod replay;
 
 use std::{collections::BTreeSet, io::BufRead, path::Path, time::Instant};
 
 use rdb::{
     Completeness, Element, SearchIndex,
-    reader::{Item, Key, MODULE_DATA, RdbError, Reader},
+    reader::{Item, KEY_METADATA, Key, MEMBER_EXPIRY, MODULE_DATA, RdbError, Reader},
 };
 
-pub(super) use self::layout::has_manifest;
 use self::{
     commands::Commands,
     layout::{Layout, Part},
+    member_times::MemberTimes,
     replay::{Replay, Touched},
 };
+pub(super) use self::{layout::has_manifest, member_times::FieldTimes};
 use super::{
     definitions, indexes, progress_line, selection::Selection, tally::Tally, target::Target,
     upload::Upload, valkey_bloom,
@@ -45,6 +47,9 @@ pub(super) struct Files {
     base_key_count: u64,
     base_databases: BTreeSet<u32>,
     base_indexes: Vec<SearchIndex>,
+    member_times: MemberTimes,
+    /// Descriptions of the base's auxiliary fields that the import does not use.
+    ignored: Vec<String>,
     /// True if the base holds a filter of valkey-bloom.
     has_valkey_filters: bool,
     /// A description of the incomplete end of the last part.
@@ -86,6 +91,8 @@ impl Files {
             base_key_count: 0,
             base_databases: BTreeSet::new(),
             base_indexes: Vec::new(),
+            member_times: MemberTimes::default(),
+            ignored: Vec::new(),
             has_valkey_filters: false,
             cut_tail: None,
         };
@@ -123,6 +130,10 @@ impl Files {
         if let Some(tail) = &self.cut_tail {
             target.tally.omit(tail.clone());
         }
+        self.member_times.report(&mut target.tally);
+        for what in &self.ignored {
+            target.tally.leave_out(what.clone());
+        }
         if self.has_valkey_filters {
             valkey_bloom::warn();
         }
@@ -139,16 +150,26 @@ impl Files {
         let mut show =
             |target: &Target| progress.show(|| progress_line(target, Some(key_count), started));
         let mut libraries = replay.libraries()?;
+        let mut has_metadata = false;
         self.read_base("the imported keys remain", |reader, item| {
+            if let Item::Key(key) = &item
+                && std::mem::take(&mut has_metadata)
+                && self.selection.includes(key.database, &key.name)
+            {
+                target.tally.skip_type(KEY_METADATA);
+                target.tally.note_example(KEY_METADATA, &key.name);
+            }
             match item {
                 Item::Key(key) if self.touched.includes(&key) => skip_value(reader, &key)?,
                 Item::Key(key) if !self.selection.includes(key.database, &key.name) => {
                     skip_value(reader, &key)?
                 }
-                Item::Key(key) => import_key(reader, &key, target)?,
+                Item::Key(key) => import_key(reader, &key, self.member_times.of(&key), target)?,
                 Item::Library(_) if self.touched.includes_libraries() => {}
                 Item::Library(source) => libraries.push(source),
-                Item::Skipped(_) if !self.selection.takes_whole_databases() => {}
+                Item::Skipped(MEMBER_EXPIRY) => {}
+                Item::Skipped(KEY_METADATA) => has_metadata = true,
+                Item::Skipped(MODULE_DATA) if !self.selection.takes_whole_databases() => {}
                 Item::Skipped(MODULE_DATA) if reader.search_indexes().is_some() => {}
                 Item::Skipped(MODULE_DATA) => target.tally.omit_module_data(reader.module_data()),
                 Item::Skipped(kind) => target.tally.skip_type(kind),
@@ -183,6 +204,7 @@ impl Files {
                 "note: RDB version {version} is newer than this program, which reads the file if it knows all its types"
             );
         }
+        let mut last_key = None;
         while let Some(item) = reader.next_item().map_err(damaged)? {
             if let Item::Key(key) = item {
                 if self.selection.includes(key.database, &key.name) {
@@ -195,6 +217,10 @@ impl Files {
                     Ok(())
                 });
                 read.map(drop).map_err(damaged)?;
+                last_key = Some(key);
+            } else if let (Item::Skipped(MEMBER_EXPIRY), Some(key)) = (&item, &last_key) {
+                let is_selected = self.selection.includes(key.database, &key.name);
+                (self.member_times).note(key, reader.member_expiry(), is_selected);
             } else if item == Item::Skipped(MODULE_DATA) {
                 self.base_indexes
                     .extend_from_slice(reader.search_indexes().unwrap_or_default());
@@ -202,6 +228,7 @@ impl Files {
             progress.show(|| part.progress("checking", reader.position()));
         }
         progress.clear();
+        self.ignored = reader.ignored().map(str::to_owned).collect();
         let release = reader.property("redis-ver").unwrap_or_default();
         self.release = String::from_utf8_lossy(release).into_owned();
         if !reader.has_checksum() {
@@ -255,7 +282,7 @@ impl Files {
             self.read_base("nothing was imported", |reader, item| {
                 match item {
                     Item::Key(key) if self.touched.includes(&key) => {
-                        replay.load_key(reader, &key, tally)?;
+                        replay.load_key(reader, &key, self.member_times.of(&key), tally)?;
                     }
                     Item::Key(key) => skip_value(reader, &key)?,
                     Item::Library(source) if self.touched.includes_libraries() => {
@@ -330,6 +357,7 @@ pub(super) fn skip_value(reader: &mut Reader<impl BufRead>, key: &Key) -> Result
 pub(super) fn import_key(
     reader: &mut Reader<impl BufRead>,
     key: &Key,
+    times: FieldTimes<'_>,
     target: &mut Target,
 ) -> Result<(), Stopped> {
     let mut module = None;
@@ -338,7 +366,7 @@ pub(super) fn import_key(
     let completeness = reader.value::<Stopped>(key, &mut |element| {
         match element {
             Element::Module(name) => module = Some(name.to_owned()),
-            element => upload.push(element)?,
+            element => upload.push(times.apply(element))?,
         }
         Ok(())
     })?;

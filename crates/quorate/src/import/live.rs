@@ -153,6 +153,16 @@ impl Source {
             source.hides_field_times = is_forbidden(&field_times)
                 || info.release("redis_version") >= Some((7, 4))
                 || info.release("valkey_version") >= Some((9, 0));
+            // KeyDB calls itself Redis 6 or older, and only its RDB file has these times.
+            if info.release("redis_version").is_some_and(|it| it < (7, 0))
+                && source.info(&["keydb"])?.field("mvcc_depth").is_some()
+            {
+                eprintln!(
+                    "note: {} is a KeyDB, and this copy lacks the times that EXPIREMEMBER has set; \
+                     to keep those of hashes, import its RDB file instead",
+                    source.origin.address
+                );
+            }
         }
         Ok(source)
     }

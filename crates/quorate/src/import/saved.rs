@@ -23,7 +23,7 @@ use server::inspect::time_text;
 use shards::{ShardId, State};
 
 use super::{
-    files::{Stopped, import_key, skip_value},
+    files::{FieldTimes, Stopped, import_key, skip_value},
     progress_line,
     selection::Selection,
     setup::{self, FeedGroups},
@@ -279,7 +279,7 @@ fn send_keys(
                 .map(drop)?;
             target.tally.skip_for(reason);
         } else {
-            import_key(&mut reader, &key, target)?;
+            import_key(&mut reader, &key, FieldTimes::default(), target)?;
         }
         progress.show(|| progress_line(target, Some(key_count), started));
     }

@@ -289,7 +289,7 @@ impl fmt::Display for Summary<'_> {
     }
 }
 
-fn shown(key: &[u8]) -> String {
+pub(super) fn shown(key: &[u8]) -> String {
     let bytes = key.escape_ascii().take(KEY_SHOWN_MAX);
     bytes.map(char::from).collect()
 }

@@ -2,6 +2,7 @@
 //!
 //! Needs `redis-server` in the PATH; each test says that it was skipped otherwise.
 
+mod auxiliary;
 pub(crate) mod complete;
 mod hosted;
 mod newer;

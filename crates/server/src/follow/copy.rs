@@ -3,10 +3,11 @@
 //! No client reads during a copy, so a large value is built in pieces under its own name. An
 //! interrupted copy has no position, and the next link starts it again.
 
-use rdb::reader::{Item, Key, MODULE_DATA, RdbError, Reader};
+use rdb::reader::{Item, Key, MEMBER_EXPIRY, MODULE_DATA, RdbError, Reader};
 use rdb::{Completeness, Element, Kind, Pieces, SearchIndex};
 use replica::SourceWrites;
 use replica::following::{Link, Phase, STEP, StreamPosition};
+use tracing::warn;
 
 use super::commands::{self, shown};
 use super::connection::{Connection, not_redis};
@@ -85,14 +86,29 @@ fn load_file(
         keys: 0,
         bytes: 0,
     };
+    let (mut last_key, mut has_skipped_times) = (None, false);
     while let Some(item) = next {
         loader.bytes = reader.position();
         match item {
-            Item::Key(key) => loader.key(&mut reader, &key)?,
+            Item::Key(key) => loader.key(&mut reader, last_key.insert(key))?,
+            Item::Skipped(MEMBER_EXPIRY) => match &last_key {
+                Some(key) if key.kind == Kind::Hash => {
+                    loader.expire_field(key, reader.member_expiry())?
+                }
+                Some(key) if !has_skipped_times => {
+                    let what = format!("members that expire, as in the key {}", shown(&key.name));
+                    modules.skip(&what, "Quorate would keep for ever")?;
+                    has_skipped_times = true;
+                }
+                _ => {}
+            },
             Item::Library(code) => loader.write(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &code])?,
             Item::Skipped(what) => return Err(End::Stopped(format!("the source holds a {what}"))),
         }
         next = next_item(&mut reader, modules, &mut indexes)?;
+    }
+    for what in reader.ignored() {
+        warn!("the copy leaves behind {what}");
     }
     // Each node then builds an index once, from all keys.
     for index in &indexes {
@@ -168,6 +184,19 @@ impl Loader<'_> {
             Some(time) => self.write(key.database, &[b"PEXPIREAT", &key.name, time.as_bytes()]),
             None => Ok(()),
         }
+    }
+
+    fn expire_field(&mut self, key: &Key, (field, time_ms): (&[u8], u64)) -> Result<(), End> {
+        let time = time_ms.to_string();
+        let args = [
+            b"HPEXPIREAT",
+            &key.name[..],
+            time.as_bytes(),
+            b"FIELDS",
+            b"1",
+            field,
+        ];
+        self.write(key.database, &args)
     }
 
     fn string(&mut self, key: &Key, bytes: &[u8]) -> Result<(), End> {

@@ -181,6 +181,7 @@ impl Replay {
         &mut self,
         reader: &mut Reader<impl BufRead>,
         key: &Key,
+        times: super::FieldTimes<'_>,
         tally: &mut Tally,
     ) -> Result<(), RdbError> {
         self.base_key_count += u64::from(self.selection.includes(key.database, &key.name));
@@ -192,7 +193,7 @@ impl Replay {
                 let piece = value.next_piece();
                 count = count.clone().and_then(|it| self.add_piece(key, it, &piece));
             }
-            value.push(element);
+            value.push(times.apply(element));
             Ok(())
         })?;
         let loaded = match completeness {
