@@ -1,6 +1,10 @@
 //! Turns a command line that clap refuses into one line with advice.
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{
+    ffi::OsString,
+    io::{Write, stdout},
+    process::ExitCode,
+};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use server::config::Setting;
@@ -16,7 +20,11 @@ pub(crate) fn refuse(error: &clap::Error, words: &[OsString]) -> ExitCode {
             | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
     );
     if is_asked_for {
-        error.exit();
+        return match error.print().and_then(|()| stdout().flush()) {
+            _ if error.use_stderr() => ExitCode::from(2),
+            Ok(()) => ExitCode::SUCCESS,
+            Err(cause) => Failure::from(cause).report(),
+        };
     }
     let text = error.to_string();
     let reason = text.lines().take_while(|line| !line.trim().is_empty());

@@ -384,6 +384,16 @@ fn a_directory_of_another_owner_is_refused_with_the_command_that_helps() {
 }
 
 #[test]
+fn help_that_cannot_be_written_is_a_failure() {
+    for words in ["--help", "--version", "serve -h", "help status"] {
+        let line = format!("exec \"$0\" {words} >/dev/full");
+        let run = output(Command::new("sh").args(["-c", &line, env!("CARGO_BIN_EXE_quorate")]));
+        assert_eq!(run.code, 1, "{words}: {run:?}");
+        assert!(run.stderr.contains("cannot write the output"), "{run:?}");
+    }
+}
+
+#[test]
 fn a_node_serves_although_its_own_log_has_no_space() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let port = free_port();
