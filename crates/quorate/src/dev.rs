@@ -128,7 +128,7 @@ fn run_plan(
 ) -> Result<ExitCode, Failure> {
     let mut nodes = start_all(plan)?;
     let announce = || eprintln!("waiting for a leader");
-    let outcome = match wait_for_leaders(&mut nodes, &plan.login, stop, announce)? {
+    let outcome = match wait_for_leaders(&mut nodes, &plan.login, stop, announce, true)? {
         Some(leaders) if shards::enrol(plan, stop)? => {
             let processes: Vec<u32> = nodes.iter().map(Node::process_id).collect();
             table::print(plan, &processes, &leaders)?;
@@ -161,32 +161,52 @@ fn start_all(plan: &Plan) -> Result<Vec<Node>, Failure> {
 }
 
 /// Waits until the nodes of each shard report the same leader, and calls `announce` if that takes a
-/// while. Returns `None` after Ctrl-C. If a node dies, fails at once with its message.
+/// while. Returns `None` after Ctrl-C. If a node dies, fails with its message. With `survives_kills`,
+/// it first waits for the others if somebody has ended that node, because they may already serve.
 fn wait_for_leaders(
     nodes: &mut [Node],
     login: &Login,
     stop: &AtomicBool,
     announce: fn(),
+    survives_kills: bool,
 ) -> Result<Option<Leaders>, Failure> {
     let started = Instant::now();
     let mut is_announced = false;
+    let mut failure = format!(
+        "the nodes have no leader after {} s; their logs are beside their data",
+        START_TIMEOUT.as_secs()
+    );
+    let mut sizes: BTreeMap<u16, usize> = BTreeMap::new();
+    for node in nodes.iter() {
+        *sizes.entry(node.plan().shard).or_default() += 1;
+    }
     while started.elapsed() < START_TIMEOUT {
         if stop.swap(false, Ordering::Relaxed) {
             return Ok(None);
         }
+        let mut alive = Vec::new();
         for node in nodes.iter_mut() {
-            if let Some(death) = node.death() {
-                let words = complaint(&node.last_words());
-                let line = format!("{} {}: {words}", node.name(), death.text);
-                return Err(if death.is_usage {
-                    Failure::usage(line)
-                } else {
-                    Failure::running(line)
-                });
+            let Some(death) = node.death() else {
+                alive.push(&*node);
+                continue;
+            };
+            let words = complaint(&node.last_words());
+            let line = format!("{} {}: {words}", node.name(), death.text);
+            if death.is_usage {
+                return Err(Failure::usage(line));
+            } else if !(survives_kills && death.is_requested) {
+                return Err(Failure::running(line));
             }
+            failure = line;
+        }
+        let has_majority = |(shard, count): (&u16, &usize)| {
+            2 * alive.iter().filter(|it| it.plan().shard == *shard).count() > *count
+        };
+        if !sizes.iter().all(has_majority) {
+            break;
         }
         let mut leaders = Leaders::new();
-        let agree = nodes.iter().all(|node| {
+        let agree = alive.iter().all(|node| {
             let info = status::ask(node.client_address(), login, ASK_TIMEOUT);
             let leader = info.ok().and_then(|info| info.leader);
             leader.is_some_and(|id| *leaders.entry(node.plan().shard).or_insert(id) == id)
@@ -200,10 +220,7 @@ fn wait_for_leaders(
         }
         std::thread::sleep(POLL);
     }
-    Err(Failure::running(format!(
-        "the nodes have no leader after {} s; their logs are beside their data",
-        START_TIMEOUT.as_secs()
-    )))
+    Err(Failure::running(failure))
 }
 
 /// Extracts a node's startup error from its last output lines.

@@ -437,3 +437,30 @@ fn flags_that_contradict_the_demo_or_the_mode_are_refused() {
     }
     assert_eq!(entry_count(directory.path()), 1);
 }
+
+#[test]
+fn a_node_that_is_killed_before_the_table_ends_no_other() {
+    let base = free_dev_ports();
+    let mut cluster = Running::start(&mut dev(base, &["--ephemeral"]));
+    let parent = cluster.child.id();
+    let nodes = harness::poll("dev starts its nodes", || {
+        let listed =
+            std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
+        let nodes = Vec::from_iter(listed.split_whitespace().flat_map(str::parse::<u32>));
+        (nodes.len() == 3).then_some(nodes)
+    });
+    signal(parent, Signal::STOP);
+    wait_until("the nodes serve", || {
+        (base..base + 3).all(|port| ask(port, "SET key value").as_deref() == Some("+OK\r\n"))
+    });
+    signal(nodes[0], Signal::KILL);
+    wait_until("the node is dead", || !is_running(nodes[0]));
+    signal(parent, Signal::CONT);
+    cluster.wait_for("Ctrl-C stops all nodes");
+    cluster.wait_for("was killed by signal 9");
+    wait_until("the others serve", || {
+        ask(base + 1, "GET key").as_deref() == Some("$5\r\nvalue\r\n")
+    });
+    signal(parent, Signal::INT);
+    assert_eq!(cluster.wait(), 0);
+}

@@ -40,7 +40,7 @@ struct Demo<'a> {
 /// Runs the demo for about `time`. Succeeds only if writes were acknowledged and none is lost.
 pub(super) fn run(plan: &Plan, time: Duration, stop: &AtomicBool) -> Result<ExitCode, Failure> {
     let mut nodes = start_all(plan)?;
-    if wait_for_leaders(&mut nodes, &plan.login, stop, || ())?.is_none()
+    if wait_for_leaders(&mut nodes, &plan.login, stop, || (), false)?.is_none()
         || !shards::enrol(plan, stop)?
     {
         return Err(interrupted());
@@ -145,7 +145,8 @@ impl Demo<'_> {
     fn leaders(&mut self) -> Result<Leaders, Failure> {
         let started = Instant::now();
         while started.elapsed() < SERVE_TIMEOUT {
-            let leaders = wait_for_leaders(&mut self.nodes, &self.plan.login, self.stop, || ())?;
+            let leaders =
+                wait_for_leaders(&mut self.nodes, &self.plan.login, self.stop, || (), false)?;
             let leaders = leaders.ok_or_else(interrupted)?;
             let nodes = self.nodes.iter().map(Node::plan);
             if nodes.filter(|it| leaders[&it.shard] == it.id).count() == leaders.len() {

@@ -30,6 +30,8 @@ pub(super) struct Death {
     pub(super) is_removed: bool,
     /// The node was killed, so its log does not explain its death.
     pub(super) is_killed: bool,
+    /// Somebody has killed or stopped the node, so it has not failed by itself.
+    pub(super) is_requested: bool,
 }
 
 /// A node that was started.
@@ -168,6 +170,7 @@ fn death_of(status: ExitStatus) -> Death {
         is_usage: status.code() == Some(2),
         is_removed: status.code() == Some(3),
         is_killed: status.signal() == Some(9),
+        is_requested: status.success() || matches!(status.signal(), Some(9 | 15)),
     }
 }
 

@@ -18,15 +18,15 @@ pub(super) fn enrol(plan: &Plan, stop: &AtomicBool) -> Result<bool, Failure> {
     if !plan.is_sharded() {
         return Ok(true);
     }
-    let mut control = Control::find(
-        std::slice::from_ref(&plan.nodes[0].client),
-        &plan.login,
-        false,
-    )?;
+    // Any one node may have been killed already.
+    let first = plan.shards().take(1).flatten();
+    let seeds = Vec::from_iter(first.map(|node| node.client.clone()));
+    let mut control = Control::find(&seeds, &plan.login, false)?;
     for nodes in plan.shards().skip(1) {
         let started = Instant::now();
+        let mut turns = nodes.iter().cycle();
         // A new cluster raises its feature level a moment after its first election.
-        while let Err(failure) = add(&control, plan, &nodes[0]) {
+        while let Some(Err(failure)) = turns.next().map(|node| add(&control, plan, node)) {
             if started.elapsed() > START_TIMEOUT {
                 return Err(failure);
             }
