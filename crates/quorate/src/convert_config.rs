@@ -5,6 +5,7 @@
 
 pub(crate) mod advice;
 mod conversion;
+pub(crate) mod flags;
 mod lines;
 mod network;
 mod reasons;

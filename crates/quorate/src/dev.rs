@@ -5,6 +5,7 @@
 //! child outlives it: each watches a pipe that the kernel closes when the parent dies.
 
 mod demo;
+mod exposure;
 mod node;
 mod plan;
 mod ports;

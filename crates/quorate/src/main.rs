@@ -15,6 +15,7 @@ mod backup;
 mod cert;
 mod cli;
 mod client;
+mod container;
 mod convert_config;
 mod dev;
 mod enrolment;
@@ -22,6 +23,7 @@ mod export;
 mod failure;
 mod finish_upgrade;
 mod generate;
+mod habits;
 mod health;
 mod help;
 mod import;
@@ -154,7 +156,10 @@ const _: () = assert!(
 fn main() -> ExitCode {
     end_at_first_panic();
     server::set_commit(env!("BUILD_COMMIT"));
-    let words = Vec::from_iter(std::env::args_os());
+    let words = match habits::rewrite(std::env::args_os().collect()) {
+        Ok(words) => words,
+        Err(failure) => return failure.report(),
+    };
     let arguments = match parse(&words) {
         Ok(arguments) => arguments,
         Err(error) => return usage::refuse(&error, &words),

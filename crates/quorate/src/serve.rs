@@ -10,8 +10,11 @@ use std::{
 use rustix::process::{Signal, getpid, kill_process};
 
 use crate::{
-    convert_config::advice, failure::Failure, join::Prepared, restore::at_start,
-    serve_arguments::ServeArguments,
+    convert_config::advice,
+    failure::Failure,
+    join::Prepared,
+    restore::at_start,
+    serve_arguments::{ServeArguments, explain},
 };
 
 /// Extra time for an orphaned node to stop, beyond its shutdown timeout.
@@ -94,7 +97,7 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     for warning in config.warnings() {
         eprintln!("quorate: warning: {warning}");
     }
-    let mut lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    let mut lines: Vec<String> = errors.iter().map(explain).collect();
     // With mistakes in the settings, the ports and the directory may not be the intended ones.
     match lines.is_empty() {
         true => lines = check_surroundings(arguments)?,

@@ -3,9 +3,9 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
-use server::config::{Config, ConfigError, Setting};
+use server::config::{Config, ConfigError, Origin, Problem, Setting};
 
-use crate::{failure::Failure, join::JoinArguments};
+use crate::{container, failure::Failure, join::JoinArguments};
 
 /// Arguments of `quorate serve`. Each row of the settings table becomes a flag.
 #[derive(Debug, Default, Clone)]
@@ -54,7 +54,8 @@ impl ServeArguments {
     pub(crate) fn load_from_environment(&self) -> Result<Config, Failure> {
         let file = self.config_file();
         let variable = |name: &str| std::env::var(name).ok();
-        Config::load(file.as_deref(), variable, &self.flags).map_err(Failure::usage)
+        Config::load(file.as_deref(), variable, &self.flags)
+            .map_err(|it| Failure::Usage(explain(&it)))
     }
 
     /// Loads the configuration for running a node. The list of first members may omit this node if
@@ -63,7 +64,7 @@ impl ServeArguments {
         let file = self.config_file();
         let variable = |name: &str| std::env::var(name).ok();
         let config = Config::load_any(file.as_deref(), variable, &self.flags);
-        let config = config.map_err(Failure::usage)?;
+        let config = config.map_err(|it| Failure::Usage(explain(&it)))?;
         match self.join.may_join() || server::has_data(&config).is_ok_and(|has_data| has_data) {
             true => Ok(config),
             false => self.load_from_environment(),
@@ -91,6 +92,25 @@ impl ServeArguments {
             line.extend([format!("--{key}").into(), value.into()]);
         }
         line
+    }
+}
+
+/// Returns the line for a mistake in the settings. It names the variable for the password to those
+/// who configure the node by variables.
+pub(crate) fn explain(error: &ConfigError) -> String {
+    match error.problem() {
+        Problem::UnprotectedClients {
+            key,
+            address,
+            origin,
+        } if container::is_inside() || matches!(origin, Origin::Environment { .. }) => {
+            format!(
+                "{key} = {address} ({origin}) can be reached by other machines, and nothing protects it: \
+                 set a password with the variable QUORATE_REQUIREPASS or with --requirepass, or bind to \
+                 127.0.0.1 (QUORATE_PROTECTED_MODE=no turns this check off)"
+            )
+        }
+        _ => error.to_string(),
     }
 }
 

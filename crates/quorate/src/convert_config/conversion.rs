@@ -91,6 +91,11 @@ impl Conversion {
         Some(error.to_string())
     }
 
+    pub(super) fn to_flags(&self) -> Vec<String> {
+        let settings = self.settings.iter();
+        Vec::from_iter(settings.map(|(key, (value, _))| format!("--{key}={value}")))
+    }
+
     pub(super) fn to_toml(&self) -> String {
         let mut text = format!("{HEADER}\n");
         for setting in Config::settings() {

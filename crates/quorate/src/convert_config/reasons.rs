@@ -400,8 +400,13 @@ pub(super) fn of_sentinel(line: &Line) -> Reason<'static> {
 }
 
 /// Returns true if Redis, Valkey or Sentinel has this directive.
-pub(super) fn is_directive(name: &str) -> bool {
+pub(crate) fn is_directive(name: &str) -> bool {
     name == "sentinel" || is_among(name, CONVERTED) || of_directive(name, "").is_some()
+}
+
+/// Returns true if another module converts the directive.
+pub(super) fn is_converted(name: &str) -> bool {
+    is_among(name, CONVERTED)
 }
 
 fn of_directive(name: &str, value: &str) -> Option<Reason<'static>> {

@@ -13,7 +13,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use server::config::{Address, Config, Setting};
 
-use super::plan::NodePlan;
+use super::{exposure, plan::NodePlan};
 use crate::failure::Failure;
 
 /// Lines of a log that are shown when its node died.
@@ -154,7 +154,10 @@ fn command(plan: &NodePlan, output: File, errors: File) -> Command {
         .process_group(0)
         .env_remove("QUORATE_CONFIG");
     for name in Config::settings().iter().flat_map(Setting::names) {
-        command.env_remove(Setting::variable_of(name));
+        let variable = Setting::variable_of(name);
+        if exposure::inherited(&variable).is_none() {
+            command.env_remove(variable);
+        }
     }
     command
 }

@@ -15,6 +15,7 @@ use vfs::StdVfs;
 
 use super::{
     DEV_DATA_DIRECTORY, DevArguments,
+    exposure::{self, Exposure},
     ports::{DEFAULT_BASE, HOST, Ports, demo_base},
 };
 use crate::{failure::Failure, login::Login, serve_arguments::ServeArguments};
@@ -24,7 +25,7 @@ const DEFAULT_DIRECTORY: &str = "quorate-dev";
 /// a write of 16 MiB, and a larger one gets its own segment.
 const SEGMENT_SIZE: &str = "17MiB";
 /// Per-node settings, which the shared flags must not contain.
-const OWN_SETTINGS: &[&str] = &[
+pub(super) const OWN_SETTINGS: &[&str] = &[
     "node-id",
     "cluster",
     "bind",
@@ -45,6 +46,7 @@ pub(super) struct Plan {
     pub(super) directory: PathBuf,
     pub(super) login: Login,
     pub(super) shutdown_timeout: Duration,
+    pub(super) exposure: Exposure,
     /// True if the settings name a `redis-mode`.
     pub(super) has_mode: bool,
     /// The flag because of which the directory is removed at the end, and so must start empty.
@@ -87,9 +89,13 @@ impl Plan {
             (None, true) => {
                 std::env::temp_dir().join(format!("quorate-dev-{}", std::process::id()))
             }
-            (None, false) => PathBuf::from(DEFAULT_DIRECTORY),
+            (None, false) => exposure::parent_directory().join(DEFAULT_DIRECTORY),
         };
-        let mut nodes = plan_nodes(arguments, base, &common, &directory)?;
+        let exposure = match arguments.demo {
+            Some(_) => Exposure::Local,
+            None => Exposure::choose(&common),
+        };
+        let mut nodes = plan_nodes(arguments, base, &common, &directory, exposure)?;
         let config = check_configurations(&nodes)?;
         let is_default = |key| *config.origin(key) == Origin::Default;
         if is_default("wal-segment-size") && is_default("max-entry-size") {
@@ -115,6 +121,7 @@ impl Plan {
                 ..Login::default()
             },
             shutdown_timeout: config.shutdown_timeout,
+            exposure,
             has_mode: config.redis_mode.is_some(),
             ephemeral_flag,
         })
@@ -251,9 +258,10 @@ impl Plan {
 }
 
 impl NodePlan {
-    /// The children get no settings from the environment either.
     fn config(&self) -> Result<Config, Failure> {
-        self.arguments.load(|_| None).map_err(Failure::usage)
+        self.arguments
+            .load(exposure::inherited)
+            .map_err(Failure::usage)
     }
 }
 
@@ -298,6 +306,7 @@ fn plan_nodes(
     base: u16,
     common: &ServeArguments,
     directory: &Path,
+    exposure: Exposure,
 ) -> Result<Vec<NodePlan>, Failure> {
     let (size, is_sharded) = (arguments.nodes, arguments.shards > 1);
     let places = || (1..=arguments.shards).flat_map(|shard| (1..=size).map(move |id| (shard, id)));
@@ -326,17 +335,22 @@ fn plan_nodes(
         let port = port.map_or_else(|| ports.peer(client_of(place)), Ok)?;
         peers.insert(place, Address::new(HOST, port));
     }
+    let mut usual_ports = exposure::usual_ports().map(|port| ports.claim(port));
     let mut nodes = Vec::new();
     for (&place, peer) in &peers {
         let (shard, id) = place;
         let client = Address::new(HOST, client_of(place));
-        let admin = Address::new(HOST, ports.metrics(client.port)?);
+        let [usual_client, usual_admin] = std::mem::take(&mut usual_ports);
+        let admin = usual_admin.map_or_else(|| ports.metrics(client.port), Ok)?;
+        let admin = Address::new(HOST, admin);
+        let listener = |port| exposure.listener(port).to_string();
+        let bind = [client.port].into_iter().chain(usual_client).map(listener);
         let direct = is_sharded.then(|| ports.direct(client.port)).transpose()?;
         let direct = direct.map(|port| Address::new(HOST, port));
         let mut flags = vec![
             ("node-id", id.to_string()),
-            ("bind", client.to_string()),
-            ("admin-bind", admin.to_string()),
+            ("bind", Vec::from_iter(bind).join(",")),
+            ("admin-bind", listener(admin.port)),
             ("data-dir", data_of(place).to_string_lossy().into_owned()),
         ];
         if has_list(shard) {
@@ -344,7 +358,10 @@ fn plan_nodes(
             flags.push(("cluster", Vec::from_iter(members).join(",")));
         }
         flags.extend((size > 1 || is_sharded).then(|| ("peer-bind", peer.to_string())));
-        flags.extend(direct.iter().map(|it| ("direct-bind", it.to_string())));
+        flags.extend(direct.iter().map(|it| ("direct-bind", listener(it.port))));
+        if exposure == Exposure::Published {
+            flags.push(("advertise-client", client.to_string()));
+        }
         flags.extend((shard > 1).then(|| ("shard-of", peers[&(1, 1)].to_string())));
         nodes.push(NodePlan {
             shard,

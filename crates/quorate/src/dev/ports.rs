@@ -52,6 +52,11 @@ impl Ports {
         recorded
     }
 
+    /// Returns the port unless it was handed out before.
+    pub(super) fn claim(&mut self, port: Option<u16>) -> Option<u16> {
+        port.filter(|port| self.given.insert(*port))
+    }
+
     /// Returns a free peer port.
     pub(super) fn peer(&mut self, client: u16) -> Result<u16, Failure> {
         self.free(None, client)
