@@ -49,6 +49,7 @@ static const struct { int number; enum kind kind; } CALLS[] = {
     {SYS_newfstatat, PATH_AT}, {SYS_statfs, PATH},
 #ifdef SYS_open
     {SYS_open, PATH}, {SYS_rename, PATH}, {SYS_unlink, PATH}, {SYS_mkdir, PATH}, {SYS_rmdir, PATH},
+    {SYS_stat, PATH}, {SYS_lstat, PATH},
 #endif
 };
 enum { CALL_COUNT = sizeof CALLS / sizeof *CALLS };
@@ -134,13 +135,21 @@ static void resume(uint64_t id) {
     ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &answer);
 }
 
+// musl opens files with the older call, where the processor has it.
+static bool is_open(int number) {
+#ifdef SYS_open
+    if (number == SYS_open) return true;
+#endif
+    return number == SYS_openat;
+}
+
 static void receive(void) {
     struct seccomp_notif call = {0};
     if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call)) return;
     int row = 0;
     while (CALLS[row].number != call.data.nr) row++;
     bool is_sync = CALLS[row].kind == SYNC, is_frozen = control->sync_us == FROZEN;
-    bool may_ask_memory = control->memory_bytes && call.data.nr == SYS_openat;
+    bool may_ask_memory = control->memory_bytes && is_open(call.data.nr);
     bool may_be_read = control->read_ending && call.data.nr == SYS_pread64;
     char path[PATH_MAX] = "";
     if (is_sync) control->sync_count++;
@@ -191,7 +200,7 @@ static void supervise(int channel) {
 }
 
 static bool takes_detour(int row, const char *calls) {
-    if (CALLS[row].kind == SYNC || CALLS[row].number == SYS_openat) return true;
+    if (CALLS[row].kind == SYNC || is_open(CALLS[row].number)) return true;
     return !strcmp(calls, "all") || (!strcmp(calls, "reads") && CALLS[row].number == SYS_pread64);
 }
 

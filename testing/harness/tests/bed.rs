@@ -149,3 +149,28 @@ fn a_program_sees_its_memory_and_dies_above_it() {
     script.wait_for("out of memory");
     assert_eq!((script.wait(), machine.memory_kills()), (-1, 1));
 }
+
+/// The static program of a release opens files as musl does.
+#[test]
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+fn a_program_that_calls_open_sees_its_memory_too() {
+    if lacks(Need::Bed) {
+        return;
+    }
+    let (machine, directory) = (Machine::for_benchmarks(), tempfile::tempdir().unwrap());
+    let source = r#"
+        #include <sys/syscall.h>
+        #include <unistd.h>
+        int main(void) {
+            dup2(syscall(SYS_open, "/proc/meminfo", 0), 0);
+            return execlp("cat", "cat", NULL);
+        }
+    "#;
+    let program = directory.path().join("open");
+    let mut cc = Command::new("cc");
+    let built = harness::output_with_input(cc.args(["-xc", "-", "-o"]).arg(&program), source);
+    assert_eq!(built.code, 0, "{built:?}");
+    machine.limit_memory(16 << 20);
+    let mut script = run(&machine, directory.path(), &program.display().to_string());
+    script.wait_for("MemTotal: 16384 kB");
+}
