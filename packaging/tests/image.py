@@ -9,7 +9,7 @@ import re
 import shlex
 import shutil
 
-from support import PACKAGING, QUORATE, Host, run
+from support import PACKAGING, QUORATE, Host, libraries, run
 
 
 class Image:
@@ -23,7 +23,8 @@ class Image:
             for flag in flags:
                 run("chown", "-R", flag.removeprefix("--chown="), context / source)
             run("cp", "-al", *(context / source).iterdir(), f"{self.root}{target}")
-        run("cp", "--parents", *re.findall(r"/\S+", run("ldd", program)), self.root)
+        for library in libraries(program):
+            run("cp", "--parents", library, self.root)
         for name in ("etc", "proc", "auth"):
             (self.root / name).mkdir()
         (self.root / "etc/nsswitch.conf").write_text("hosts: files\n")

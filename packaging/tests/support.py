@@ -4,6 +4,7 @@ import functools
 import itertools
 import json
 import os
+import re
 import shlex
 import subprocess
 import tempfile
@@ -46,6 +47,25 @@ def run(*command, code=0, **options):
 def json_of(output):
     """Parses the document that follows the lines of progress."""
     return json.loads(output[output.index("{"):])
+
+
+def wrapper(path: Path, flag: str) -> Path:
+    """Builds a program that runs ours. It is static or dynamic as the compiler's flag says, whichever ours is."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    source = f'#include <unistd.h>\nint main(int count, char **words) {{ return execv("{QUORATE}", words); }}'
+    run("cc", flag, "-xc", "-", "-o", path, input=source)
+    return path
+
+
+def libraries(program: str | Path) -> list[str]:
+    """Returns the files that a program loads. A static one has none."""
+    return re.findall(r"/\S+", attempt("ldd", program).stdout)
+
+
+def guide(heading, page="operating/production.md"):
+    """Returns the shell commands under a heading of the manual."""
+    section = (DOCS / page).read_text().split(f"# {heading}\n")[1].split("\n##")[0]
+    return re.findall(r"```sh\n(.*?)```", section, re.S)
 
 
 def check_notices(text):

@@ -6,7 +6,7 @@ import yaml
 
 from image import Container, Image
 from store import ADDRESS, Store
-from support import PACKAGING, QUORATE, Case, Host, attempt, check_notices, run, wait_for
+from support import PACKAGING, QUORATE, Case, Host, attempt, check_notices, run, wait_for, wait_for_text
 
 
 class Containers(Case):
@@ -27,13 +27,34 @@ class Containers(Case):
     def test_any_user_id_runs_the_image_but_not_without_a_password(self):
         self.assertEqual(self.image.all("RUN") + self.image.all("ADD"), [], "the build needs no network")
         mounts = [(self.image.volume(self.directory / "data", "/data"), "/data", "rw")]
-        self.assertIn("requirepass", Container(self, self.image, "open", {}, mounts).quorate("serve", code=2))
+        for words in (["serve"], ["serve", "--check"], ["--bind", "0.0.0.0:6380"], ["--appendonly", "yes"]):
+            self.assertIn("QUORATE_REQUIREPASS", Container(self, self.image, "open", {}, mounts).quorate(*words, code=2))
         environment = {"QUORATE_REQUIREPASS": "secret", "QUORATE_PORT": "tcp://192.0.2.1:6379"}
         container = Container(self, self.image, "single", environment, mounts, user="1000710000:0").start()
         self.wait_until_healthy(container)
         self.assertIn("1 of 1 voters answer", container.quorate("status"))
         container.stop()
         run(*container.enter, *self.image.healthcheck, code=1)
+
+    def test_the_command_lines_of_other_images_start_a_node(self):
+        for line, is_cluster in {"--requirepass secret": 1, "redis-server --save 60 1 --requirepass secret": 0}.items():
+            mounts = [(self.image.volume(self.directory / f"data-{is_cluster}", "/data"), "/data", "rw")]
+            container = Container(self, self.image, "habit", {}, mounts, line.split()).start()
+            self.wait_until_healthy(container)
+            self.assertIn(f"cluster_enabled:{is_cluster}", run(*container.enter, "redis-cli", "-a", "secret", "info", "cluster"))
+            container.stop()
+
+    def test_dev_listens_for_other_machines_only_with_a_password(self):
+        mounts = [(self.image.volume(self.directory / "data", "/data"), "/data", "rw")]
+        for environment, reply in [({}, "refused"), ({"QUORATE_REQUIREPASS": "secret"}, "NOAUTH")]:
+            container = Container(self, self.image, "dev", environment, mounts, ["dev"]).start()
+            wait_for_text(container.log, "Ctrl-C stops")
+            self.wait_until_healthy(container)
+            self.assertEqual("set QUORATE_REQUIREPASS" in container.log(), not environment)
+            self.assertEqual(container.quorate("cli", "ping"), "PONG\n")
+            for port in (6379, 7001, 7003):
+                self.assertIn(reply, attempt(QUORATE, "cli", "-h", container.host.address, "-p", port, "ping").stdout)
+            container.stop()
 
     def test_a_base_without_authorities_reaches_http_and_explains_https(self):
         host = Host()

@@ -4,14 +4,13 @@ QUORATE_OLD_PROGRAM may name the program of the last release, to upgrade from it
 """
 
 import os
-import re
 import shutil
 import sys
 import tempfile
 from pathlib import Path
 
 from store import ADDRESS, Store
-from support import DOCS, PACKAGING, QUORATE, Case, Host, attempt, check_notices, run, wait_for_text
+from support import PACKAGING, QUORATE, Case, Host, attempt, check_notices, guide, run, wait_for_text, wrapper
 
 PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CONFIG = "/etc/quorate/quorate.toml"
@@ -52,12 +51,6 @@ class Machine:
         wait_for_text(lambda: attempt(*self.enter, "quorate status").stdout, *parts)
 
 
-def guide(heading, page="operating/production.md"):
-    """Returns the shell commands under a heading of the manual."""
-    section = (DOCS / page).read_text().split(f"# {heading}\n")[1].split("\n##")[0]
-    return re.findall(r"```sh\n(.*?)```", section, re.S)
-
-
 class Debian(Case):
     @classmethod
     def setUpClass(cls):
@@ -82,9 +75,16 @@ class Debian(Case):
         self.assertEqual(named, run(QUORATE, "--version"))
 
     def test_a_program_that_needs_a_newer_glibc_is_refused(self):
-        refusal = run(PACKAGING / "debian/build", QUORATE, self.directory, env=os.environ | {"GLIBC_MAX": "2.9"}, code=1)
+        program = wrapper(self.directory / "quorate", "-pie")
+        refusal = run(PACKAGING / "debian/build", program, self.directory, env=os.environ | {"GLIBC_MAX": "2.9"}, code=1)
         self.assertIn("needs glibc", refusal)
-        self.assertEqual(list(self.directory.iterdir()), [])
+        self.assertEqual(list(self.directory.iterdir()), [program])
+
+    def test_only_a_dynamic_program_depends_on_glibc(self):
+        for flag, libraries in {"-pie": r"libc6 \(>= 2\.\d+\), libgcc-s1, ", "-static": ""}.items():
+            package = run(PACKAGING / "debian/build", wrapper(self.directory / "quorate", flag), self.directory,
+                          env=os.environ | {"COMPRESSION": "none", "GLIBC_MAX": "3"})
+            self.assertRegex(run("dpkg-deb", "--field", package.strip(), "Depends"), f"^ca-certificates, {libraries}passwd$")
 
     def test_install_upgrade_remove_and_purge(self):
         machine = Machine(self, "single")
