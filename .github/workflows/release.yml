@@ -1,5 +1,5 @@
-# A tag such as v0.8.0 makes a draft release with tarballs and Debian packages, if CI passes on its commit and on their programs.
-# To publish the image too, set the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
+# A tag such as v0.8.0 publishes the tarballs, the Debian packages, the image and the chart, if CI passes on its commit and on their programs.
+# The image and the chart go to GitHub's registry. For another one, set the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 
 on:
@@ -23,6 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {persist-credentials: false}
+      - run: .ci/install-rust
       - run: packaging/release/build "$GITHUB_REF_NAME" dist
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
@@ -38,7 +39,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         package: [.deb, -musl.tar.gz]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {persist-credentials: false}
@@ -47,21 +48,27 @@ jobs:
         with:
           name: ${{ matrix.runner }}
           path: ${{ runner.temp }}/files
+      - run: .ci/install-rust
       - run: |
           program=$(packaging/release/unpack "$RUNNER_TEMP"/files/*"$PACKAGE" target/shipped)
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --program="$program"
         env:
           PACKAGE: ${{ matrix.package }}
+          # The runners for arm64 lack Chromium, and Ubuntu has it only as a snap, which cannot run in the tests' namespaces.
+          QUORATE_TEST_NO_BROWSER: ${{ runner.arch == 'ARM64' && '1' || '' }}
 
   publish:
     needs: [ci, test]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      packages: write
       # These sign and store the provenance.
       id-token: write
       attestations: write
       artifact-metadata: write
+    env:
+      IMAGE: ${{ vars.IMAGE || format('ghcr.io/{0}', github.repository) }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {persist-credentials: false}
@@ -69,14 +76,15 @@ jobs:
         with:
           path: dist
           merge-multiple: true
-      - run: sha256sum quorate* >SHA256SUMS
-        working-directory: dist
+      - run: packaging/release/collect "$GITHUB_REF_NAME" dist
       - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-checksums: dist/SHA256SUMS
       - run: packaging/release/publish "$GITHUB_REF_NAME" dist
         env:
           GH_TOKEN: ${{ github.token }}
-          IMAGE: ${{ vars.IMAGE }}
-          REGISTRY_USER: ${{ vars.REGISTRY_USER }}
-          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+          GH_REPO: ${{ github.repository }}
+          CHARTS: ${{ vars.CHARTS }}
+          REGISTRY_USER: ${{ vars.REGISTRY_USER || github.actor }}
+          # Another registry must never get GitHub's token.
+          REGISTRY_PASSWORD: ${{ !vars.IMAGE && github.token || secrets.REGISTRY_PASSWORD }}

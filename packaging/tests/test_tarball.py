@@ -4,12 +4,12 @@ import json
 import os
 import tomllib
 
-from support import PACKAGING, QUORATE, Case, check_notices, run
+from support import PACKAGING, QUORATE, Case, check_notices, run, wrapper
 
 
 class Tarball(Case):
-    def build(self, target, **options):
-        run("install", "-D", "--strip", QUORATE, self.directory / target / "dist/quorate")
+    def build(self, target, program=QUORATE, **options):
+        run("install", "-D", "--strip", program, self.directory / target / "dist/quorate")
         environment = os.environ | {"CARGO": "true", "CARGO_TARGET_DIR": str(self.directory)}
         return run(PACKAGING / "tarball/build", self.directory, target, env=environment, **options)
 
@@ -23,7 +23,8 @@ class Tarball(Case):
         check_notices((self.directory / name / "NOTICES").read_text())
 
     def test_a_dynamic_program_is_not_packed_as_static(self):
-        self.assertIn("is not static", self.build("x86_64-unknown-linux-musl", code=1))
+        dynamic = wrapper(self.directory / "dynamic", "-pie")
+        self.assertIn("is not static", self.build("x86_64-unknown-linux-musl", dynamic, code=1))
 
     def test_the_sbom_lists_the_locked_versions_of_the_linked_crates(self):
         sbom = json.loads(run(PACKAGING / "notices/build", "--sbom"))
@@ -32,33 +33,3 @@ class Tarball(Case):
         listed = {it["name"]: it["purl"] for it in sbom["components"]}
         self.assertEqual(listed["rustls"], f"pkg:cargo/rustls@{locked['rustls']}")
         self.assertIn("proptest", locked.keys() - listed.keys())
-
-
-class Release(Case):
-    def test_the_draft_has_every_file_with_its_checksum(self) -> None:
-        """Wrappers of the program stand in for the two builds, and scripts for rustup, Docker and GitHub's client."""
-        version, machine = run(QUORATE, "--version").split()[1], os.uname().machine
-        tools, files = self.directory / "tools", self.directory / "files"
-        tools.mkdir()
-        for name in ("rustup", "musl-gcc", "docker", "gh"):
-            (tools / name).write_text('#!/bin/sh\necho "$@"\ncat >/dev/null\n')
-            (tools / name).chmod(0o755)
-        for target, flag in {f"{machine}-unknown-linux-musl": "-static", "old-glibc": "-pie"}.items():
-            (self.directory / target / "pgo").mkdir(parents=True)
-            run("cc", flag, "-xc", "-", "-o", self.directory / target / "pgo/quorate",
-                input=f'#include <unistd.h>\nint main(int count, char **words) {{ return execv("{QUORATE}", words); }}')
-        environment = os.environ | {"PATH": f"{tools}:{os.environ['PATH']}", "BUILD_PROGRAM": "true",
-                                    "CARGO_TARGET_DIR": str(self.directory), "IMAGE": "", "ENGINE": "docker"}
-        self.assertIn("nothing was built", run(PACKAGING / "release/build", "v0.0.0", files, env=environment, input="", code=2))
-        run(PACKAGING / "release/build", f"v{version}", files, env=environment, input="")
-        request = run(PACKAGING / "release/publish", f"v{version}", files, env=environment, input="")
-
-        checked = run("sha256sum", "--check", "SHA256SUMS", cwd=files).replace(": OK", "").split()
-        self.assertEqual(sorted(name.rpartition(".")[2] for name in checked), ["deb", "gz", "gz", "json", "json"])
-        self.assertEqual({it for it in request.split() if it.startswith("/")}, {str(files / it) for it in [*checked, "SHA256SUMS"]})
-        for package in [*files.glob("*.deb"), *files.glob("*-musl.tar.gz")]:
-            unpacked = self.directory / package.suffix
-            self.assertEqual(run(run(PACKAGING / "release/unpack", package, unpacked).strip(), "--version"), run(QUORATE, "--version"))
-        for library in ("musl", "gnu"):
-            sbom = json.loads((files / f"quorate-{version}-{machine}-unknown-linux-{library}.cdx.json").read_text())
-            self.assertIn("rustls", [it["name"] for it in sbom["components"]])

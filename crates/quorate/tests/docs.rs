@@ -60,7 +60,7 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
     ("for node in 7001 7002 7003", Test(EXPORT_TEST, "DRAIN")),
     ("keytool ", Needs("the user's Java application")),
     ("java ", Needs("the user's Java application")),
-    ("docker ", Needs("a container engine")),
+    ("docker ", Test(LONG, "packaging/tests/run engine")),
     ("helm ", Needs("Kubernetes")),
     ("kubectl ", Needs("Kubernetes")),
 ];

@@ -8,7 +8,7 @@ fullnameOverride: ""
 image:
   # The registry of each image that names none. `global.imageRegistry` replaces it.
   registry: ""
-  # Required: the registry path to which you pushed the image.
+  # The image's path. The chart of a release has it, and the chart in the repository requires it.
   repository: ""
   # Empty: the chart's appVersion.
   tag: ""
