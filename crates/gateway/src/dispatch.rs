@@ -39,6 +39,7 @@ use std::ops::ControlFlow;
 use buggify::Point;
 use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::{encoded_length, push_command};
+use group::internal::{Requests, Rules};
 use kv::users::{Context, Denial, Reason, supplied};
 use kv::{Bound, CommandFlags, CommandSpec, error_text};
 use large::Size;
@@ -487,24 +488,9 @@ impl Node<'_> {
         {
             return Some(refusal.to_owned());
         }
-        // A cluster client that got this node's map would never try its other addresses.
-        if self.group.is_superseded()
-            && (matches!(kind(spec.id), Kind::Read | Kind::Write | Kind::Exec)
-                || matches!(
-                    (spec.container, spec.name),
-                    ("cluster", "slots" | "shards" | "nodes")
-                ))
+        if let Some(error) = self.group.refusal()
+            && self.is_refused_at_once(client, spec)
         {
-            return Some(errors::superseded(self.group).to_owned());
-        }
-        if self.group.is_behind_on_full_disk()
-            && matches!(kind(spec.id), Kind::Read | Kind::Write)
-            && self.session(client).multi().is_none()
-        {
-            let error = match self.group.is_aside() {
-                true => limits::BEHIND_ON_SPILL_DISK,
-                false => limits::BEHIND_ON_FULL_DISK,
-            };
             return Some(error.to_owned());
         }
         if self.gateway.busy_script().is_some() && !commands::allowed_while_busy(spec, args)
@@ -516,6 +502,23 @@ impl Node<'_> {
             return self.gateway.busy_error().map(str::to_owned);
         }
         None
+    }
+
+    /// Returns true if a node that refuses reads and writes refuses this command before it is
+    /// routed or queued.
+    #[cold]
+    fn is_refused_at_once(&mut self, client: ClientId, spec: &CommandSpec) -> bool {
+        let may_return = |it: Rules| !matches!(it.requests, Requests::RefusedForGood(_));
+        let is_for_good = !self.group.conditions_allow(may_return);
+        match kind(spec.id) {
+            Kind::Read | Kind::Write => is_for_good || self.session(client).multi().is_none(),
+            Kind::Exec => is_for_good,
+            _ => {
+                is_for_good
+                    && spec.container == "cluster"
+                    && matches!(spec.name, "slots" | "shards" | "nodes")
+            }
+        }
     }
 
     /// Returns the plan that holds the current run.
@@ -693,9 +696,9 @@ impl Node<'_> {
         }
         let waited_ms = waited_us / 1000;
         let failure = Failure::NeverHanded { waited_ms };
-        let text = match self.group.consensus().leader {
-            Some(_) => errors::backlog(waited_ms),
-            None => failure.of_write(),
+        let text = match (self.group.consensus().leader, self.group.cause()) {
+            (Some(_), None) => errors::backlog(waited_ms),
+            (_, cause) => failure.of_write(cause),
         };
         let taken = self.reply_error(client, run, text.as_bytes());
         if taken == Taken::Yes {

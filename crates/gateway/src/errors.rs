@@ -14,7 +14,8 @@ pub enum Failure {
     DiskFull,
     /// The batch exceeds the leader's entry size limit.
     TooLarge,
-    /// A script runs for longer than busy-reply-threshold.
+    /// A script runs for longer than busy-reply-threshold, or the node refuses all reads. It has
+    /// the error's text.
     Busy(&'static str),
     /// This node installed a snapshot that includes the command, so it never saw the result.
     ContainedInSnapshot,
@@ -23,8 +24,23 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The reply to a write.
-    pub(crate) fn of_write(self) -> String {
+    /// The reply to a write. `cause` is that of the node's condition, if it has one.
+    pub(crate) fn of_write(self, cause: Option<&str>) -> String {
+        match (self, cause) {
+            (Failure::NeverHanded { waited_ms }, Some(cause)) => {
+                gave_up("NOQUORUM", waited_ms, cause, "nothing was written")
+            }
+            (Failure::Uncertain { waited_ms }, Some(cause)) => gave_up(
+                "UNCERTAIN",
+                waited_ms,
+                cause,
+                "the command may or may not take effect",
+            ),
+            _ => self.of_write_at_sound_node(),
+        }
+    }
+
+    fn of_write_at_sound_node(self) -> String {
         match self {
             Failure::NeverHanded { waited_ms } => {
                 format!("NOQUORUM no leader was reached within {waited_ms} ms, nothing was written")
@@ -48,10 +64,10 @@ impl Failure {
     }
 
     /// The reply to a request that has waited for a failed read index. `None` if another may succeed at once.
-    pub(crate) fn of_unsent(self) -> Option<String> {
+    pub(crate) fn of_unsent(self, cause: Option<&str>) -> Option<String> {
         match self {
             Failure::NeverHanded { waited_ms } | Failure::Uncertain { waited_ms } => {
-                Some(Failure::NeverHanded { waited_ms }.of_write())
+                Some(Failure::NeverHanded { waited_ms }.of_write(cause))
             }
             Failure::Busy(text) => Some(text.to_owned()),
             _ => None,
@@ -59,11 +75,14 @@ impl Failure {
     }
 
     /// The reply to a read: it never takes effect.
-    pub(crate) fn of_read(self) -> String {
+    pub(crate) fn of_read(self, cause: Option<&str>) -> String {
         match self {
-            Failure::NeverHanded { waited_ms } | Failure::Uncertain { waited_ms } => format!(
-                "NOQUORUM no majority confirmed the read within {waited_ms} ms, nothing was read"
-            ),
+            Failure::NeverHanded { waited_ms } | Failure::Uncertain { waited_ms } => match cause {
+                Some(cause) => gave_up("NOQUORUM", waited_ms, cause, "nothing was read"),
+                None => format!(
+                    "NOQUORUM no majority confirmed the read within {waited_ms} ms, nothing was read"
+                ),
+            },
             Failure::Busy(text) => text.to_owned(),
             Failure::Malformed => {
                 "ERR this batch is malformed, the command had no effect".to_owned()
@@ -85,6 +104,11 @@ impl Failure {
             }
         }
     }
+}
+
+/// Returns the error for a request that has waited in vain at a node with a known condition.
+fn gave_up(code: &str, waited_ms: u64, cause: &str, effect: &str) -> String {
+    format!("{code} this node gave up after {waited_ms} ms ({cause}), {effect}; use another node")
 }
 
 /// Returns the error that replaces a reply if this node lacks memory for it.
@@ -155,19 +179,6 @@ pub(crate) fn no_disk_for(bytes: usize) -> String {
         "DISKFULL a node's disk is too full for a request of {bytes} bytes, nothing was written; \
          send less at a time, or free space in the data directories"
     )
-}
-
-/// Returns the reply of a node without which the cluster has gone on. A standby that has missed the failover can be in
-/// the region that serves.
-pub(crate) fn superseded(group: &group::Group) -> &'static str {
-    match group.active_region() == Some(group.region(group.config().node)) {
-        true => {
-            "NOQUORUM this node was superseded by a failover, nothing was read or written; use another node of its region"
-        }
-        false => {
-            "NOQUORUM this region was superseded by a failover, nothing was read or written; use the other region"
-        }
-    }
 }
 
 /// The reply to a wait that CLIENT UNBLOCK … ERROR has ended.

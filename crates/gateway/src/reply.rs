@@ -203,7 +203,7 @@ impl<'a> Runner<'a> {
             }
             (Step::Write, Point::Failed(failure)) => {
                 self.gateway.stats.count_failure(failure);
-                self.encoder().error(failure.of_write());
+                self.encoder().error(failure.of_write(group.cause()));
             }
             _ => {}
         }

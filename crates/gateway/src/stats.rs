@@ -167,7 +167,7 @@ impl Stats {
                 self.count_error(b"UNCERTAIN");
             }
             Failure::DiskFull => self.count_error(b"DISKFULL"),
-            Failure::Busy(_) => self.count_error(b"BUSY"),
+            Failure::Busy(text) => self.count_error(text.as_bytes()),
             Failure::TooLarge | Failure::Malformed => self.count_error(b"ERR"),
         }
     }

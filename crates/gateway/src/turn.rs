@@ -136,6 +136,14 @@ impl Gateway {
         failed
     }
 
+    /// Takes the waiting reads of a node that refuses reads with this error.
+    #[doc(hidden)]
+    pub fn take_refused_reads(&mut self, error: &'static str) -> Vec<(Plan, Failure)> {
+        let mut failed = Vec::new();
+        self.reads.give_up(Failure::Busy(error), &mut failed);
+        failed
+    }
+
     /// Returns true if requests can start or resume without new input.
     #[inline]
     pub fn has_work(&self) -> bool {

@@ -7,6 +7,7 @@ mod archiving;
 mod checks;
 mod clocks;
 mod commit_notices;
+mod condition;
 mod disks;
 mod distances;
 mod failover;
@@ -70,6 +71,7 @@ use self::regions::AnnouncedRegions;
 use self::repair::Repairs;
 use self::verdicts::Verdicts;
 
+pub use self::condition::{Condition, Requests, Rules, Takeover};
 pub use self::install::KEYS_LOST;
 pub use self::large_writes::LARGE_WRITE_BYTES;
 pub use self::marks::{MarkProgress, MarkStep};

@@ -77,7 +77,8 @@ pub use state::{Admission, LastBatch, Machine};
 pub mod internal {
     pub use crate::entry::fork::Fork;
     pub use crate::group::{
-        ChangeRefusal, DiskSample, LARGE_WRITE_BYTES, Obstacle, RegionRole, StandbyLag, VoterSizes,
+        ChangeRefusal, Condition, DiskSample, LARGE_WRITE_BYTES, Obstacle, RegionRole, Requests,
+        Rules, StandbyLag, Takeover, VoterSizes,
     };
     pub use crate::notice::{Capacity, Demand, Lineage, Received};
     pub use crate::state::snapshot::GAVE_WAY;

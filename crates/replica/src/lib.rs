@@ -96,7 +96,9 @@ pub mod internal {
         AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
         SpillReport, StandbyReport,
     };
-    pub use group::internal::{ChangeRefusal, DiskSample, Fork, GAVE_WAY, RegionRole};
+    pub use group::internal::{
+        ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests,
+    };
     pub use kv::StoppedScript;
 
     pub use crate::failover::{

@@ -9,6 +9,7 @@ mod bulk;
 mod clocks;
 mod cluster;
 mod common;
+mod conditions;
 mod consistency;
 mod copies;
 mod drain;

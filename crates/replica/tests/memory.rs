@@ -1,9 +1,9 @@
 //! Members with little free memory.
 
-mod disks;
+pub(crate) mod disks;
 mod shares;
 mod stalled_views;
-mod standbys;
+pub(crate) mod standbys;
 mod views;
 
 use crate::common::{TICK_MS, World};

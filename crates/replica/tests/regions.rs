@@ -142,6 +142,32 @@ fn rejoin(world: &mut World, old: u64) -> u64 {
     new
 }
 
+/// Returns a cluster in which nodes 2 and 3 have taken over, and nodes 1 and 4 know that.
+pub(crate) fn failed_over_without_4() -> World {
+    let mut world = two_regions();
+    world.isolate(2);
+    world.isolate(3);
+    assert_eq!(ask(&mut world, 1, "SET late 1"), "OK");
+    world.run_ms(1_000);
+    world.heal();
+    world.isolate(1);
+    world.isolate(4);
+    world.run_ms(1_000);
+    let era = state(&mut world, 2).next_era;
+    for id in [2, 3] {
+        step(&mut world, id, &format!("SEAL {era}")).expect("a seal");
+    }
+    restart(&mut world, &[2, 3]);
+    step(&mut world, 2, &format!("FORK {era} 0 0")).expect("a fork");
+    world.run_until("a commit", |it| state(it, 3).committed_era() == era);
+    world.heal();
+    for id in [1, 4] {
+        await_role(&mut world, id, RegionRole::Superseded);
+    }
+    world.run_ms(1_000);
+    world
+}
+
 #[test]
 fn a_seal_outlasts_a_restart_and_is_granted_once() {
     let world = &mut two_regions();
@@ -190,24 +216,7 @@ fn a_fork_supersedes_the_old_region_which_then_rejoins() {
 
 #[test]
 fn a_superseded_standby_of_the_serving_region_sends_clients_to_its_neighbours() {
-    let world = &mut two_regions();
-    world.isolate(2);
-    world.isolate(3);
-    assert_eq!(ask(world, 1, "SET late 1"), "OK");
-    world.run_ms(1_000);
-    world.heal();
-    world.isolate(1);
-    world.isolate(4);
-    world.run_ms(1_000);
-    let era = state(world, 2).next_era;
-    for id in [2, 3] {
-        step(world, id, &format!("SEAL {era}")).expect("a seal");
-    }
-    restart(world, &[2, 3]);
-    step(world, 2, &format!("FORK {era} 0 0")).expect("a fork");
-    world.run_until("a commit", |it| state(it, 3).committed_era() == era);
-    world.heal();
-    await_role(world, 4, RegionRole::Superseded);
+    let world = &mut failed_over_without_4();
     let reply = ask(world, 4, "GET kept");
     assert!(reply.contains("use another node of its region"), "{reply}");
 }

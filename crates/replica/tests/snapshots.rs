@@ -372,7 +372,7 @@ fn reads_that_wait_are_served_from_the_snapshot() {
 }
 
 /// Leaves a follower with the key `old` behind, and frees its keys for the leader's snapshot. It stays cut off.
-fn emptied(world: &mut World) -> (u64, Stored) {
+pub(crate) fn emptied(world: &mut World) -> (u64, Stored) {
     let (leader, follower) = (world.leader(), world.follower());
     let client = world.client(leader);
     world.call(client, &["SET", "old", "1"]);

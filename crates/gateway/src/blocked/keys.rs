@@ -179,10 +179,10 @@ impl KeyWaits {
     }
 
     /// Answers a client with an error, and treats it as gone from then on.
-    fn fail(&mut self, wait: WaitId, failure: Failure) {
+    fn fail(&mut self, wait: WaitId, error: &str) {
         if let Some(local) = self.clients.remove(&wait) {
             let mut reply = Vec::new();
-            Encoder::new(&mut reply, local.protocol).error(failure.of_write());
+            Encoder::new(&mut reply, local.protocol).error(error);
             self.answers.push((local, reply));
             self.notes.push(WaitNote::Forget(wait));
         }
@@ -234,9 +234,8 @@ impl Blocking<'_> {
     /// Fails a wait whose timeout or claim no majority has confirmed by `request-timeout` after its deadline.
     pub(crate) fn end_uncertain_wait(&mut self, wait: WaitId) {
         let waited_ms = self.config.request_timeout_ms;
-        self.blocked
-            .keys
-            .fail(wait, Failure::Uncertain { waited_ms });
+        let error = Failure::Uncertain { waited_ms }.of_write(self.group.cause());
+        self.blocked.keys.fail(wait, &error);
         self.answer_waits();
     }
 
@@ -284,7 +283,7 @@ impl Blocking<'_> {
         }
         let ended = waits.clients.keys().filter(|wait| !open.contains(wait));
         for wait in ended.copied().collect::<Vec<_>>() {
-            waits.fail(wait, Failure::ContainedInSnapshot);
+            waits.fail(wait, &Failure::ContainedInSnapshot.of_write(None));
         }
         self.answer_waits();
     }

@@ -9,7 +9,6 @@ use std::ops::ControlFlow;
 use kv::{CommandFlags, CommandSpec};
 
 use crate::client::ClientId;
-use crate::errors::Failure;
 use crate::node::Node;
 use crate::session::CatchUp;
 
@@ -70,7 +69,7 @@ impl Node<'_> {
         run: &mut Run,
     ) -> ControlFlow<(), Option<String>> {
         if let Some(caught_up) = run.caught_up {
-            match caught_up.failure.map(Failure::of_unsent) {
+            match caught_up.failure.map(|it| it.of_unsent(self.group.cause())) {
                 None => return ControlFlow::Continue(None),
                 Some(Some(error)) => return ControlFlow::Continue(Some(error)),
                 Some(None) => {}

@@ -30,7 +30,7 @@ impl Log for Node<'_> {
         };
         match refusal {
             // The relay turns to another member, so its clients get no error.
-            _ if self.group.is_aside() => Verdict::Wait,
+            _ if self.group.refusal().is_some() => Verdict::Wait,
             Some(error) => Verdict::Refuse(error),
             None if must_wait
                 || gateway.holds_requests()

@@ -30,12 +30,6 @@ const FLUSH_ROOM_BYTES: u64 = 4096;
 
 pub(super) const NO_MEMORY: &str = "OOM this node has no memory to receive the request, nothing of it was executed; send it again later";
 
-pub(super) const BEHIND_ON_FULL_DISK: &str = "DISKFULL this node is behind the others because its disk is full, nothing was read or written; use \
-     another node, or free space in its data directory";
-
-pub(super) const BEHIND_ON_SPILL_DISK: &str = "DISKFULL this node is behind the others because its spill disk takes no writes, nothing was read \
-     or written; use another node, or mend that disk";
-
 /// The next step with input that holds no whole request.
 pub(super) enum Partial {
     /// Skip this number of bytes and continue.
@@ -128,7 +122,7 @@ impl Node<'_> {
     /// Returns true if a full disk refuses this write. `command` is `None` for a transaction.
     pub(super) fn lacks_space_for(&self, command: Option<&CommandSpec>, bytes: usize) -> bool {
         let (group, outbox) = (&self.group, &self.gateway.outbox);
-        if outbox.target_disk_full() || group.is_behind_on_full_disk() {
+        if outbox.target_disk_full() {
             return true;
         }
         if !group.has_full_disk() {

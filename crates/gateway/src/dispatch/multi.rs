@@ -133,6 +133,10 @@ impl Node<'_> {
             return self.discard_if(taken, client, b"exec");
         }
         let (has_write, solo) = (multi.write_count > 0, multi.solo);
+        if let Some(error) = self.group.refusal() {
+            let taken = self.reply_error(client, run, error.as_bytes());
+            return self.discard_if(taken, client, b"exec");
+        }
         if solo && !self.is_alone(client, run) {
             return Taken::No;
         }

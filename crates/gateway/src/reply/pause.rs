@@ -125,7 +125,7 @@ impl Runner<'_> {
         } else {
             let has_written = self.is_record();
             let error = match self.point {
-                Point::Failed(failure) if has_written => failure.of_write(),
+                Point::Failed(failure) if has_written => failure.of_write(group.cause()),
                 _ => errors::reply_too_large(has_written).to_owned(),
             };
             self.gateway.stats.count_error(error.as_bytes());

@@ -297,7 +297,7 @@ impl<'a> Runner<'a> {
         };
         if self.client.is_some() {
             gateway.stats.count_failure(failure);
-            self.encoder().error(failure.of_read());
+            self.encoder().error(failure.of_read(group.cause()));
         }
     }
 
@@ -363,7 +363,7 @@ impl<'a> Runner<'a> {
         if let Point::Failed(failure) = self.point
             && needs_log
         {
-            self.encoder().error(failure.of_read());
+            self.encoder().error(failure.of_read(group.cause()));
             return false;
         }
         if !self.may_run(group, &command) {

@@ -43,7 +43,8 @@ impl Runner<'_> {
             }
             _ => Start::Overtaken,
         };
-        self.begin_exec(start);
+        let has_failed = matches!(self.point, Point::Failed(_));
+        self.begin_exec(start, has_failed.then(|| group.cause()).flatten());
     }
 
     /// Returns the reads of the transaction without writes that begins at the current step.
@@ -63,8 +64,8 @@ impl Runner<'_> {
     }
 
     /// Writes the header of the transaction at the current step. If the transaction does not run,
-    /// writes the reason and skips its commands.
-    pub(super) fn begin_exec(&mut self, start: Start) {
+    /// writes the reason and skips its commands. A failure names the `cause`, if there is one.
+    pub(super) fn begin_exec(&mut self, start: Start, cause: Option<&str>) {
         let (steps_left, is_logged) = match self.plan.steps[self.step] {
             Step::LoggedExec { steps } => (steps, true),
             Step::ReadExec { steps, .. } => (steps, false),
@@ -85,8 +86,8 @@ impl Runner<'_> {
             (Point::Failed(failure), _) => {
                 self.gateway.stats.count_failure(failure);
                 self.encoder().error(match is_logged {
-                    true => failure.of_write(),
-                    false => failure.of_read(),
+                    true => failure.of_write(cause),
+                    false => failure.of_read(cause),
                 });
             }
             (_, Start::Overtaken) => self.encoder().null_array(),

@@ -64,7 +64,7 @@ impl Sink for Runner<'_> {
     }
 
     fn begin_transaction(&mut self, start: Start) {
-        self.begin_exec(start);
+        self.begin_exec(start, None);
     }
 
     fn end_transaction(&mut self, group: &Group) {

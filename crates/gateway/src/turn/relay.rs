@@ -369,7 +369,7 @@ impl Sessions for Node<'_> {
             session.wait.catch_up.take().map(|it| it.failure),
             session.inner_mut().read_stamp.take(),
         ) {
-            (Some(Some(failure)), _) => Err(failure.of_read()),
+            (Some(Some(failure)), _) => Err(failure.of_read(self.group.cause())),
             (Some(None), Some(stamp)) => Ok(self.group.store().is_unchanged(hashes, &stamp)),
             _ => Ok(false),
         }
@@ -454,9 +454,8 @@ impl Sessions for Node<'_> {
         let (raft, applied) = (self.group.raft(), self.group.consensus().applied);
         raft.leader().is_some()
             && self.group.keeps_up()
-            && !self.group.is_emptied()
+            && self.group.conditions_allow(|it| it.applies)
             && raft.commit().0 <= applied.0 + LAG_ENTRIES_MAX
-            && !self.group.is_behind_on_full_disk()
     }
 
     fn is_stopping(&self) -> bool {

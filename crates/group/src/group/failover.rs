@@ -22,6 +22,7 @@ use crate::entry::roster::Intent;
 use crate::notice::Lineage;
 
 use self::standpoint::{Decision, FORKS_MAX, Standpoint};
+use super::condition::Takeover;
 use super::regions::REGIONS_MAX;
 use super::{ChangeRefusal, Group, Obstacle};
 
@@ -136,11 +137,16 @@ impl Group {
     /// Returns the reason why this node can take no part in a failover.
     pub fn failover_obstacle(&self) -> Option<Obstacle> {
         let own = self.config.node;
-        Some(match () {
-            () if self.is_superseded() => Obstacle::Superseded,
-            () if !self.nodes_of(self.region(own)).contains(&own) => Obstacle::NoRegion,
-            () if self.failover.loads_snapshot || self.is_emptied() => Obstacle::LoadsSnapshot,
-            () => return None,
+        let barred = self.ask_conditions(|it| match it.takeover {
+            Takeover::Barred(obstacle) => Some(obstacle),
+            Takeover::Possible | Takeover::LacksMemory | Takeover::AwaitsDisk => None,
+        });
+        barred.or_else(|| match () {
+            () if !self.nodes_of(self.region(own)).contains(&own) => Some(Obstacle::NoRegion),
+            () => self
+                .failover
+                .loads_snapshot
+                .then_some(Obstacle::LoadsSnapshot),
         })
     }
 

@@ -101,9 +101,7 @@ impl Group {
     pub fn is_ready(&self) -> bool {
         self.health.has_served
             && self.request_delay_us() < self.patience_us()
-            && !self.is_superseded()
-            && !self.is_emptied()
-            && !self.is_behind_on_full_disk()
+            && self.conditions_allow(|it| it.may_be_ready)
             && (self.raft.leader().is_some() || self.reaches_majority())
     }
 
@@ -247,7 +245,7 @@ impl Group {
         }
     }
 
-    fn disk_stall_us(&self) -> u64 {
+    pub(super) fn disk_stall_us(&self) -> u64 {
         self.health.syncs.stalled_us()
     }
 

@@ -126,8 +126,7 @@ impl Group {
 
     /// Returns true if this node knows a leader, and has applied all entries that it knows are committed.
     pub fn is_current(&self) -> bool {
-        !self.is_behind_on_full_disk()
-            && !self.is_emptied()
+        self.conditions_allow(|it| it.applies)
             && self.machine.is_bootstrapped()
             && self.raft.leader().is_some()
             && self.consensus.applied >= self.raft.commit()

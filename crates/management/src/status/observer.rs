@@ -386,10 +386,8 @@ fn state(readings: &Readings<'_>, replica: &Replica) -> &'static str {
         replica.group().region_role().name()
     } else if metrics.disk_full {
         "disk full"
-    } else if replica.group().is_aside() {
-        "spill disk bad"
-    } else if !replica.group().takes_part(replica.config().node) {
-        "disk hangs"
+    } else if let Some(state) = replica.group().ask_conditions(|it| it.state) {
+        state
     } else if metrics.leader == 0 {
         "no leader"
     } else if metrics.ready {

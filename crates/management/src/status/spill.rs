@@ -51,12 +51,6 @@ pub(super) fn to_json(report: &SpillReport) -> Value {
 }
 
 impl NodeInfo {
-    /// Returns true if the node serves no clients because of its spill disk.
-    #[doc(hidden)]
-    pub fn is_aside(&self) -> bool {
-        self.status.memory.iter().any(|it| it.spill.is_aside)
-    }
-
     pub(super) fn lacks_snapshot_space(&self) -> bool {
         self.status
             .memory

@@ -100,6 +100,11 @@ impl Replica {
     /// Fails overdue requests and resends lost batches. Writes do not time out while a command is paused.
     /// Reads get BUSY when a script exceeds `busy-reply-threshold`.
     pub(super) fn check_deadlines(&mut self) {
+        if let Some(error) = self.group.refusal() {
+            for (plan, failure) in self.gateway.take_refused_reads(error) {
+                self.node().fail(&plan, None, failure);
+            }
+        }
         let consensus = self.group.consensus();
         self.lags_for_views = self.group.waits_for_needed_views()
             || (self.lags_for_views && consensus.applied < consensus.commit);

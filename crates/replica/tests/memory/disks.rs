@@ -85,6 +85,24 @@ fn aside(machines: &mut Machines) -> Vec<u64> {
     (1..=3).filter(is_aside).collect()
 }
 
+/// Returns a cluster with its last samples of memory, a node that has stepped aside, and the leader.
+pub(crate) fn with_node_aside() -> (World, u64, u64) {
+    let (mut machines, disks) = spilling();
+    let (leader, bad) = (machines.world.leader(), machines.world.follower());
+    disks[bad as usize - 1].set(SpillState::Failing, 0);
+    machines.other_bytes[bad as usize - 1] = 5 * MIB - MIB / 4;
+    let value = "v".repeat(SESSION_BYTES);
+    for number in 0..SESSION_COUNT {
+        if aside(&mut machines) == [bad] && machines.world.replica(bad).group().pauses_apply() {
+            return (machines.world, bad, leader);
+        }
+        let client = machines.world.client(leader);
+        (machines.world).send(client, &[&["SET", &number.to_string(), &value]]);
+        machines.run_ms(100);
+    }
+    panic!("no node steps aside");
+}
+
 #[test]
 fn a_node_with_a_bad_spill_disk_steps_aside_and_returns_with_all_keys() {
     for (state, is_leader) in [(SpillState::Failing, false), (SpillState::Full, true)] {

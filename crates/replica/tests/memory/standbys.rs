@@ -44,6 +44,11 @@ fn overfull() -> Machines {
     machines
 }
 
+/// Returns that cluster with its last samples of memory.
+pub(crate) fn with_overfull() -> World {
+    overfull().world
+}
+
 fn stopped(machines: &mut Machines) -> Vec<u64> {
     let is_stopped = |id: &u64| machines.world.replica(*id).group().is_overfull_standby();
     STANDBYS.into_iter().filter(is_stopped).collect()

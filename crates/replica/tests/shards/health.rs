@@ -34,6 +34,30 @@ fn reads_leave_a_node_that_makes_no_progress() {
 }
 
 #[test]
+fn relayed_requests_leave_a_node_that_is_behind_on_a_full_disk() {
+    let mut shards = Shards::resting(2, 3);
+    let key = key_of(&mut shards, 2);
+    let client = Plain::new(&mut shards, 1);
+    for id in 1..=3 {
+        let now = shards.group(2).now;
+        shards.group(2).replica(id).disk_space(now, true);
+        shards.run_until("another leader", |it| it.leader(2) != id);
+        shards.show(2, &format!("SET {key} 0"));
+        shards.run_until("it refuses", |it| {
+            it.group(2).replica(id).group().refusal().is_some()
+        });
+        assert_eq!(client.ask(&mut shards, &format!("INCR {key}")), "1");
+        // The relay may learn of the condition only with the reply to this read.
+        let reply = client.ask(&mut shards, &format!("GET {key}"));
+        assert!(reply == "1" || reply.starts_with("-DISKFULL"), "{reply}");
+        assert_eq!(client.ask(&mut shards, &format!("GET {key}")), "1");
+        let now = shards.group(2).now;
+        shards.group(2).replica(id).disk_space(now, false);
+        shards.run_ms(3_000);
+    }
+}
+
+#[test]
 fn a_wait_in_a_shard_that_stays_cut_off_ends() {
     let mut shards = Shards::resting(2, 1);
     let key = key_of(&mut shards, 2);

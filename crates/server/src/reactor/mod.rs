@@ -612,6 +612,8 @@ impl Reactor {
             host: self.host,
             turns: self.turns,
             is_stopping: self.parts.replica.is_leaving(),
+            unready_cause: (self.parts.replica.group())
+                .ask_conditions(|it| (!it.may_be_ready).then_some(it.cause)),
             awaits_indexes: self.awaits_indexes(),
             has_bad_users: self.parts.user_files.has_failed(),
             has_audit_failed: self.parts.audit.iter().any(AuditLog::has_failed),

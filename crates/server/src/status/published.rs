@@ -25,6 +25,8 @@ pub(crate) struct Snapshot {
     pub(crate) turns: u64,
     /// True while the node stops, so that load balancers avoid it.
     pub(crate) is_stopping: bool,
+    /// The cause of a condition that makes the node unready.
+    pub(crate) unready_cause: Option<&'static str>,
     /// True while the start waits for the search indexes.
     pub(crate) awaits_indexes: bool,
     /// True while `acl-file` or `requirepass-file` cannot be used.
@@ -94,10 +96,8 @@ impl Published {
             Some("a failover has sealed or superseded this node: see `quorate status`".into())
         } else if metrics.disk_full {
             Some("the disk is full".into())
-        } else if snapshot.own.as_deref().is_some_and(NodeInfo::is_aside) {
-            Some("the spill disk takes no writes, and the memory is full".into())
-        } else if snapshot.own.as_deref().is_some_and(NodeInfo::has_hung_disk) {
-            Some("the disk hangs".into())
+        } else if let Some(cause) = snapshot.unready_cause {
+            Some(cause.into())
         } else if metrics.leader == 0 {
             Some(format!(
                 "no leader: {} of {} members are connected",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use group::entry::roster::is_address;
+use group::internal::Takeover;
 use group::internal::{ChangeRefusal, RegionRole, StandbyLag};
 use kv::facts::ServedEarly;
 use raft::{EntryId, NodeId};
@@ -56,7 +57,7 @@ record! {
     "applied" pub applied: u64 = group.consensus().applied.0;
     "synced" pub is_synced: bool = group.raft().is_synced();
     /// True if it takes or applies no entries for lack of memory, also because its spill disk takes no writes.
-    "overfull" pub is_overfull: bool = group.is_overfull_standby() || (group.is_aside() && group.is_standby(own));
+    "overfull" pub is_overfull: bool = group.is_standby(own) && !group.conditions_allow(|it| it.takeover != Takeover::LacksMemory);
     /// The index and the time of the last entry before the latest failover.
     "kept" pub kept: Option<(u64, u64)> = group.last_fork().map(|it| (it.index, it.time_ms));
     /// The reason why it can take no part in a failover.
@@ -68,7 +69,7 @@ record! {
     "old_leader" pub old_leader: Option<(u64, u64)> = group.old_leader().map(|(id, era)| (id.0, era.into()));
     /// Its peer address, unless its log lists it as a member there.
     "new_address" pub new_address: Option<String> = group.new_address().map(Into::into);
-    "disk_hangs" pub has_hung_disk: bool = !group.takes_part(own);
+    "disk_hangs" pub has_hung_disk: bool = !group.conditions_allow(|it| it.takeover != Takeover::AwaitsDisk);
     /// True for a node of a shard without a direct port.
     "lacks_port" pub lacks_port: bool = group.store().shards().is_sharded() && group.config().direct_addr.is_empty();
     /// On the leader, the standbys to which a switchover would give no vote now.
