@@ -86,8 +86,9 @@ impl Replica {
             self.group.propose_noop();
         }
         let (is_busy, room) = (self.is_busy(), self.group.changed_room());
+        let is_running = is_busy && !self.awaits_spill_disk() && !self.group.awaits_verdict();
         self.group.tick_health(
-            (is_busy && !self.awaits_spill_disk()) || matches!(self.stage, Stage::Resting),
+            is_running || matches!(self.stage, Stage::Resting),
             self.gateway
                 .receipt_wait_us()
                 .max(self.group.spill_wait_us()),

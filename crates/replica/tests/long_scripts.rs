@@ -435,6 +435,32 @@ fn a_kill_without_a_majority_is_uncertain() {
 }
 
 #[test]
+fn a_slow_script_leaves_nodes_available_unless_it_waits_for_a_majority() {
+    let mut world = World::ready_with(3, |config| {
+        (config.request_timeout_ms, config.election_timeout_ms) = (1_000, 100);
+        config.heartbeat_ms = 20;
+    });
+    let (leader, follower) = (world.leader(), world.follower());
+    let caller = world.client(leader);
+    world.run_ms(500);
+    world.send(caller, &[&["EVAL", LONG, "1", "k", "30000000"]]);
+    let mut was_unready = false;
+    world.run_until("the script ends", |world| {
+        was_unready |= !world.replica(leader).metrics().ready;
+        assert!((1..=3).all(|id| world.replica(id).group().is_available()));
+        world.reply(caller).is_some()
+    });
+    assert!(was_unready);
+
+    world.run_ms(500);
+    world.send(caller, &[&["EVAL", LATE_WRITER, "0", "500000"]]);
+    await_pause(&mut world, follower);
+    world.isolate(follower);
+    world.run_ms(2_000);
+    assert!(paused(&mut world, follower) && !world.replica(follower).group().is_available());
+}
+
+#[test]
 fn a_restart_does_not_run_a_stopped_script_again() {
     let mut world = World::ready_with(1, |config| config.snapshot_steps_min = 5_000_000);
     let client = world.client(1);

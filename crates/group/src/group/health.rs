@@ -6,6 +6,9 @@
 //! and any fault that fails requests fails it too.
 //!
 //! A node that is not ready tells the other members, so that they send no clients to it.
+//!
+//! A long command makes a node unready too, but its clients would gain nothing at another node. So
+//! a node stays *available* while only such a command delays it.
 
 mod delays;
 
@@ -30,6 +33,10 @@ const PATIENCE_TIMEOUTS_MIN: u64 = 10;
 /// A follower keeps up until it has made no progress for this fraction of `request-timeout`.
 const STALLS_PER_TIMEOUT: u64 = 5;
 
+/// Long commands excuse at most this many times the usual delay while another member serves. The
+/// default budget ends a script in half that time.
+const BUSY_PATIENCES_MAX: u64 = 4;
+
 #[derive(Debug)]
 pub(super) struct Health {
     probe: Probe,
@@ -37,6 +44,8 @@ pub(super) struct Health {
     delay: Delay,
     /// False until a probe has ended.
     has_served: bool,
+    is_available: bool,
+    was_available: bool,
     /// The last tick at which a long command was running.
     busy_us: u64,
     syncs: Syncs,
@@ -62,6 +71,8 @@ impl Health {
             probe: Probe::Resting { until_us: now_us },
             delay: Delay::default(),
             has_served: false,
+            is_available: false,
+            was_available: false,
             busy_us: now_us,
             syncs: Syncs::default(),
             followers: BTreeMap::new(),
@@ -101,8 +112,36 @@ impl Group {
     pub fn is_ready(&self) -> bool {
         self.health.has_served
             && self.request_delay_us() < self.patience_us()
-            && self.conditions_allow(|it| it.may_be_ready)
+            && self.may_be_ready()
+    }
+
+    /// Returns true if this node is ready, or has been until a long command began. It changes only
+    /// at a tick and at the end of a probe.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_available(&self) -> bool {
+        self.health.is_available
+    }
+
+    /// Returns true if this node has never been available, and nothing shows that it will not be.
+    #[doc(hidden)]
+    pub fn is_starting(&self) -> bool {
+        !self.health.was_available
+            && self.refusal().is_none()
+            && (self.raft.leader().is_some() || self.request_delay_us() < self.patience_us())
+    }
+
+    fn may_be_ready(&self) -> bool {
+        self.conditions_allow(|it| it.may_be_ready)
             && (self.raft.leader().is_some() || self.reaches_majority())
+    }
+
+    /// Returns true if only long commands delay this node, and no member is known to be far ahead.
+    fn is_only_busy(&self) -> bool {
+        let mut others = self.members.keys().filter(|id| **id != self.config.node);
+        let lags_alone = self.request_delay_us() >= BUSY_PATIENCES_MAX * self.patience_us()
+            && others.any(|id| self.serves(*id));
+        self.stall_us() < self.patience_us() && self.may_be_ready() && !lags_alone
     }
 
     /// Returns true if clients may be sent to a member: it is connected, and has not said that it is not ready.
@@ -238,8 +277,11 @@ impl Group {
 
     /// A node that is unready only for a moment, as after its start, does not make clients move.
     fn announce_readiness(&mut self) {
+        let is_ready = self.is_ready();
+        self.health.is_available = is_ready || (self.health.is_available && self.is_only_busy());
+        self.health.was_available |= is_ready;
         let has_lasted = self.is_aside() || self.request_delay_us() >= self.patience_us() / 2;
-        let is_withdrawn = has_lasted && !self.is_ready();
+        let is_withdrawn = has_lasted && !is_ready;
         if std::mem::replace(&mut self.health.is_withdrawn, is_withdrawn) != is_withdrawn {
             self.tell_disk();
         }

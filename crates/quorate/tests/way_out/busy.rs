@@ -45,6 +45,12 @@ fn the_status_names_a_long_script_and_a_backup_waits_for_it() {
         });
     }
 
+    let port = admin.rsplit_once(':').and_then(|it| it.1.parse().ok());
+    for (path, code) in [("/readyz", 503), ("/readyz?busy=ok", 200)] {
+        let reply = crate::one_history::http_get(port.expect("a port"), path).expect("a reply");
+        assert!(reply.starts_with(&format!("HTTP/1.1 {code}")), "{reply}");
+    }
+
     let file = cluster.directory().join("backup");
     let mut backup = Running::start(quorate().args(["backup", "--cluster", &address]).arg(&file));
     backup.wait_for(NAME);

@@ -4,6 +4,7 @@
 //! - `/metrics`: metrics in Prometheus's text format, or in OpenMetrics on request.
 //! - `/healthz`: 200 while the process runs. Use it as a liveness probe.
 //! - `/readyz`: 200 while this node would answer a request in time, otherwise 503 with the reason.
+//!   With `?busy=ok`, it is 200 also while only a long command delays the node.
 //!
 //! Replies come from the reactor's last published state. Requests therefore cannot slow the
 //! reactor, and a stuck reactor shows as a 503. The port is read-only and has no authentication, so
@@ -244,7 +245,7 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
             }
         }
         "/healthz" => respond(StatusCode::OK, TEXT_TYPE, "ok\n".into()),
-        "/readyz" => match sources.published.unready_reason() {
+        "/readyz" => match sources.published.unready_reason(accepts_busy(request)) {
             None => respond(StatusCode::OK, TEXT_TYPE, "ready\n".into()),
             Some(reason) => respond(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -258,6 +259,11 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
             "try /, /status.json, /metrics, /healthz or /readyz\n".into(),
         ),
     }
+}
+
+fn accepts_busy(request: &Request<Incoming>) -> bool {
+    let query = request.uri().query().unwrap_or_default();
+    query.split('&').any(|it| it == "busy=ok")
 }
 
 fn wants_plain_text(request: &Request<Incoming>) -> bool {

@@ -165,6 +165,8 @@ pub(crate) struct Reactor {
     is_ready: bool,
     /// False until the node is ready for the first time. Only then does it wait for its search indexes.
     was_ready: bool,
+    /// The availability of the group at the last publication.
+    is_available: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -210,6 +212,7 @@ impl Reactor {
             unlinking: None,
             is_ready: false,
             was_ready: false,
+            is_available: false,
         }
     }
 
@@ -563,11 +566,13 @@ impl Reactor {
     }
 
     /// Publishes state for the admin port and INFO, periodically and as soon as the node becomes
-    /// ready.
+    /// ready or its availability changes. A balancer then sees the same times as the gateway.
     fn publish(&mut self, now: Now) {
         let is_newly_ready =
             !self.was_ready && self.parts.replica.group().is_ready() && !self.awaits_indexes();
-        if now.mono_us < self.next_publish_us && !is_newly_ready {
+        let is_available = self.parts.replica.group().is_available();
+        let has_changed = std::mem::replace(&mut self.is_available, is_available) != is_available;
+        if now.mono_us < self.next_publish_us && !is_newly_ready && !has_changed {
             return;
         }
         self.next_publish_us = now.mono_us + PUBLISH_INTERVAL_US;
@@ -612,6 +617,7 @@ impl Reactor {
             host: self.host,
             turns: self.turns,
             is_stopping: self.parts.replica.is_leaving(),
+            is_available: is_available && self.was_ready,
             unready_cause: (self.parts.replica.group())
                 .ask_conditions(|it| (!it.may_be_ready).then_some(it.cause)),
             awaits_indexes: self.awaits_indexes(),

@@ -25,6 +25,8 @@ pub(crate) struct Snapshot {
     pub(crate) turns: u64,
     /// True while the node stops, so that load balancers avoid it.
     pub(crate) is_stopping: bool,
+    /// True if the node is ready, or if only a long command delays it.
+    pub(crate) is_available: bool,
     /// The cause of a condition that makes the node unready.
     pub(crate) unready_cause: Option<&'static str>,
     /// True while the start waits for the search indexes.
@@ -76,8 +78,9 @@ impl Published {
         *self.lock() = Some((Instant::now(), snapshot));
     }
 
-    /// Returns the reason why the node is not ready, if any.
-    pub(crate) fn unready_reason(&self) -> Option<String> {
+    /// Returns the reason why the node is not ready, if any. With `accepts_busy`, a long command is
+    /// no such reason.
+    pub(crate) fn unready_reason(&self, accepts_busy: bool) -> Option<String> {
         let guard = self.lock();
         let Some((published, snapshot)) = guard.as_ref() else {
             return Some(format!("starting: {}", self.start_phase()));
@@ -89,7 +92,7 @@ impl Published {
             Some("stopping".into())
         } else if snapshot.has_retired() {
             Some("this shard was removed or replaced: stop its nodes".into())
-        } else if metrics.ready {
+        } else if metrics.ready || (accepts_busy && snapshot.is_available) {
             // A closed shard is ready too: `add-shard` and joining nodes must reach it.
             None
         } else if metrics.region_stopped != 0 {
