@@ -41,7 +41,7 @@ use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::{encoded_length, push_command};
 use group::internal::{Requests, Rules};
 use kv::users::{Context, Denial, Reason, supplied};
-use kv::{Bound, CommandFlags, CommandSpec, error_text};
+use kv::{Bound, CommandFlags, CommandSpec, Handler, error_text};
 use large::Size;
 use limits::Partial;
 use multi::leaves_queue;
@@ -302,7 +302,7 @@ impl Node<'_> {
         {
             return false;
         }
-        if session.is_asleep(now_us) {
+        if session.is_asleep(now_us) || session.dismissed_us.is_some() {
             self.gateway.sessions.stall(client);
             return false;
         }
@@ -325,6 +325,8 @@ impl Node<'_> {
                 return taken;
             }
         };
+        session.uses_data = !spec.flags.contains(CommandFlags::ADMIN)
+            && (session.uses_data || !matches!(spec.handler, Handler::Session));
         let audited =
             match audit::may_be_audited(spec).then(|| self.begin_audit(client, run, spec, args)) {
                 None => audit::Audited::No,

@@ -31,6 +31,7 @@
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
 //! | `sharding`, `relaying`, `relayed_replies` | the agent that deals with the other shards; the relay for plain clients; the replies to a relayed batch |
 //! | `drain` | sending clients to other nodes before a stop or a removal |
+//! | `dismissal` | the times at which a node that cannot serve closes its clients |
 //! | `upgrade` | the limit of the feature level, and the settings that wait for a level |
 //! | `migration` | the requests of MIGRATE for the shell |
 //! | [`report`] | records of a node's state, and their text in INFO |
@@ -57,6 +58,7 @@ mod blocked;
 mod client;
 mod commands;
 mod defrag;
+mod dismissal;
 mod dispatch;
 mod drain;
 mod errors;

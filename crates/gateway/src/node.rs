@@ -17,6 +17,7 @@ use crate::audit::Audit;
 use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, ClientPort, HostStats, Shutdown};
 use crate::defrag::Defragmenter;
+use crate::dismissal::Dismissal;
 use crate::drain::{Drain, DrainTimes};
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
 use crate::eviction::{VictimWriter, report_reads};
@@ -112,6 +113,7 @@ pub struct Gateway {
     pub(crate) defrag: Defragmenter,
     pub(crate) drain: Drain,
     pub(crate) drain_times: DrainTimes,
+    pub(crate) dismissal: Dismissal,
     /// The first client library that has taken this node for a Redis Cluster, although its users rarely want that.
     pub(crate) misled_library: Option<&'static str>,
     /// True once the log has named the configured settings that wait for a higher feature level.
@@ -235,6 +237,7 @@ impl Gateway {
             victim_writer: VictimWriter::default(),
             drain: Drain::default(),
             drain_times: DrainTimes::default(),
+            dismissal: Dismissal::default(),
             misled_library: None,
             has_logged_waiting_settings: false,
             started_with_hold: false,

@@ -66,6 +66,10 @@ pub(crate) struct Session {
     pub(crate) heard_us: u64,
     /// The value of `heard_us` when the client last sent a pipeline. Only a drain sets it.
     pub(crate) pipelined_us: Option<u64>,
+    /// The time since which the connection is [dismissed](crate::dismissal), and starts no request.
+    pub(crate) dismissed_us: Option<u64>,
+    /// True if the client has sent a command on data, and no administrative one since.
+    pub(crate) uses_data: bool,
     /// The last command, for CLIENT LIST.
     pub(crate) last_command: Option<&'static CommandSpec>,
     /// RESP version, by HELLO.

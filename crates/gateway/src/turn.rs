@@ -4,6 +4,7 @@ mod attached;
 mod broadcast;
 mod common;
 mod defrag;
+mod dismissal;
 mod drain;
 mod leases;
 mod pressure;
@@ -206,6 +207,7 @@ impl Node<'_> {
         self.write_memory_orders(room);
         self.recover_lanes();
         self.gateway.end_overdue_pause();
+        self.tick_dismissal();
         self.gateway.sessions.wake_stalled();
     }
 

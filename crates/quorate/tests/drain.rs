@@ -60,6 +60,19 @@ fn a_stopping_node_is_unready_and_serves_until_its_client_leaves() {
 }
 
 #[test]
+fn a_node_without_a_majority_closes_its_clients_and_says_why() {
+    let mut cluster = Cluster::start(&Plan::of(3).set("unready-client-timeout", "2s"));
+    let mut client = application(&cluster, 1);
+    (2..=3).for_each(|id| cluster.node_mut(id).kill());
+    wait_until("the node closes its client", || {
+        client.ask(&["PING"]).is_err()
+    });
+    let log = cluster.node(1).log();
+    assert!(log.contains("closes its clients"), "{log}");
+    assert!(text(&cluster.node(1).ask(&["INFO", "raft"])).contains("raft_role"));
+}
+
+#[test]
 fn a_second_signal_and_shutdown_now_end_a_drain() {
     let mut cluster = patient(3);
     for (node, uses_signal) in [(1, true), (2, false)] {

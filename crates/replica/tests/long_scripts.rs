@@ -442,6 +442,7 @@ fn a_slow_script_leaves_nodes_available_unless_it_waits_for_a_majority() {
     });
     let (leader, follower) = (world.leader(), world.follower());
     let caller = world.client(leader);
+    crate::dismissal::turn_on(&mut world);
     world.run_ms(500);
     world.send(caller, &[&["EVAL", LONG, "1", "k", "30000000"]]);
     let mut was_unready = false;
@@ -450,9 +451,9 @@ fn a_slow_script_leaves_nodes_available_unless_it_waits_for_a_majority() {
         assert!((1..=3).all(|id| world.replica(id).group().is_available()));
         world.reply(caller).is_some()
     });
-    assert!(was_unready);
+    world.run_ms(3_000);
+    assert!(was_unready && world.node(leader).closed.is_empty());
 
-    world.run_ms(500);
     world.send(caller, &[&["EVAL", LATE_WRITER, "0", "500000"]]);
     await_pause(&mut world, follower);
     world.isolate(follower);

@@ -12,6 +12,7 @@ mod common;
 mod conditions;
 mod consistency;
 mod copies;
+mod dismissal;
 mod drain;
 mod eviction;
 mod exactly_once;

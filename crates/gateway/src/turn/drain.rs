@@ -57,6 +57,9 @@ impl Gateway {
     #[doc(hidden)]
     #[inline]
     pub fn close_answered(&mut self) {
+        if self.dismissal.cutoff_us().is_some() {
+            self.close_answered_dismissed();
+        }
         if !self.is_closing_clients() {
             return;
         }
@@ -246,7 +249,7 @@ impl Node<'_> {
 }
 
 /// Returns false for Sentinel clients, Redis replicas and operators, such as the one who has sent SHUTDOWN.
-fn is_application(session: &Session) -> bool {
+pub(super) fn is_application(session: &Session) -> bool {
     let is_of_operator =
         |spec: &CommandSpec| spec.flags.contains(CommandFlags::ADMIN) && !is_preamble(spec);
     !session.is_sentinel_client()
@@ -264,7 +267,7 @@ fn has_state(session: &Session) -> bool {
     session.is_listener() || session.tracker.is_some() || session.is_in_transaction()
 }
 
-fn is_between_requests(session: &Session) -> bool {
+pub(super) fn is_between_requests(session: &Session) -> bool {
     !session.has_run_in_flight()
         && session.input.pending().is_empty()
         && !session.is_in_transaction()

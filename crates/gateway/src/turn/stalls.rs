@@ -37,7 +37,7 @@ impl Node<'_> {
 }
 
 /// A wait in another shard does not depend on this log. The relay ends it if that shard fails.
-fn listens_to_log(session: &Session) -> bool {
+pub(super) fn listens_to_log(session: &Session) -> bool {
     let waits =
         session.waits_for_data() || matches!(session.wait.blocked, Some(Blocked::Copies(_)));
     !session.is_closing() && (waits || (session.is_subscribed() && !session.is_sentinel_client()))

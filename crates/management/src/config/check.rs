@@ -62,6 +62,16 @@ pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
             millis(0),
             config.shutdown_timeout / 2,
         ),
+        (
+            "unready-client-timeout",
+            config.unready_client_timeout,
+            // A longer gap between two ticks counts as a frozen process.
+            match config.unready_client_timeout.is_zero() {
+                true => millis(0),
+                false => millis(1_000).max(config.tick.saturating_mul(4)),
+            },
+            hour,
+        ),
         ("archive-lag", config.archive_lag, millis(10), hour),
         (
             "client-output-soft-time",

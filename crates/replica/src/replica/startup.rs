@@ -39,6 +39,8 @@ pub struct Startup<'a> {
     /// Empty if the node has no region.
     pub region: &'a str,
     pub drain_times: DrainTimes,
+    /// The value of `unready-client-timeout`, or 0.
+    pub unready_client_timeout_us: u64,
     /// The value of `feature-level-hold`.
     pub holds_feature_level: bool,
     /// The wall-clock time since which the node has run this release. `None` stands for this start.
@@ -77,6 +79,7 @@ impl Replica {
             placement: Placement::default(),
             region: "",
             drain_times: DrainTimes::default(),
+            unready_client_timeout_us: 0,
             holds_feature_level: false,
             upgraded_ms: None,
             protection: Protection::None,
@@ -105,6 +108,7 @@ impl Replica {
             placement,
             region,
             drain_times,
+            unready_client_timeout_us,
             holds_feature_level,
             upgraded_ms,
             protection,
@@ -129,6 +133,7 @@ impl Replica {
         gateway.configure_cluster(cluster_settings);
         gateway.configure_node(output_limits, parameters);
         gateway.set_drain_times(drain_times);
+        gateway.set_unready_client_timeout(unready_client_timeout_us);
         gateway.hold_feature_level(holds_feature_level, upgraded_ms);
         gateway.set_protection(protection);
         Ok(Replica {

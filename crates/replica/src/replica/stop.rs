@@ -16,6 +16,12 @@ impl Replica {
         self.gateway.set_drain_times(times);
     }
 
+    /// Changes `unready-client-timeout`.
+    #[doc(hidden)]
+    pub fn set_unready_client_timeout(&mut self, timeout_us: u64) {
+        self.gateway.set_unready_client_timeout(timeout_us);
+    }
+
     /// Transfers leadership, and stops reading from clients once they have had their time to move. Requests already
     /// received are still answered. A stop takes no snapshot, which could replace the state before a mistaken write.
     pub fn begin_shutdown(&mut self, now: Now) {

@@ -130,6 +130,7 @@ fn open(
         placement: Placement::default(),
         region,
         drain_times: DrainTimes::default(),
+        unready_client_timeout_us: 0,
         holds_feature_level: false,
         upgraded_ms: None,
         protection: Protection::None,

@@ -423,6 +423,7 @@ impl Run {
             placement: config.placement(),
             region: config.region_name(),
             drain_times: config.drain_times(),
+            unready_client_timeout_us: config.unready_client_timeout.as_micros() as u64,
             holds_feature_level: config.feature_level_hold,
             upgraded_ms: self.upgraded_ms,
             protection: config.protection(),

@@ -354,6 +354,7 @@ impl Node {
                 true => super::process::DRAIN_TIMES,
                 false => DrainTimes::default(),
             },
+            unready_client_timeout_us: swarm.unready_client_timeout_us,
             holds_feature_level: swarm.level == Level::Held,
             upgraded_ms: None,
             protection: shards::Protection::None,

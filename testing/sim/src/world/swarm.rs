@@ -53,6 +53,8 @@ pub(super) struct Swarm {
     pub(super) has_zones: bool,
     /// True if the first members are in the east, and all others in the west.
     pub(super) has_regions: bool,
+    /// The setting `unready-client-timeout`, or 0.
+    pub(super) unready_client_timeout_us: u64,
     /// Two bits of `leader-priority` for each node, which repeat after four nodes.
     pub(super) priorities: u64,
     pub(super) batch_bytes_max: usize,
@@ -148,6 +150,7 @@ impl Swarm {
             switches_leases: pick(57, &[0, 1]) == 1,
             has_zones: pick(58, &[0, 1]) == 1,
             has_regions: false,
+            unready_client_timeout_us: 0,
             priorities: pick(
                 63,
                 &[0, 0, 0, 0, 0, 0, 0b1110_0100, 0b0001_1011, 0b0101_0000],

@@ -37,6 +37,7 @@ pub(super) struct Setup {
     pub(super) memory_bytes: u64,
     policy: &'static str,
     snapshot_log_bytes: u64,
+    unready_client_timeout_ms: u64,
     /// By fault class, the chance of an outage or a mistake at each occasion.
     percents: [u64; FaultClass::ALL.len()],
 }
@@ -55,8 +56,9 @@ impl Setup {
             true => &[100 << 10, 140 << 10, 200 << 10],
             false => &[SPARE_BYTES, SPARE_BYTES, 260 << 10],
         });
-        let setup = Setup {
+        let mut setup = Setup {
             features,
+            unready_client_timeout_ms: 0,
             shard_count: pick(if features.has(Feature::Shards) {
                 &[2, 2, 3]
             } else {
@@ -85,6 +87,7 @@ impl Setup {
             pick(&[1_000, 300]),
             Some(pick(&[0, 8_000])).filter(|ms| *ms > 0),
         );
+        setup.unready_client_timeout_ms = pick(&[0, 2_000, 1_000]);
         plan.archive = features.has(Feature::Archive).then_some(archive);
         plan.spills = features.has(Feature::Spilling);
         plan.fit_deployment();
@@ -106,6 +109,7 @@ impl Setup {
         (swarm.nodes, swarm.places, swarm.has_regions) = (east, east + west, west > 0);
         (swarm.memory_bytes, swarm.churns) = (Some(self.memory_bytes), false);
         swarm.lease_ms = 200 * u64::from(self.features.has(Feature::Leases));
+        swarm.unready_client_timeout_us = self.unready_client_timeout_ms * 1_000;
         // The tools expect a node to answer within their own timeouts.
         swarm.request_timeout_ms = swarm.request_timeout_ms.max(3_000);
         (swarm.segment_bytes, swarm.chunk_bytes) = (256 << 10, 64 << 10);

@@ -1,0 +1,139 @@
+//! Decides when a node that cannot serve *dismisses* its clients: it closes their connections.
+//!
+//! A balancer sends only new connections to another node, and libraries keep a connection after an
+//! error. So an application would stay here for ever, or use two nodes at once.
+//!
+//! An *outage* is a time in which the node is not [available](group::Group::is_available). The node
+//! dismisses all connections one timeout after an outage has begun, when the balancer has left. It
+//! does so even if the outage has ended by then, because the balancer does not come back. Only an
+//! outage that is too short for a balancer to notice dismisses nobody.
+//!
+//! A connection that is made later in the outage gets one timeout of its own. Its client therefore
+//! sees the errors that name the cause, and does not connect in a tight loop.
+
+/// An outage counts once it has lasted for this fraction of the timeout.
+const NOTICED_PER_TIMEOUT: u64 = 4;
+
+/// The times of this node's outages.
+#[derive(Debug, Default)]
+pub(crate) struct Dismissal {
+    /// The value of `unready-client-timeout`. With 0, the node dismisses nobody.
+    pub(crate) timeout_us: u64,
+    ticked_us: Option<u64>,
+    outage: Option<Outage>,
+    /// The time of the next dismissal of all connections, and its cause.
+    due: Option<(u64, &'static str)>,
+    closing: Option<Closing>,
+    /// The time of the last search for connections to close.
+    pub(crate) searched_us: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    began_us: u64,
+    /// True once it has caused a dismissal, which may still be due.
+    is_counted: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Closing {
+    /// Connections that were made up to this time must go.
+    cutoff_us: u64,
+    until_us: u64,
+}
+
+impl Dismissal {
+    /// Takes the cause of the present outage, if any. Returns the cause of a dismissal that begins.
+    pub(crate) fn tick(
+        &mut self,
+        now_us: u64,
+        cause: Option<&'static str>,
+    ) -> Option<&'static str> {
+        let timeout_us = self.timeout_us;
+        // A frozen process has failed the balancer's checks too.
+        if (self.ticked_us.replace(now_us)).is_some_and(|it| now_us >= it + timeout_us) {
+            self.due = Some((now_us, "the process has stood still"));
+        }
+        let begun = Outage {
+            began_us: now_us,
+            is_counted: false,
+        };
+        self.outage = cause.map(|_| self.outage.unwrap_or(begun));
+        if let (Some(outage), Some(cause), None) = (&mut self.outage, cause, self.due) {
+            if outage.is_counted {
+                self.close_up_to(now_us.saturating_sub(timeout_us), now_us);
+            } else if now_us >= outage.began_us + timeout_us / NOTICED_PER_TIMEOUT {
+                outage.is_counted = true;
+                self.due = Some((outage.began_us + timeout_us, cause));
+            }
+        }
+        self.closing.take_if(|it| now_us >= it.until_us);
+        let (_, cause) = self.due.take_if(|it| now_us >= it.0)?;
+        self.close_up_to(now_us, now_us);
+        Some(cause)
+    }
+
+    /// Forgets all outages, because no other node could take the clients.
+    pub(crate) fn forget(&mut self) {
+        (self.ticked_us, self.outage, self.due) = (None, None, None);
+    }
+
+    /// Returns the time up to which connections must have been made to be dismissed now.
+    #[inline]
+    pub(crate) fn cutoff_us(&self) -> Option<u64> {
+        self.closing.map(|it| it.cutoff_us)
+    }
+
+    /// Keeps the closing going, for a connection that still awaits its replies.
+    pub(crate) fn prolong(&mut self, now_us: u64) {
+        self.close_up_to(0, now_us);
+    }
+
+    /// The closing lasts until a connection that has just sent a PING counts as unused.
+    fn close_up_to(&mut self, cutoff_us: u64, now_us: u64) {
+        self.closing = Some(Closing {
+            cutoff_us: cutoff_us.max(self.cutoff_us().unwrap_or(0)),
+            until_us: now_us + 2 * self.timeout_us,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plays one tick for each character, with a timeout of 8. `x` is an outage, and a space is a
+    /// tick that a frozen process misses. Returns the times of the dismissals, and the last cutoff.
+    fn play(ticks: &str) -> (Vec<u64>, Option<u64>) {
+        let mut dismissal = Dismissal {
+            timeout_us: 8,
+            ..Dismissal::default()
+        };
+        let ticks = (0..).zip(ticks.chars()).filter(|it| it.1 != ' ');
+        let begins = |&(now_us, tick): &(u64, char)| {
+            let cause = (tick == 'x').then_some("a fault");
+            dismissal.tick(now_us, cause).is_some()
+        };
+        let times = ticks.filter(begins).map(|it| it.0).collect();
+        (times, dismissal.cutoff_us())
+    }
+
+    #[test]
+    fn an_outage_that_a_balancer_may_have_seen_dismisses_once() {
+        assert_eq!(play(".xx.xx.xx........."), (vec![], None));
+        assert_eq!(play(".xxx.............."), (vec![9], Some(9)));
+        assert_eq!(play(".xxx......................."), (vec![9], None));
+        assert_eq!(play(".xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"), (vec![9], Some(22)));
+    }
+
+    #[test]
+    fn a_second_outage_neither_delays_a_dismissal_nor_misses_its_own() {
+        assert_eq!(play(".xxx.xxxxxxx......").0, [9, 13]);
+    }
+
+    #[test]
+    fn only_a_long_freeze_dismisses() {
+        assert_eq!(play(".      ..").0, [0; 0]);
+        assert_eq!(play(".       ..").0, [8]);
+    }
+}
