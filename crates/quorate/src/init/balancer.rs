@@ -144,13 +144,14 @@ listen {name}
     )
 }
 
+/// All nodes run a slow script at once, so `busy=ok` keeps the choice of a node meanwhile.
 fn readiness(cluster: &str, machine: &Machine) -> String {
     let servers = Lookup::ALL.map(|way| way.servers(cluster, machine));
     let (id, servers) = (machine.id, String::from_iter(servers.into_iter().flatten()));
     format!(
         "
 backend {cluster}:node-{id}
-    option httpchk GET /readyz
+    option httpchk GET /readyz?busy=ok
     timeout check 1500ms
     default-server inter 500ms fall 2 rise 2
 {servers}"
