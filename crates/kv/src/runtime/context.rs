@@ -506,9 +506,10 @@ impl<'a> WriteContext<'a> {
         out: &mut Encoder<'_>,
         mut change: impl FnMut(&mut T, Range<usize>) -> bool,
     ) -> Result<(), Replied> {
-        let (end, time_ms) = (range.end, self.expired_by_ms());
+        let (start, end, time_ms) = (range.start, range.end, self.expired_by_ms());
         let mut is_gone = Ok(false);
         task.repeat_until(range, steps::CHANGE, |part| {
+            self.state.expect_elements(part.end - start);
             is_gone = self.update(key, out, |value: &mut T| {
                 let is_last = part.end == end;
                 let is_changed = change(value, part);

@@ -11,6 +11,7 @@ use super::context::Effects;
 use crate::data::values::ColdValue;
 use crate::data::{Database, Entry, EntryRef, Key, KeyEvent, StringValue};
 use crate::system::SYSTEM_DATABASE;
+use crate::work::meter;
 
 /// The nodes of old values that one step of a commit frees at once: about a millisecond of work. A write copies the
 /// nodes that it changes. If it adds no data, nothing else would free the old ones before the next tick.
@@ -107,16 +108,19 @@ impl Journal {
         entry
     }
 
-    /// Counts the copy that a change within the value of a [noted](Journal::note) key makes.
+    /// Counts the copy that a change within the value of a [noted](Journal::note) key makes. Stops
+    /// the running command before that change if its copies would not fit.
     pub(crate) fn note_update(&mut self, number: u8, database: &Database, key: &[u8]) {
         let old = &mut self.old[usize::from(self.origins[usize::from(number)])];
         if let Some((_, copies)) = old.keys.get_mut(key) {
-            self.copies.note(copies, || {
+            let bytes = self.copies.note(copies, || {
                 let value = database.raw(key).map(|it| it.value);
                 value.map_or((0, false), |it| {
                     (it.data_bytes() as u64, it.is::<StringValue>())
                 })
             });
+            // A value that the write has made itself shares nothing with the journal.
+            meter::require_bytes(Copies::room_bytes(bytes.min(self.old_value_bytes)) as usize);
         }
     }
 

@@ -165,6 +165,14 @@ impl State {
         }
     }
 
+    /// Tells the journal that the running command changes at least this many elements of a value.
+    #[inline]
+    pub(crate) fn expect_elements(&mut self, count: usize) {
+        if let Some(journal) = self.unit.journal() {
+            journal.copies.expect_elements(count);
+        }
+    }
+
     /// Returns true if the running script has changed anything.
     pub(crate) fn has_changes(&self) -> bool {
         let counts = self.unit.journal.as_ref().zip(self.unit.script_start);

@@ -238,6 +238,32 @@ fn the_old_values_of_a_script_must_fit_into_the_free_memory_from_level_10() {
 }
 
 #[test]
+fn one_deletion_stops_before_it_has_copied_more_than_the_free_memory() {
+    let each = |body: &str| format!("for i = 1, 100000 do redis.call({body}) end");
+    // With fewer arguments, the command would need no journal.
+    let ids = Vec::from_iter((1..=170_000).map(|it| (it * 5).to_string())).join(" ");
+    let list = each("'rpush', 'big', i % 3 == 0 and 'x' or string.rep('y', 900)");
+    let stream = each("'xadd', 'big', i, 'f', string.rep('y', 600)");
+    let set = each("'sadd', 'big', i .. string.rep('y', 600)");
+    for (fill, large, small) in [
+        (list, "lrem big 0 x".to_owned(), "lrem big 5000 x"),
+        (stream, format!("xdel big {ids}"), "xdel big 1 50001"),
+        (set, "spop big 30000".to_owned(), "spop big 5000"),
+    ] {
+        let mut replica = replica("command-bytes-max 1gb");
+        assert_eq!(eval(&mut replica, &fill), "$-1|");
+        replica.set_room(20_000_000);
+        let (bytes, meter) = (replica.store.data_bytes(), Meter::start());
+        let reply = replica.run(&large);
+        let peak_bytes = meter.peak_bytes();
+        assert!(peak_bytes < 40_000_000, "{small}: {peak_bytes}");
+        assert!(reply.contains("(the free memory of a node)"), "{small}");
+        assert_eq!(replica.store.data_bytes(), bytes);
+        assert!(!replica.run(small).starts_with('-'), "{small}");
+    }
+}
+
+#[test]
 fn zeros_and_copies_must_fit_into_the_free_memory_from_level_7() {
     for line in [
         "SETBIT new 4294967295 1",

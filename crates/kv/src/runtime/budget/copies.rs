@@ -20,9 +20,11 @@ const KEY_BYTES: u64 = 160;
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     bytes: u64,
-    /// The bytes that the running command copies of each value that it changes.
-    command_bytes: u64,
-    /// The number of finished commands. A command that pauses changes its value several times, and counts once.
+    /// The bytes that the running command copies for each element that it changes.
+    element_bytes: u64,
+    /// The number of those elements, as far as it is known.
+    element_count: u64,
+    /// The number of finished commands. A command that pauses changes its value several times.
     command_count: Cell<u64>,
 }
 
@@ -31,57 +33,76 @@ pub(crate) struct Copies {
 pub(crate) struct KeyCopies {
     /// The part of the value that no command has copied yet.
     shared_bytes: u64,
+    /// The last command that has changed the value, and the bytes that it has copied.
     last_command: u64,
+    last_bytes: u64,
 }
 
 impl Copies {
     /// Begins or continues a command.
     pub(crate) fn begin_command(&mut self, spec: &CommandSpec, argument_count: usize) {
-        let element_count = argument_count.saturating_sub(2).max(1) as u64;
         let is_fast = spec.flags.contains(CommandFlags::FAST);
-        self.command_bytes = match spec.group {
+        self.element_count = argument_count.saturating_sub(2).max(1) as u64;
+        self.element_bytes = match spec.group {
             // These work at the ends of a value, which the first change copies.
             Group::String | Group::List if is_fast => 0,
             Group::Stream if is_fast && spec.flags.contains(CommandFlags::DENYOOM) => 0,
-            Group::String | Group::Bitmap | Group::HyperLogLog => element_count * 2 * LEAF_BYTES,
+            Group::String | Group::Bitmap | Group::HyperLogLog => 2 * LEAF_BYTES,
             // An item sets bits all over the filter.
-            Group::Bloom => element_count * FLAT_BYTES_MAX,
-            _ => element_count * LEAF_BYTES,
+            Group::Bloom => FLAT_BYTES_MAX,
+            _ => LEAF_BYTES,
         };
     }
 
+    /// Notes that the running command changes at least this many elements. LREM and SPOP change more than they name.
+    pub(crate) fn expect_elements(&mut self, count: usize) {
+        self.element_count = self.element_count.max(count as u64);
+    }
+
     /// Counts a change within a value. `value` returns its size, and true for a string.
+    ///
+    /// Returns the bytes that the running command has copied of that value, or 0 if this change adds none.
     pub(crate) fn note(
         &mut self,
         key: &mut Option<KeyCopies>,
         value: impl FnOnce() -> (u64, bool),
-    ) {
-        let last_command = self.command_count.get();
-        let (shared_bytes, wanted_bytes) = match *key {
-            Some(it) if it.last_command == last_command => return,
-            Some(it) => (it.shared_bytes, self.command_bytes),
+    ) -> u64 {
+        let command = self.command_count.get();
+        let command_bytes = self.element_count * self.element_bytes;
+        let (shared_bytes, noted_bytes, wanted_bytes) = match *key {
+            Some(it) if it.last_command == command => {
+                (it.shared_bytes, it.last_bytes, command_bytes)
+            }
+            Some(it) => (it.shared_bytes, 0, command_bytes),
             None => {
                 let (bytes, is_string) = value();
                 self.bytes += KEY_BYTES * u64::from(bytes > 0);
                 match is_string && bytes <= FLAT_BYTES_MAX {
-                    true => (bytes, bytes),
-                    false => (bytes, self.command_bytes.max(2 * LEAF_BYTES)),
+                    true => (bytes, 0, bytes),
+                    false => (bytes, 0, command_bytes.max(2 * LEAF_BYTES)),
                 }
             }
         };
-        let copied_bytes = wanted_bytes.min(shared_bytes);
-        self.bytes += copied_bytes;
+        let added_bytes = wanted_bytes.saturating_sub(noted_bytes).min(shared_bytes);
+        let last_bytes = noted_bytes + added_bytes;
+        self.bytes += added_bytes;
         *key = Some(KeyCopies {
-            shared_bytes: shared_bytes - copied_bytes,
-            last_command,
+            shared_bytes: shared_bytes - added_bytes,
+            last_command: command,
+            last_bytes,
         });
+        last_bytes * u64::from(added_bytes > 0)
     }
 
     /// Ends a command. Returns the part of the room that the copies take so far.
-    ///
-    /// The room assumes that a counted byte takes two of memory. A copy takes little more than one.
     pub(super) fn end_command(&self) -> u64 {
         self.command_count.update(|count| count + 1);
-        self.bytes / 3 * 2
+        Copies::room_bytes(self.bytes)
+    }
+
+    /// Returns the part of the room that copies of this size take. The room assumes that a counted
+    /// byte takes two of memory, and a copy takes little more than one.
+    pub(crate) fn room_bytes(copied_bytes: u64) -> u64 {
+        copied_bytes / 3 * 2
     }
 }
