@@ -3,7 +3,6 @@
 use kv::users::UserId;
 use kv::{Setting, glob};
 
-use crate::commands::COMMANDS;
 use crate::commands::prelude::*;
 use crate::node::Gateway;
 use crate::session::output_limits::{ClassLimits, OutputLimits};
