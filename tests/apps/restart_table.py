@@ -1,33 +1,53 @@
-"""Writes the manual's table of errors and pauses."""
+"""Writes the manual's tables of errors, pauses and recoveries."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from libraries import HERE
 from nodes import Failure
-from outcomes import KILL, RESTART, Outcome
+from outcomes import KILL, RESTART, Outcome, Tally
+from setups import FAULTS
 from writers import WRITERS
 
 PAGE = HERE.parents[1] / "docs/developing/clients.md"
-BEGIN, END = "<!-- tests/apps/run writes this part: restarts -->", "<!-- /tests/apps/run -->"
 TABLE_SETUPS = ["balancer", "sentinel", "cluster"]
-HEADER = [
+RESTARTS_HEADER = [
     "| library | setup | rolling restart: errors | in probes | longest pause | `kill -9`: errors | in probes | longest pause | doubled |",
     "|---|---|--:|--:|--:|--:|--:|--:|--:|",
 ]
+FAULTS_HEADER = ["| library | setup | power loss | freeze | cut from the peers |", "|---|---|--:|--:|--:|"]
 
 
-def write_table(results: Mapping[str, Mapping[str, Outcome]]) -> None:
-    """Takes the outcomes by setup and writer."""
-    rows = []
-    for name in WRITERS:
-        for setup, outcomes in results.items():
-            if outcome := outcomes.get(name):
-                tallies = [outcome.phases[phase] for phase in (RESTART, KILL)]
-                cells = " | ".join(f"{len(it.errors)} | {len(it.probe_errors)} | {it.pause_seconds:.1f} s" for it in tallies)
-                rows.append(f"| {name} | {setup} | {cells} | {sum(len(it.doubled) for it in tallies)} |")
-    part = "\n".join([BEGIN, "", *HEADER, *rows, "", END])
-    text, count = re.subn(f"{BEGIN}.*?{END}", part, PAGE.read_text(), flags=re.DOTALL)
+def restart_cells(outcome: Outcome) -> str:
+    tallies = [outcome.phases[phase] for phase in (RESTART, KILL)]
+    cells = " | ".join(f"{len(it.errors)} | {len(it.probe_errors)} | {it.pause_seconds:.1f} s" for it in tallies)
+    return f"{cells} | {sum(len(it.doubled) for it in tallies)}"
+
+
+def fault_cell(tally: Tally) -> str:
+    assert tally.recovery
+    return f"{tally.recovery.seconds:.1f} s"
+
+
+def write_part(name: str, lines: Iterable[str]) -> None:
+    begin, end = f"<!-- tests/apps/run writes this part: {name} -->", "<!-- /tests/apps/run -->"
+    text, count = re.subn(f"{begin}.*?{end}", "\n".join([begin, "", *lines, "", end]), PAGE.read_text(), flags=re.DOTALL)
     if count != 1:
-        raise Failure(f"{PAGE} is unchanged: it needs the lines {BEGIN} and {END} once")
+        raise Failure(f"{PAGE} lacks its table: it needs the lines {begin} and {end} once")
     PAGE.write_text(text)
+
+
+def write_tables(results: Mapping[tuple[str, str], Mapping[str, Outcome]]) -> None:
+    """Takes the outcomes by setup, part and writer. Writes each table whose parts have all run."""
+    pairs = [(name, setup) for name, writer in WRITERS.items() for setup in TABLE_SETUPS if setup in writer.recommended]
+    parts = {part for _, part in results}
+    if "restarts" in parts:
+        rows = [f"| {name} | {setup} | {restart_cells(results[setup, 'restarts'][name])} |" for name, setup in pairs]
+        write_part("restarts", [*RESTARTS_HEADER, *rows])
+    if parts >= set(FAULTS):
+
+        def cells(name: str, setup: str) -> str:
+            return " | ".join(fault_cell(results[setup, part][name].phases[fault]) for part, fault in FAULTS.items())
+
+        rows = [f"| {name} | {setup} | {cells(name, setup)} |" for name, setup in pairs if setup in WRITERS[name].recovers]
+        write_part("faults", [*FAULTS_HEADER, *rows])

@@ -1,5 +1,6 @@
-"""Runs writers side by side in one setup: through a planned stop, and then through a kill of the leader."""
+"""Runs writers side by side in one setup: through planned stops and a kill of the leader, or through the fault of a machine."""
 
+import contextlib
 import os
 import subprocess
 import time
@@ -8,7 +9,8 @@ from pathlib import Path
 
 import outcomes
 from nodes import PATIENCE_SECONDS, Failure, Node, wait_until
-from outcomes import KILL, REMOVAL, RESTART, START, Outcome
+from outages import suffering
+from outcomes import KILL, RECOVERY_SECONDS, REMOVAL, RESTART, RETURN, START, Outcome
 from servers import Control, Deployment
 from setups import Setup
 from suites import start_loopback
@@ -16,6 +18,8 @@ from writers import WRITERS
 
 # Writers go on for this time after each step, because a client may stall a second time.
 AFTERMATH_SECONDS = 1.0
+# The fault of a machine ends after this time, even if a writer is still stuck.
+FAULT_SECONDS_MAX = 40
 
 
 class Running:
@@ -42,9 +46,14 @@ class Running:
                 raise Failure(f"exited with code {self.process.returncode} after {step}: see {self.log.name}")
             return not outcomes.awaited_probes(self.events(), after)
 
+        has_failed = bool(self.failure)
         self.wait(f"the probes after {step}", has_passed, since=after)
-        if self.failure and (awaited := outcomes.awaited_probes(self.events(), after)):
+        if self.failure and not has_failed and (awaited := outcomes.awaited_probes(self.events(), after)):
             self.failure += f" ({', '.join(awaited)} did not pass)"
+
+    def has_worked(self, after: float) -> bool:
+        events = self.events()
+        return any(event.kind == "ok" and event.time > after for event in events) and not outcomes.awaited_probes(events, after)
 
     def finish(self) -> None:
         assert self.process.stdin
@@ -83,11 +92,21 @@ class Trial:
             for writer in self.writers.values():
                 writer.await_round(after, step)
 
+    def await_probes(self, after: float, step: str) -> None:
+        for writer in self.writers.values():
+            writer.await_probes(after, step)
+
+    def outlast(self, fault: str) -> None:
+        """Waits until everything has worked after the time for the recovery. The judge reports a writer that has not."""
+        after = self.beginnings[fault] + RECOVERY_SECONDS
+        writers = [writer for writer in self.writers.values() if not writer.failure]
+        with contextlib.suppress(Failure):
+            wait_until("the recovery", lambda: time.time() > after and all(writer.has_worked(after) for writer in writers),
+                       seconds=FAULT_SECONDS_MAX, pause_seconds=0.25)
+
     def finish(self) -> dict[str, Outcome]:
         """Each probe must pass once more, so none can hang or stay broken after the faults."""
-        now = time.time()
-        for writer in self.writers.values():
-            writer.await_probes(now, "the last fault")
+        self.await_probes(time.time(), "the last fault")
         for writer in self.writers.values():
             writer.finish()
         return {name: Outcome(outcomes.count(it.events(), self.beginnings), it.failure) for name, it in self.writers.items()}
@@ -99,6 +118,26 @@ def run_control(names: Sequence[str], setup: Setup, folder: Path) -> dict[str, O
     trial.begin(RESTART)
     control.restart()
     trial.await_rounds("the restart of Redis")
+    return trial.finish()
+
+
+def run_fault(names: Sequence[str], setup: Setup, folder: Path, fault: str) -> dict[str, Outcome]:
+    """The fault hits the machine with the most clients, while its node leads."""
+    start_loopback()
+    deployment = Deployment(setup, folder, has_faults=True)
+    victim = deployment.balanced_node() if deployment.balancer else deployment.nodes[0]
+    deployment.elect(victim)
+    began = time.time()
+    trial = Trial(names, setup, folder, deployment.variables())
+    trial.await_probes(began, "the start")
+    if (busiest := max(deployment.nodes, key=deployment.count_clients)) is not victim:
+        deployment.elect(victim := busiest)
+    trial.begin(fault)
+    with suffering(fault, victim, deployment):
+        trial.outlast(fault)
+        trial.begin(RETURN)
+    trial.await_rounds(f"the return of {victim}")
+    deployment.check()
     return trial.finish()
 
 

@@ -10,16 +10,6 @@ from suites import start_loopback
 
 PORTS, PEER_PORTS = (7001, 7002, 7003), (8001, 8002, 8003)
 BALANCER_PORT = 7000
-BALANCER = f"""defaults
-  timeout connect 5s
-  timeout client 10m
-  timeout server 10m
-listen quorate
-  bind 127.0.0.1:{BALANCER_PORT}
-  option httpchk GET /readyz
-  option redispatch
-  timeout check 5s
-""" + "".join(f"  server n{port} 127.0.0.1:{port} check port {port + 2000} inter 100ms fall 1 rise 1\n" for port in PORTS)
 CLIENTS = {"redis-py": ["python", HERE / "python/secured.py"], "ioredis": ["node", HERE / "node/secured.js"]}
 
 
@@ -87,6 +77,15 @@ def store_password(password: str) -> None:
     Path("password.new").replace("password")
 
 
+def write_balancer(program: str) -> None:
+    """Writes the file of `quorate init`, with the ports of these nodes."""
+    run(program, "init", *(f"127.0.1.{number}" for number in range(1, len(PORTS) + 1)), "--balancer", f"localhost:{BALANCER_PORT}")
+    text = Path("quorate-setup/balancer/haproxy.cfg").read_text()
+    for number, port in enumerate(PORTS, 1):
+        text = text.replace(f"127.0.1.{number}:6379", f"127.0.0.1:{port} port {port + 2000}")
+    Path("haproxy.cfg").write_text(text)
+
+
 def secure() -> str:
     start_loopback()
     move = Move()
@@ -97,7 +96,7 @@ def secure() -> str:
     for node in move.nodes:
         move.start(node)
     move.tool("status", "--wait", "caught-up")
-    Path("haproxy.cfg").write_text(BALANCER)
+    write_balancer(move.program)
     balancer = Node("the balancer", ["haproxy", "-f", "haproxy.cfg"], Path("haproxy.log"), BALANCER_PORT)
     balancer.start()
     wait_until("the balancer", lambda: balancer.ask("AUTH", "first"))

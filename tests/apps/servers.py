@@ -107,10 +107,13 @@ class Control:
 
 
 class Deployment:
-    """The nodes of one or two shards, and their balancer if the setup has one."""
+    """The nodes of one or two shards, and their balancer if the setup has one.
 
-    def __init__(self, setup: Setup, folder: Path) -> None:
-        self.setup, self.folder = setup, folder
+    With `has_faults`, each node runs in its own group, which needs root, and keeps its default `request-timeout`.
+    """
+
+    def __init__(self, setup: Setup, folder: Path, has_faults: bool = False) -> None:
+        self.setup, self.folder, self.has_faults = setup, folder, has_faults
         self.has_shards = "shards" in setup.options
         self.has_direct_ports = self.has_shards or (setup.way == "cluster" and "default-mode" not in setup.options)
         # The fourth node keeps a majority alive after a removal and a kill.
@@ -184,15 +187,19 @@ class Deployment:
             self.balancer.check("HAProxy")
 
     def await_balancer(self, node: Node, state: str) -> None:
-        log, prefix = self.folder / "haproxy.log", f"/node-{self.node_id(node.host)} is "
+        name = f"node-{self.node_id(node.host)}"
+        log, prefix = self.folder / "haproxy.log", f":{name}/{name} is "
         wait_until(f"HAProxy to see {node} {state}", lambda: log.read_text().rpartition(prefix)[2].startswith(state))
 
     def new_node(self, host: str, shard: list[str]) -> Node:
         machine = self.files.machine(host)
         flags: list[object] = ["--config", machine / "quorate.toml", "--data-dir", self.folder / f"data-{host}", "--certs-dir", machine]
         flags += ["--requirepass-file", machine / "password", "--acl-file", machine / "users.acl"]
-        # An overloaded machine must not look like a lost quorum. A new node fills whole segments of its log with zeros.
-        flags += ["--request-timeout", "60s", "--wal-segment-size", "18MiB"]
+        # A new node fills whole segments of its log with zeros.
+        flags += ["--wal-segment-size", "18MiB"]
+        if not self.has_faults:
+            # An overloaded machine must not look like a lost quorum.
+            flags += ["--request-timeout", "60s"]
         if "default-mode" in self.setup.options or (self.setup.way == "cluster" and not self.has_shards):
             flags += ["--redis-mode", "cluster"]
         if self.has_direct_ports:
@@ -201,7 +208,11 @@ class Deployment:
             flags += ["--cluster", ",".join(f"{self.node_id(member)}={member}:{PEER}" for member in shard)]
         if self.files.hosts[0] not in shard:
             flags += ["--shard-of", f"{self.files.hosts[0]}:{PEER}"]
-        return Node(f"node {host}", [os.environ["QUORATE"], "serve", *flags], self.folder / f"node-{host}.log", CLIENT, host)
+        launcher = ["setpriv", "--regid", self.group(host), "--clear-groups"] if self.has_faults else []
+        return Node(f"node {host}", [*launcher, os.environ["QUORATE"], "serve", *flags], self.folder / f"node-{host}.log", CLIENT, host)
+
+    def group(self, host: str) -> int:
+        return 4200 + self.node_id(host)
 
     def node_id(self, host: str) -> int:
         return self.files.hosts.index(host) + 1

@@ -3,10 +3,14 @@
 import dataclasses
 
 from nodes import Failure
+from outcomes import MACHINE_FAULTS
 
 # Each way, and the value of ROUTE that an application gets for it.
 ROUTES = {"follower": "direct", "balancer": "direct", "sentinel": "sentinel", "cluster": "cluster"}
 OPTIONS = ("redis", "shards", "default-mode", "removal")
+# The parts of a run. Each gets its own cluster. The name of a machine's fault leads to its phase.
+FAULTS = {fault.replace(" ", "-"): fault for fault in MACHINE_FAULTS}
+PARTS = ["restarts", *FAULTS]
 
 
 @dataclasses.dataclass(frozen=True)

@@ -2,11 +2,12 @@
 
 import sys
 import unittest
+from collections.abc import Iterable
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-from outcomes import KILL, RESTART, START, Outcome, awaited_probes, count, parse  # noqa: E402
+from outcomes import FREEZE, KILL, RESTART, RETURN, START, Outcome, awaited_probes, count, parse  # noqa: E402
 from setups import Setup  # noqa: E402
 from writers import WRITERS  # noqa: E402
 
@@ -55,3 +56,35 @@ class Judge(unittest.TestCase):
     def test_a_pause_belongs_to_the_phase_in_which_it_ends(self) -> None:
         phases = outcome("ok 8", "ok 9", "ok 12", "ok 13").phases
         self.assertEqual([tally.pause_seconds for tally in phases.values()], [1, 3, 0])
+
+
+def frozen(rounds: Iterable[int], *lines: str) -> Outcome:
+    """Returns the outcome of a freeze from second 100 to second 130."""
+    text = "\n".join([*(f"ok {second}" for second in rounds), *lines, ""])
+    return Outcome(count(parse(text), {START: 0, FREEZE: 100, RETURN: 130}), None)
+
+
+class Recovery(unittest.TestCase):
+    def check(self, outcome: Outcome, seconds: float, part: str) -> None:
+        self.assertEqual(outcome.phases[FREEZE].recovery, (seconds, part))
+        problem = f"freeze: the {part} did not work again within 15 s" if seconds > 15 else None
+        self.assertEqual(outcome.problem(WRITERS["ioredis"].tolerated(Setup.parse("balancer"))), problem)
+
+    def test_the_rounds_must_be_back_within_the_bound(self) -> None:
+        self.check(frozen([99, *range(115, 140)], "error 110 cut"), 15, "rounds")
+        self.check(frozen([99, *range(116, 140)]), 16, "rounds")
+
+    def test_an_early_success_excuses_no_later_stall_or_error(self) -> None:
+        self.check(frozen([101, 108, *range(118, 140)]), 18, "rounds")
+        self.check(frozen(range(140), "error 120.5 cut"), 21, "rounds")
+
+    def test_a_subscriber_that_needs_the_machine_back_fails(self) -> None:
+        self.check(frozen(range(140), "probe 0 subscriber", "passed 99 subscriber", "passed 131 subscriber"), 31, "probe subscriber")
+        self.check(frozen(range(140), "probe 0 subscriber", "passed 101 subscriber"), float("inf"), "probe subscriber")
+
+    def test_a_worker_is_back_when_its_wait_begins(self) -> None:
+        waits = [f"passed {second} wait" for second in range(117, 140, 5)]
+        self.check(frozen(range(140), "probe 0 wait", "failed 112 wait: cut", *waits), 13, "probe wait")
+
+    def test_trouble_after_the_return_does_not_count(self) -> None:
+        self.check(frozen([*range(130), 139], "error 131 cut"), 1, "rounds")

@@ -3,7 +3,7 @@
 import dataclasses
 
 from libraries import GO_PROGRAM, HERE, java_command
-from outcomes import KILL, REMOVAL, RESTART, Faults
+from outcomes import KILL, MACHINE_FAULTS, REMOVAL, RESTART, RETURN, Faults
 from setups import Setup
 
 
@@ -21,6 +21,8 @@ class Writer:
     loses_in_crash: bool = False
     # The library checks each connection before use, so a planned stop must fail no round.
     checks_connections: bool = False
+    # The recommended ways in which the library leaves a silent machine in time. The manual warns of its other ways.
+    recovers: tuple[str, ...] = ("balancer",)
 
     def command(self, name: str) -> list[str]:
         return {
@@ -43,12 +45,12 @@ class Writer:
         if setup.way == "follower":
             return set()
         kinds = ["error", "failed", *(["doubled"] if self.is_queue or not self.is_recommended(setup) else [])]
-        faults = {(phase, kind) for phase in (RESTART, REMOVAL, KILL) for kind in kinds}
+        faults = {(phase, kind) for phase in (RESTART, REMOVAL, KILL, *MACHINE_FAULTS, RETURN) for kind in kinds}
         if self.checks_connections and self.is_recommended(setup) and "redis" not in setup.options:
             faults -= {(RESTART, "error"), (REMOVAL, "error")}
         # Redis has no drain, so its restart is a crash for its clients.
-        crash = RESTART if "redis" in setup.options else KILL
-        return faults | ({(crash, "wrong")} if self.loses_in_crash else set())
+        crashes = [RESTART] if "redis" in setup.options else [KILL, *MACHINE_FAULTS]
+        return faults | {(crash, "wrong") for crash in crashes if self.loses_in_crash}
 
 
 BALANCER, BOTH = ("balancer",), ("balancer", "sentinel")
@@ -63,12 +65,14 @@ WRITERS = {
     "rueidis": Writer("go", (*BOTH, "cluster"), lacks=("default-mode",)),
     "asynq": Writer("go", BALANCER, NO_CLUSTER, is_queue=True),
     "redsync": Writer("go", BALANCER, NO_CLUSTER),
-    "redis-py": Writer("python", BOTH),
+    "redis-py": Writer("python", BOTH, recovers=BOTH),
     "celery": Writer("python", BOTH, NO_CLUSTER, is_queue=True, loses_in_crash=True),
     "glide": Writer("python", BALANCER, ("direct", "cluster"), lacks=("default-mode",)),
-    "ioredis": Writer("node", BOTH),
+    "ioredis": Writer("node", BOTH, recovers=BOTH),
     "node-redis": Writer("node", BALANCER),
     "predis": Writer("php", BALANCER, ("direct",)),
     "redis-rb": Writer("ruby", BOTH, NO_CLUSTER),
 }
 QUICK_WRITERS = ["jedis", "go-redis"]
+# The faults of a machine run beside the restarts in a quick run, so their writer must need little processor time.
+QUICK_FAULT_WRITERS = ["go-redis"]

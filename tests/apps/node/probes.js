@@ -21,6 +21,7 @@ function connectIoredis(more) {
       return new Redis(env.REDIS_URL, options).on("error", log);
     case "sentinel":
       const sentinel = { sentinels: nodes, name: "mymaster", sentinelTLS: tls, enableTLSForSentinelMode: true };
+      Object.assign(sentinel, { failoverDetector: true, sentinelCommandTimeout: 1000, connectTimeout: 2000 });
       return new Redis({ ...options, ...sentinel, username: env.REDIS_USER, password: env.REDIS_PASSWORD }).on("error", log);
     case "cluster":
       return new Redis.Cluster(nodes, { redisOptions: { tls, ...login } }).on("error", log);

@@ -39,7 +39,7 @@ function probe(string $name, callable $round): int
 
 $children = getenv('PROBES') ? [
     // A deaf subscriber reaches its timeout, and so never passes.
-    probe('subscriber', function ($client, $number) {
+    probe('idle-subscriber', function ($client, $number) {
         $news = connect()->pubSubLoop(['subscribe' => 'predis:news']);
         $news->current();
         sleep(LONG_SECONDS);

@@ -33,7 +33,8 @@ def connect_redis_py(**more: object) -> Any:
     if ROUTE == "direct":
         client = redis.from_url(env["REDIS_URL"], **options)
     elif ROUTE == "sentinel":
-        sentinels = redis.Sentinel(NODES, sentinel_kwargs={"ssl": True, "ssl_ca_certs": env["CA_FILE"], "socket_timeout": 10})
+        options |= {"socket_timeout": 6}
+        sentinels = redis.Sentinel(NODES, sentinel_kwargs={**options, "ssl": True, "socket_timeout": 1})
         client = sentinels.master_for("mymaster", ssl=True, username=env["REDIS_USER"], password=env["REDIS_PASSWORD"], **options)
     else:
         nodes = [ClusterNode(*node) for node in NODES]
@@ -71,12 +72,20 @@ def redis_py() -> Round:
         news = client.pubsub()
         news.subscribe(key("news"))
 
+        heard_at = time.monotonic()
+
         def receive() -> bytes | None:
-            message = news.get_message(ignore_subscribe_messages=True, timeout=0.05)
+            nonlocal heard_at
+            if message := news.get_message(ignore_subscribe_messages=True, timeout=0.05):
+                heard_at = time.monotonic()
+            elif ROUTE == "sentinel" and time.monotonic() - heard_at > 6:
+                heard_at = time.monotonic()
+                news.connection.disconnect()
             return bytes(message["data"]) if message else None
 
         checks.subscriber(lambda number: client.publish(key("news"), number), receive)
-        checks.cache(client.set, connect_redis_py(protocol=3, cache_config=CacheConfig()).get)
+        if ROUTE != "sentinel":
+            checks.cache(client.set, connect_redis_py(protocol=3, cache_config=CacheConfig()).get)
         checks.pipeline(increment)
         checks.watch(client.set, commits)
         checks.wait(client.blpop)

@@ -12,7 +12,7 @@ def connect
   options = { ssl: true, ssl_params: { ca_file: ENV["CA_FILE"] }, timeout: 10, reconnect_attempts: 0 }
   if ENV.fetch("ROUTE") == "sentinel"
     nodes = ENV["REDIS_SENTINELS"].split(",").map { |node| { host: node.split(":").first, port: node.split(":").last.to_i } }
-    Redis.new(host: "mymaster", sentinels: nodes, username: ENV["REDIS_USER"], password: ENV["REDIS_PASSWORD"], **options)
+    Redis.new(url: "rediss://mymaster", sentinels: nodes, username: ENV["REDIS_USER"], password: ENV["REDIS_PASSWORD"], **options)
   else
     Redis.new(url: ENV["REDIS_URL"], **options)
   end
