@@ -27,25 +27,23 @@ def dropping(*rules: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def suffering(fault: str, node: Node, deployment: Deployment) -> Iterator[None]:
-    """Keeps up a fault of a node's machine. Afterwards the node catches up."""
+    """Keeps up a fault of a node's machine, and ends it with a restart of the node.
+
+    A node that lived on could still run requests that have failed, and so overwrite what a writer is about to read.
+    """
     assert node.process
     # All connections come from 127.0.0.1, so only its group tells which ones a node has opened.
     own = f"meta skgid {deployment.group(node.host)}"
-    if fault == POWER_LOSS:
-        with dropping(f"ip daddr {node.host}", f"ip saddr {node.host}", own):
-            # The sockets of an ended process have no group, so a kill would tell the peers.
+    rules = {
+        POWER_LOSS: [f"ip daddr {node.host}", f"ip saddr {node.host}", own],
+        FREEZE: [],
+        CUT: [f"ip daddr {node.host} tcp dport {PEER}", f"ip saddr {node.host} tcp sport {PEER}", f"{own} tcp dport {PEER}"],
+    }
+    with dropping(*rules[fault]):
+        # A kill would tell the peers of the power loss, because the sockets of an ended process have no group.
+        if fault != CUT:
             node.process.send_signal(signal.SIGSTOP)
-            yield
-            node.kill()
-        node.start()
-    elif fault == FREEZE:
-        node.process.send_signal(signal.SIGSTOP)
         yield
-        # A node that wakes runs the requests in its buffers, and so may overwrite what a writer is about to read.
         node.kill()
-        node.start()
-    else:
-        assert fault == CUT
-        with dropping(f"ip daddr {node.host} tcp dport {PEER}", f"ip saddr {node.host} tcp sport {PEER}", f"{own} tcp dport {PEER}"):
-            yield
+    node.start()
     deployment.ask(node, "status", "--wait", "caught-up")

@@ -79,7 +79,14 @@ class Trial:
     def __init__(self, names: Sequence[str], setup: Setup, folder: Path, variables: Mapping[str, str]) -> None:
         self.beginnings = {START: 0.0}
         probes = {name: {"PROBES": "yes"} if WRITERS[name].is_recommended(setup) else {} for name in names}
-        self.writers = {name: Running(name, folder, {**variables, **probes[name]}) for name in names}
+        self.writers: dict[str, Running] = {}
+        # A JVM's start needs much processor time, so the other writers wait for it.
+        for is_java in (True, False):
+            group = [name for name in names if (WRITERS[name].language == "java") == is_java]
+            self.writers |= {name: Running(name, folder, {**variables, **probes[name]}) for name in group}
+            began = time.time()
+            for name in group:
+                self.writers[name].await_round(began, "the start")
         self.await_rounds("the start")
 
     def begin(self, phase: str) -> None:
@@ -127,9 +134,8 @@ def run_fault(names: Sequence[str], setup: Setup, folder: Path, fault: str) -> d
     deployment = Deployment(setup, folder, has_faults=True)
     victim = deployment.balanced_node() if deployment.balancer else deployment.nodes[0]
     deployment.elect(victim)
-    began = time.time()
     trial = Trial(names, setup, folder, deployment.variables())
-    trial.await_probes(began, "the start")
+    trial.await_probes(time.time(), "the start")
     if (busiest := max(deployment.nodes, key=deployment.count_clients)) is not victim:
         deployment.elect(victim := busiest)
     trial.begin(fault)

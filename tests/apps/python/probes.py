@@ -33,7 +33,7 @@ def connect_redis_py(**more: object) -> Any:
     if ROUTE == "direct":
         client = redis.from_url(env["REDIS_URL"], **options)
     elif ROUTE == "sentinel":
-        options |= {"socket_timeout": 6}
+        options |= {"socket_timeout": 6, "socket_connect_timeout": 1}
         sentinels = redis.Sentinel(NODES, sentinel_kwargs={**options, "ssl": True, "socket_timeout": 1})
         client = sentinels.master_for("mymaster", ssl=True, username=env["REDIS_USER"], password=env["REDIS_PASSWORD"], **options)
     else:

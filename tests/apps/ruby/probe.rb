@@ -5,6 +5,8 @@ require "redis"
 $stdout.sync = true
 # Longer than the time in which a stopping node closes its connections.
 LONG_SECONDS = 4
+# From release 5, `subscribe` can raise the errors of the gem redis-client.
+ERRORS = [Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError, *(RedisClient::Error if defined?(RedisClient))].freeze
 
 def report(kind, text) = $stdout.write("#{kind} #{Time.now.to_f} #{text}\n")
 
@@ -27,7 +29,7 @@ def probe(name)
       begin
         yield client, number
         report("passed", name)
-      rescue Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError => error
+      rescue *ERRORS => error
         report("failed", "#{name}: #{error.inspect}")
       end
       sleep 0.4
@@ -39,7 +41,7 @@ def start_probes
   heard = 0
   Thread.new do
     connect.subscribe("redis-rb:news") { |on| on.message { |_, message| heard = message.to_i } }
-  rescue Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError => error
+  rescue *ERRORS => error
     report("failed", "subscriber: #{error.inspect}")
     sleep 0.4
     retry
@@ -68,7 +70,7 @@ client = connect
 until IO.select([$stdin], nil, nil, 0.05)
   begin
     report("ok", client.incr("redis-rb:count"))
-  rescue Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError => error
+  rescue *ERRORS => error
     report("error", error.inspect)
   end
 end
