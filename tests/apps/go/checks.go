@@ -69,8 +69,11 @@ func probeWatch(
 ) {
 	repeat("watch", func(ctx context.Context, _ int64) error {
 		hasCommitted, err := commits(ctx, key("watched"), func() error {
-			defer time.Sleep(longWait)
-			return change(ctx, key("watched"))
+			err := change(ctx, key("watched"))
+			if err == nil {
+				time.Sleep(longWait)
+			}
+			return err
 		})
 		if hasCommitted {
 			report("wrong", "EXEC ran although the watched key had changed")

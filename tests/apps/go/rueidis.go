@@ -57,7 +57,10 @@ func probeRueidis(client rueidis.Client) {
 	}
 	probeWatch(change, func(ctx context.Context, key string, interfere func() error) (bool, error) {
 		err := client.Dedicated(func(own rueidis.DedicatedClient) error {
-			if err := errors.Join(own.Do(ctx, own.B().Watch().Key(key).Build()).Error(), interfere()); err != nil {
+			if err := own.Do(ctx, own.B().Watch().Key(key).Build()).Error(); err != nil {
+				return err
+			}
+			if err := interfere(); err != nil {
 				return err
 			}
 			return own.DoMulti(ctx, own.B().Multi().Build(), own.B().Incr().Key(key).Build(), own.B().Exec().Build())[2].Error()

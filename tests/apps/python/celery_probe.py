@@ -14,6 +14,7 @@ tls = {"ssl_ca_certs": env["CA_FILE"], "ssl_cert_reqs": ssl.CERT_REQUIRED}
 app.conf.broker_use_ssl = tls
 app.conf.broker_transport_options = {"socket_timeout": 10, "retry_on_timeout": True}
 app.conf.broker_connection_max_retries = None
+app.conf.broker_channel_error_retry = True
 app.conf.task_acks_late = True
 app.conf.task_reject_on_worker_lost = True
 app.conf.worker_enable_remote_control = False

@@ -114,7 +114,7 @@ def celery() -> Round:
 
     def run_jobs() -> str:
         batch = set(itertools.islice(numbers, 3))
-        for number in batch:
+        for number in sorted(batch):
             job.delay(number)
             accepted.add(number)
         while batch <= missing():
