@@ -7,6 +7,9 @@ use crate::common::{World, show};
 /// Returns a cluster, a node of it in this condition, and a node that serves.
 pub(crate) fn cluster_with(condition: Condition) -> (World, u64, u64) {
     let mut world = World::ready(3);
+    world.run_until("all have served", |it| {
+        (1..=3).all(|id| it.replica(id).group().is_available())
+    });
     let (leader, follower) = (world.leader(), world.follower());
     match condition {
         Condition::MissedFailover => return (crate::regions::failed_over_without_4(), 4, 2),
