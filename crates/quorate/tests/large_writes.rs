@@ -144,6 +144,7 @@ fn a_pipeline_in_a_transaction_and_a_script_s_argument_may_be_large() {
 fn a_command_takes_millions_of_arguments() {
     let cluster = Cluster::start(&plan(1));
     let mut client = connect(cluster.node(1));
+    // At the full size, the keys' places in the journal exceed the usual budget.
     let count = env::var_os("QUORATE_TEST_LONG").map_or(1_100_000, |_| 4_000_000);
     let mut rows = vec![(&["RPUSH", "list"][..], count), (&["DEL"], 0)];
     if count > 2_000_000 {

@@ -33,7 +33,7 @@ pub struct Estimate {
     /// True if a transaction has a write. Only a relayed one has its reads in the log too.
     pub(crate) has_write: bool,
     pub(super) write_count: u64,
-    argument_count: u64,
+    pub(super) argument_count: u64,
 }
 
 impl Estimate {
@@ -99,7 +99,7 @@ impl Estimate {
         args: &[&[u8]],
         of_values: impl FnOnce() -> Estimate,
     ) -> Estimate {
-        match spec.bound {
+        let mut estimate = match spec.bound {
             Bound::Unknown => Estimate::UNKNOWN,
             Bound::Script => Estimate {
                 has_script: true,
@@ -118,7 +118,11 @@ impl Estimate {
                 estimate.bytes += length;
                 estimate
             }
+        };
+        if estimate.steps == u64::MAX {
+            estimate.argument_count = args.len() as u64;
         }
+        estimate
     }
 
     #[inline]

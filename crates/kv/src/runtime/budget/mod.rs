@@ -24,7 +24,7 @@ use super::journal::Journal;
 use super::memory::{Guard, Guards, Split};
 use super::state::State;
 use crate::data::{EntryRef, rolling};
-use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX};
+use crate::system::{COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, MAXMEMORY, SCRIPT_STEPS_MAX, Setting};
 use crate::work::{Meter, Resource, meter};
 
 pub(crate) use self::copies::{Copies, KeyCopies};
@@ -43,6 +43,13 @@ const SLACK_PARTS: u64 = 4;
 
 /// Reading a smaller value does not enlarge the budget.
 const CREDITED_BYTES_MIN: usize = 1 << 10;
+
+/// A write with more arguments gets more than the default budget, from [`levels::LARGE_WRITES`] on.
+const USUAL_ARGUMENTS_MAX: u64 = 1 << 20;
+
+/// It gets these steps and bytes for each argument. They cover a key with its place in the journal.
+const ARGUMENT_STEPS: u64 = 128;
+const ARGUMENT_BYTES: u64 = 384;
 
 /// The limits of a unit, and the part that its finished commands have used.
 #[derive(Debug)]
@@ -121,7 +128,7 @@ impl Budget {
     #[inline]
     pub(crate) fn of_read(state: &State, has_script: bool) -> Option<Budget> {
         let room = state.measured_room_bytes();
-        (state.feature_level() >= levels::BUDGET).then(|| Budget::new(state, has_script, room))
+        (state.feature_level() >= levels::BUDGET).then(|| Budget::new(state, has_script, room, 0))
     }
 
     /// Returns the budget of a write, or `None` if the write needs none: the estimate shows that it
@@ -159,7 +166,7 @@ impl Budget {
             bytes: Limit::CommandBytes(u64::MAX),
             start_bytes: state.data_bytes(),
             split: Cell::new(state.split()),
-            ..Budget::new(state, false, None)
+            ..Budget::new(state, false, None, 0)
         }
     }
 
@@ -167,13 +174,17 @@ impl Budget {
     fn of_large_write(state: &State, estimate: &Estimate, first_version: u64) -> Option<Budget> {
         let start_bytes = state.data_bytes();
         let room = state.measured_room().map(|room| room.left(start_bytes));
+        let is_wide = estimate.argument_count > USUAL_ARGUMENTS_MAX
+            && !estimate.has_script
+            && state.feature_level() >= levels::LARGE_WRITES;
+        let paid_count = estimate.argument_count * u64::from(is_wide);
         let budget = Budget {
             counts_promises: state.feature_level() >= levels::RELIEF,
             start_bytes,
             ceiling_bytes: Budget::ceiling_bytes(state),
             first_version,
             split: Cell::new(state.split()),
-            ..Budget::new(state, estimate.has_script, room)
+            ..Budget::new(state, estimate.has_script, room, paid_count)
         };
         let fits = estimate.steps <= budget.steps.amount()
             && estimate.bytes <= budget.bytes_left()
@@ -189,11 +200,16 @@ impl Budget {
         }
     }
 
+    /// Returns a budget that is enlarged for `paid_count` arguments, unless the operator has lowered it.
     #[inline]
-    fn new(state: &State, has_script: bool, room: Option<u64>) -> Budget {
-        let steps = state.setting(&COMMAND_STEPS_MAX);
+    fn new(state: &State, has_script: bool, room: Option<u64>, paid_count: u64) -> Budget {
+        let enlarged = |setting: &Setting, each: u64| match state.setting(setting) {
+            amount if amount < setting.default => amount,
+            amount => amount.saturating_add(paid_count * each),
+        };
+        let steps = enlarged(&COMMAND_STEPS_MAX, ARGUMENT_STEPS);
         let script_steps = state.setting(&SCRIPT_STEPS_MAX);
-        let bytes = state.setting(&COMMAND_BYTES_MAX);
+        let bytes = enlarged(&COMMAND_BYTES_MAX, ARGUMENT_BYTES);
         let under_maxmemory = match state.setting(&MAXMEMORY) {
             0 => u64::MAX,
             limit => limit.max(BYTES_UNDER_MAXMEMORY_MIN),
