@@ -23,6 +23,9 @@ const WINDOW_BYTES: u64 = 4 << 20;
 const PACKET_BYTES_MAX: usize = 128 << 10;
 const FRAME_BYTES_MAX: usize = 256 << 10;
 
+/// A larger frame gets its memory at once, because each doubling would leave a copy behind.
+const LARGE_FRAME_BYTES: usize = 4 << 20;
+
 const HEADER_BYTES: usize = 13;
 const DATA: u8 = 0;
 const CONTROL: u8 = 1;
@@ -262,6 +265,11 @@ impl Channel {
     }
 
     pub(crate) fn push(&mut self, connection: u64, control: &Control) {
+        if let Control::ToIntake(ToIntake::Batch { record, .. }) = control
+            && record.len() >= LARGE_FRAME_BYTES
+        {
+            self.out.reserve(record.len() + LARGE_FRAME_BYTES);
+        }
         let start = self.out.len();
         self.push_frame(connection, CONTROL, &[]);
         borsh::to_writer(&mut self.out, control).expect("a vector takes all bytes");
@@ -360,6 +368,13 @@ impl Channel {
             complete += HEADER_BYTES + body.len();
         }
         if complete == 0 {
+            if self.input.len() >= LARGE_FRAME_BYTES
+                && let Some(length) = self.input.first_chunk().copied().map(u32::from_le_bytes)
+            {
+                // The last packet may also bring the start of the next frames.
+                let bytes = HEADER_BYTES + length as usize + PACKET_BYTES_MAX;
+                self.input.reserve(bytes - self.input.len());
+            }
             return Vec::new();
         }
         let rest = self.input.split_off(complete);

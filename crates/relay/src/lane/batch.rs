@@ -79,7 +79,8 @@ impl<K: Copy> Batch<K> {
     pub(super) fn add(&mut self, ticket: Ticket<K>, may_pop: bool, bytes: usize) -> &mut Vec<u8> {
         self.tickets.push(Some(ticket));
         self.may_pop |= may_pop;
-        self.payload.reserve(bytes);
+        // The margin that `push_command` asks for would double the buffer of a large value.
+        self.payload.reserve(bytes + bytes / 512);
         &mut self.payload
     }
 
