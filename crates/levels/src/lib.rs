@@ -324,5 +324,6 @@ pub const HIDDEN_DATABASES: u32 = 9;
 pub const JOURNAL_COPIES: u32 = 10;
 
 /// Every node takes an entry of any size from its peers, so the default limit on a write rises above 16 MiB.
+/// The budget of a write with over a million arguments grows with their number.
 #[doc(hidden)]
 pub const LARGE_WRITES: u32 = 10;

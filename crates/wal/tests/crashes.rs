@@ -260,9 +260,13 @@ fn check(disk: &MemVfs, ledger: &mut Ledger, context: &str) -> bool {
     while log.remove_obsolete().unwrap() {}
     let mut names = vfs::Vfs::list(disk, &path().join("wal")).unwrap();
     names.retain(|name| name != wal::oldest::OLDEST_NAME);
+    let lengths = names.iter().map(|name| {
+        let file = vfs::Vfs::open_read(disk, &path().join("wal").join(name));
+        file.unwrap().len().unwrap()
+    });
     assert_eq!(
         log.disk_bytes(),
-        names.len() as u64 * SEGMENT_BYTES,
+        lengths.sum::<u64>(),
         "{context}: {names:?}"
     );
     drop((log, dir));
