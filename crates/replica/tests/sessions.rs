@@ -161,6 +161,8 @@ fn what_was_received_before_a_stop_is_answered_and_what_comes_after_is_not_read(
 #[test]
 fn a_gateway_that_allows_more_than_its_leader_is_not_stuck_behind_a_large_command() {
     let mut world = World::with(3, |config| {
+        // From level 10, a leader takes a forwarded batch of any size.
+        config.feature_level_max = 9;
         if config.node.0 == 3 {
             config.entry_bytes_max = 100_000;
         } else {

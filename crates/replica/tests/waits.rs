@@ -697,6 +697,8 @@ fn elements_that_exceed_one_entry_go_back_in_order() {
 #[test]
 fn an_element_that_the_leader_finds_too_large_goes_back_under_the_next_leader() {
     let mut world = World::ready_with(3, |config| {
+        // From level 10, a leader takes a forwarded batch of any size.
+        config.feature_level_max = 9;
         (config.entry_bytes_max, config.batch_bytes_max) = (16 << 10, 16 << 10);
     });
     let node = world.follower();

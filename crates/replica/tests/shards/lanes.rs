@@ -420,7 +420,8 @@ fn a_shard_refuses_a_write_that_exceeds_its_own_limit_and_takes_the_others() {
     );
     let replies = Vec::from_iter(replies.split(';'));
     assert!(replies[1].contains("max-entry-size (65536), nothing was written"));
-    assert_eq!([replies[0], replies[2]], ["1", "2"]);
+    // The error has a semicolon of its own.
+    assert_eq!([replies[0], replies[3]], ["1", "2"]);
 }
 
 #[test]
