@@ -25,8 +25,10 @@ class Image:
             run("cp", "-al", *(context / source).iterdir(), f"{self.root}{target}")
         for library in libraries(program):
             run("cp", "--parents", library, self.root)
-        for name in ("etc", "proc", "auth"):
+        for name in ("etc", "proc", "auth", "dev"):
             (self.root / name).mkdir()
+        # Every engine supplies these devices, and a static program may draw its random numbers from them.
+        run("cp", "-a", "/dev/random", "/dev/urandom", self.root / "dev")
         (self.root / "etc/nsswitch.conf").write_text("hosts: files\n")
         self.publish_only({})
         self.entrypoint = json.loads(self.all("ENTRYPOINT")[0])
