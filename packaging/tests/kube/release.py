@@ -17,7 +17,7 @@ from pathlib import Path
 
 from image import Image
 from store import Store
-from support import OUTPUT, PACKAGING, QUORATE, Case, Host, get, json_of, run
+from support import OUTPUT, PACKAGING, QUORATE, Case, Host, get, json_of, libraries, run
 
 from kube.addons import DOMAIN, Network, provision_volumes
 from kube.control_plane import NAMESPACE, PATIENCE_SECONDS, ControlPlane, Object, is_true, kubeconfig
@@ -156,6 +156,8 @@ def add_kubectl(image: Image) -> Image:
     program = shutil.which("kubectl")
     assert program
     shutil.copy(program, image.root / "usr/bin")
+    # kubectl needs the loader, which the image of a static program lacks. `ldd` names it only for a program with libraries.
+    run("cp", "--parents", *libraries("/bin/sh"), image.root)
     (image.root / "etc/kubeconfig").write_text(kubeconfig(f"{ACCOUNT}/ca.crt", {"tokenFile": f"{ACCOUNT}/token"}))
     image.instructions.append(("ENV", "KUBECONFIG=/etc/kubeconfig"))
     return image
