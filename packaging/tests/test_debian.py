@@ -27,7 +27,7 @@ class Machine:
         run("mount", "-t", "proc", "proc", self.root / "proc")
         for empty in ("run", "dev"):
             run("mount", "-t", "tmpfs", empty, self.root / empty)
-        run("cp", "-a", "/dev/null", "/dev/urandom", "/dev/stdin", self.root / "dev")
+        run("cp", "-a", "/dev/null", "/dev/random", "/dev/urandom", "/dev/stdin", self.root / "dev")
         run("mount", "--mkdir", "--bind", case.packages, self.root / "run/packages")
         (self.root / "run/systemd/system").mkdir(parents=True)
         (self.root / "run/home").mkdir()
