@@ -10,6 +10,9 @@
 //!
 //! A connection that is made later in the outage gets one timeout of its own. Its client therefore
 //! sees the errors that name the cause, and does not connect in a tight loop.
+//!
+//! A connection closes only after its replies. So during an outage, requests too wait for only one
+//! timeout. The outage has already lasted for `request-timeout` when the node notices it.
 
 /// An outage counts once it has lasted for this fraction of the timeout.
 const NOTICED_PER_TIMEOUT: u64 = 4;
@@ -19,7 +22,8 @@ const NOTICED_PER_TIMEOUT: u64 = 4;
 pub(crate) struct Dismissal {
     /// The value of `unready-client-timeout`. With 0, the node dismisses nobody.
     pub(crate) timeout_us: u64,
-    ticked_us: Option<u64>,
+    /// Without a tick by this time, the process has been frozen.
+    tick_due_us: Option<u64>,
     outage: Option<Outage>,
     /// The time of the next dismissal of all connections, and its cause.
     due: Option<(u64, &'static str)>,
@@ -51,9 +55,10 @@ impl Dismissal {
     ) -> Option<&'static str> {
         let timeout_us = self.timeout_us;
         // A frozen process has failed the balancer's checks too.
-        if (self.ticked_us.replace(now_us)).is_some_and(|it| now_us >= it + timeout_us) {
+        if self.has_stood_still(now_us) {
             self.due = Some((now_us, "the process has stood still"));
         }
+        self.tick_due_us = Some(now_us + timeout_us);
         let begun = Outage {
             began_us: now_us,
             is_counted: false,
@@ -75,7 +80,20 @@ impl Dismissal {
 
     /// Forgets all outages, because no other node could take the clients.
     pub(crate) fn forget(&mut self) {
-        (self.ticked_us, self.outage, self.due) = (None, None, None);
+        (self.tick_due_us, self.outage, self.due) = (None, None, None);
+    }
+
+    /// Returns true from the end of a freeze until the next tick. No request may start meanwhile: its
+    /// client may have moved long ago, and a late write would overwrite that client's newer ones.
+    #[inline]
+    pub(crate) fn has_stood_still(&self, now_us: u64) -> bool {
+        self.tick_due_us.is_some_and(|it| now_us >= it)
+    }
+
+    /// Returns the longest time for which a request may wait, if an outage shortens it.
+    pub(crate) fn patience_us(&self) -> Option<u64> {
+        let outage = self.outage.filter(|it| it.is_counted);
+        outage.map(|_| self.timeout_us)
     }
 
     /// Returns the time up to which connections must have been made to be dismissed now.

@@ -302,7 +302,10 @@ impl Node<'_> {
         {
             return false;
         }
-        if session.is_asleep(now_us) || session.dismissed_us.is_some() {
+        if session.is_asleep(now_us)
+            || session.dismissed_us.is_some()
+            || self.gateway.dismissal.has_stood_still(now_us)
+        {
             self.gateway.sessions.stall(client);
             return false;
         }

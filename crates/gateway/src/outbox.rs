@@ -522,6 +522,13 @@ impl Outbox {
         batch.plan.take().map(|plan| (plan, failure))
     }
 
+    /// Lets each batch wait for at most this time from its creation.
+    pub(crate) fn shorten_deadlines(&mut self, patience_us: u64) {
+        for batch in &mut self.unapplied {
+            batch.deadline_us = batch.deadline_us.min(batch.created_us + patience_us);
+        }
+    }
+
     /// Checks deadlines and resends lost batches. Appends failed plans to `failed`.
     pub(crate) fn tick(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         self.expire(now_us, failed);

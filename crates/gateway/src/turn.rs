@@ -122,6 +122,10 @@ impl Gateway {
         &mut self,
         read_index: impl FnOnce(ReadToken) -> bool,
     ) -> Vec<(Plan, Failure)> {
+        if let Some(patience_us) = self.dismissal.patience_us() {
+            self.outbox.shorten_deadlines(patience_us);
+            self.reads.shorten_deadlines(patience_us);
+        }
         let mut failed = Vec::new();
         self.outbox.tick(self.now.mono_us, &mut failed);
         self.reads.tick(read_index, self.now.mono_us, &mut failed);

@@ -93,7 +93,7 @@ fn a_write_in_flight_gets_its_error_and_no_later_request_runs() {
     }
     world.run_ms(CLOSED_MS - 1_000);
     send(&mut world, client, "INCR first");
-    world.run_ms(2_000);
+    world.run_ms(1_500);
     send(&mut world, client, "INCR second");
     assert!(!is_closed(&mut world, client));
     world.run_until("it is closed", |it| is_closed(it, client));
@@ -105,6 +105,37 @@ fn a_write_in_flight_gets_its_error_and_no_later_request_runs() {
     world.node(hung).disk_stalled = false;
     world.run_ms(1_000);
     assert_eq!(ask(&mut world, other, "MGET first second"), "[1 nil]");
+}
+
+#[test]
+fn a_busy_client_does_not_wait_for_a_second_request_timeout() {
+    for line in ["GET k", "SET k v"] {
+        let (mut world, _, node) = cluster();
+        let client = client_after(&mut world, node, line);
+        world.isolate(node);
+        let began_us = world.now.mono_us;
+        while !is_closed(&mut world, client) {
+            send(&mut world, client, line);
+            world.run_until("it has its error, or is closed", |it| {
+                !it.replies(client).is_empty() || is_closed(it, client)
+            });
+        }
+        let waited_ms = (world.now.mono_us - began_us) / 1_000;
+        assert!(waited_ms <= CLOSED_MS + TIMEOUT_MS, "{line}: {waited_ms}");
+    }
+}
+
+#[test]
+fn a_write_that_has_waited_through_a_freeze_does_not_run() {
+    let (mut world, leader, node) = cluster();
+    let client = client_after(&mut world, node, "SET k old");
+    world.now.mono_us += TIMEOUT_MS * 1_000;
+    world.now.wall_ms += TIMEOUT_MS;
+    send(&mut world, client, "SET k late");
+    world.run_until("it is closed", |it| is_closed(it, client));
+    world.run_ms(1_000);
+    let reader = world.client(leader);
+    assert_eq!(ask(&mut world, reader, "GET k"), "old");
 }
 
 #[test]

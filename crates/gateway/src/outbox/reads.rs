@@ -300,6 +300,13 @@ impl Reads {
         failed.extend(waiting.map(|waiting| (waiting.plan, failure)));
     }
 
+    /// Lets each read wait for at most this time from its creation.
+    pub(crate) fn shorten_deadlines(&mut self, patience_us: u64) {
+        for waiting in &mut self.waiting {
+            waiting.deadline_us = waiting.deadline_us.min(waiting.created_us + patience_us);
+        }
+    }
+
     /// Moves overdue reads to `failed`, and retries those without a request.
     pub(crate) fn tick(
         &mut self,
