@@ -28,7 +28,7 @@ class Snippets(unittest.TestCase):
         self.check("java", "tests/apps/java", "examples/java")
 
     def test_job_queues(self):
-        self.check("job-queues", "tests/apps/python")
+        self.check("job-queues", "tests/apps/python", "tests/apps/node")
 
     def test_other_languages(self):
         self.check("clients", *(f"tests/apps/{language}" for language in ("python", "node", "php", "ruby")))
