@@ -83,11 +83,11 @@ impl Servers {
         names.map(|name| text(name).to_lowercase()).collect()
     }
 
-    /// Sends bytes in two pieces and closes the sending side. Returns each server's whole output.
+    /// Sends bytes, to Quorate in two pieces, and closes the sending side. Returns each server's whole output.
     pub fn raw(&self, input: &[u8], random: &mut Random) -> (Vec<u8>, Vec<u8>) {
         let pair = self.connect();
         let split = random.below(input.len() + 1);
-        let ask = |mut side: Side| {
+        let ask = |mut side: Side, split: usize| {
             let mut sender = side.connection.sender();
             for piece in [&input[..split], &input[split..]] {
                 // The server may have closed the connection after an error.
@@ -104,7 +104,8 @@ impl Servers {
             }
             bytes
         };
-        (ask(pair.redis), ask(pair.quorate))
+        // Redis 8.8 can close without its error if a malformed request arrives in pieces.
+        (ask(pair.redis, 0), ask(pair.quorate, split))
     }
 }
 

@@ -12,11 +12,18 @@ const NAME: &str = "script 694a5fe1ddb97a4c6a1bf299d9537c7d3d0f84e7";
 
 #[test]
 fn the_status_names_a_long_script_and_a_backup_waits_for_it() {
-    let admin = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let port = free_ports(1)[0];
+    let admin = format!("127.0.0.1:{port}");
     let cluster = Cluster::start(&plan(1).set("admin-bind", &admin));
     let node = cluster.node(1);
     node.ask(&["CONFIG", "SET", "busy-reply-threshold", "100"]);
     node.ask(&["SET", "key", "value"]);
+    let answers = |path, code| {
+        let reply = crate::one_history::http_get(port, path);
+        reply.is_some_and(|it| it.starts_with(&format!("HTTP/1.1 {code}")))
+    };
+    // A node serves a moment before its first probe ends.
+    wait_until("the node is ready", || answers("/readyz", 200));
     let _client = start_endless_script(node);
     wait_until("clients get BUSY", || {
         text(&node.ask(&["PING"])).starts_with("BUSY")
@@ -45,11 +52,7 @@ fn the_status_names_a_long_script_and_a_backup_waits_for_it() {
         });
     }
 
-    let port = admin.rsplit_once(':').and_then(|it| it.1.parse().ok());
-    for (path, code) in [("/readyz", 503), ("/readyz?busy=ok", 200)] {
-        let reply = crate::one_history::http_get(port.expect("a port"), path).expect("a reply");
-        assert!(reply.starts_with(&format!("HTTP/1.1 {code}")), "{reply}");
-    }
+    assert!(answers("/readyz", 503) && answers("/readyz?busy=ok", 200));
 
     let file = cluster.directory().join("backup");
     let mut backup = Running::start(quorate().args(["backup", "--cluster", &address]).arg(&file));
