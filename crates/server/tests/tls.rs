@@ -111,7 +111,8 @@ fn a_request_past_the_limit_gets_its_error_and_keeps_its_session() {
         let node = Node::start(&config(&dir.path().join(threads), &settings), options());
         let mut client = connect(&node, pki.connector(None));
         let reply = client.call(&["SET", "k", &"x".repeat(20 << 20)]);
-        assert!(format!("{reply:?}").contains("max-entry-size"), "{reply:?}");
+        let error = String::from_utf8_lossy(reply.as_error().expect("an error"));
+        assert!(error.contains("max-entry-size"), "{error}");
         assert_eq!(client.call(&["SET", "k", "v"]), ok());
     }
 }

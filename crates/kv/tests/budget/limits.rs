@@ -244,11 +244,15 @@ fn one_deletion_stops_before_it_has_copied_more_than_the_free_memory() {
     let ids = Vec::from_iter((1..=170_000).map(|it| (it * 5).to_string())).join(" ");
     let list = each("'rpush', 'big', i % 3 == 0 and 'x' or string.rep('y', 900)");
     let stream = each("'xadd', 'big', i, 'f', string.rep('y', 600)");
-    let set = each("'sadd', 'big', i .. string.rep('y', 600)");
+    let ranking = each("'zadd', 'big', i % 97, i .. string.rep('y', 300)");
     for (fill, large, small) in [
         (list, "lrem big 0 x".to_owned(), "lrem big 5000 x"),
         (stream, format!("xdel big {ids}"), "xdel big 1 50001"),
-        (set, "spop big 30000".to_owned(), "spop big 5000"),
+        (
+            ranking,
+            "zremrangebyrank big 0 29999".to_owned(),
+            "zremrangebyrank big 0 4999",
+        ),
     ] {
         let mut replica = replica("command-bytes-max 1gb");
         assert_eq!(eval(&mut replica, &fill), "$-1|");
