@@ -197,6 +197,7 @@ impl Store {
     /// Like [`Store::begin_entry`], but removes at most `expired_max` keys and fields. All replicas
     /// must pass the same number.
     pub fn begin_entry_expiring(&mut self, index: u64, time_ms: u64, expired_max: usize) {
+        crate::data::tree::shrinking::renew();
         self.state.advance(index, time_ms);
         self.expired.clear();
         self.state.expire_due(expired_max, &mut self.expired);

@@ -86,6 +86,7 @@ mod leaf;
 mod node;
 mod record;
 mod share;
+pub(crate) mod shrinking;
 mod strip;
 mod sum;
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::iter::{StripIter, StripRange};
 use super::layout::Layout;
 use super::leaf::LEAF_BYTES_MAX;
 use super::record;
+use super::shrinking;
 use super::sum::{ByKey, Change, Sum};
 use crate::data::Pool;
 use crate::data::cache::{prefetch, prefetch_shared};
@@ -393,7 +394,8 @@ impl<L: Layout> Strip<L> {
             return change;
         }
         let room = self.bytes.len().saturating_sub(HEAD_BYTES);
-        let fits = needed <= room && (added >= removed || !self.is_too_large_for(needed));
+        let shrinks = added < removed && self.is_too_large_for(needed) && shrinking::take(needed);
+        let fits = needed <= room && !shrinks;
         let behind = HEAD_BYTES + at.offset + removed..HEAD_BYTES + used;
         let place = HEAD_BYTES + at.offset..HEAD_BYTES + at.offset + added;
         let bytes = match Arc::get_mut(&mut self.bytes) {
