@@ -319,7 +319,8 @@ pub const HIDDEN_DATABASES: u32 = 9;
 
 // Level 10, of release 0.8.0
 
-/// The copies that a write makes beside the old values in its journal must fit into the members' room.
+/// A journal's records, and the copies that a write makes beside its old values, must fit into the members' room.
+/// A deletion that names all that it removes needs no journal for its size.
 #[doc(hidden)]
 pub const JOURNAL_COPIES: u32 = 10;
 

@@ -44,6 +44,8 @@ pub(crate) struct Journal {
     change_count: u64,
     /// The memory that the journal holds, apart from the old values of single keys.
     bytes: u64,
+    /// The part of `bytes` that is the contents of flushed databases, which take no new memory.
+    flushed_bytes: u64,
     /// The size of the keys that flushes have kept. It counts small keys as the first feature level does, so it can exceed `bytes`.
     kept_bytes: u64,
     /// The size of the old values of single keys. They share all that the write has not changed.
@@ -78,6 +80,7 @@ impl Journal {
             has_system_changes: false,
             change_count: 0,
             bytes: 0,
+            flushed_bytes: 0,
             kept_bytes: 0,
             old_value_bytes: 0,
             rewritten_bytes: 0,
@@ -138,6 +141,7 @@ impl Journal {
         }
         old.flushed = Some(Box::new(database.take_contents()));
         self.bytes += bytes;
+        self.flushed_bytes += bytes;
         self.kept_bytes += kept_bytes;
     }
 
@@ -234,6 +238,11 @@ impl Journal {
     /// Returns the size of the journal together with that of the store. A kept key is in both, and counts once.
     pub(crate) fn bytes_with(&self, data_bytes: u64) -> u64 {
         (data_bytes + self.bytes).saturating_sub(self.kept_bytes)
+    }
+
+    /// Returns the size of the journal's own records of keys and effects.
+    pub(crate) fn record_bytes(&self) -> u64 {
+        self.bytes - self.flushed_bytes
     }
 
     pub(crate) fn old_value_bytes(&self) -> u64 {

@@ -240,17 +240,13 @@ fn the_old_values_of_a_script_must_fit_into_the_free_memory_from_level_10() {
 #[test]
 fn one_deletion_stops_before_it_has_copied_more_than_the_free_memory() {
     let each = |body: &str| format!("for i = 1, 100000 do redis.call({body}) end");
-    // With fewer arguments, the command would need no journal.
-    let ids = Vec::from_iter((1..=170_000).map(|it| (it * 5).to_string())).join(" ");
     let list = each("'rpush', 'big', i % 3 == 0 and 'x' or string.rep('y', 900)");
-    let stream = each("'xadd', 'big', i, 'f', string.rep('y', 600)");
     let ranking = each("'zadd', 'big', i % 97, i .. string.rep('y', 300)");
     for (fill, large, small) in [
-        (list, "lrem big 0 x".to_owned(), "lrem big 5000 x"),
-        (stream, format!("xdel big {ids}"), "xdel big 1 50001"),
+        (list, "lrem big 0 x", "lrem big 5000 x"),
         (
             ranking,
-            "zremrangebyrank big 0 29999".to_owned(),
+            "zremrangebyrank big 0 29999",
             "zremrangebyrank big 0 4999",
         ),
     ] {
@@ -258,13 +254,38 @@ fn one_deletion_stops_before_it_has_copied_more_than_the_free_memory() {
         assert_eq!(eval(&mut replica, &fill), "$-1|");
         replica.set_room(20_000_000);
         let (bytes, meter) = (replica.store.data_bytes(), Meter::start());
-        let reply = replica.run(&large);
+        let reply = replica.run(large);
         let peak_bytes = meter.peak_bytes();
         assert!(peak_bytes < 40_000_000, "{small}: {peak_bytes}");
         assert!(reply.contains("(the free memory of a node)"), "{small}");
         assert_eq!(replica.store.data_bytes(), bytes);
         assert!(!replica.run(small).starts_with('-'), "{small}");
     }
+}
+
+#[test]
+fn a_deletion_of_many_named_keys_keeps_no_journal() {
+    let mut replica = replica("command-bytes-max 1gb");
+    let fill = "for i = 1, 200000 do redis.call('set', i, 'v') end";
+    assert_eq!(eval(&mut replica, fill), "$-1|");
+    let keys = Vec::from_iter((1..=200_000).map(|it| it.to_string())).join(" ");
+    replica.set_room(20_000_000);
+    let charged_bytes = replica.store.charged_bytes();
+    let (request, meter) = (format!("del {keys}"), Meter::start());
+    assert_eq!(replica.run(&request), ":200000|");
+    assert!(meter.peak_bytes() < 40_000_000, "{}", meter.peak_bytes());
+    assert_eq!(replica.store.charged_bytes(), charged_bytes);
+}
+
+#[test]
+fn the_records_of_a_journal_must_fit_into_the_free_memory_from_level_10() {
+    let script = "for i = 1, 200000 do redis.call('incr', i) end";
+    let mut replica = replica("command-bytes-max 1gb");
+    replica.set_room(20_000_000);
+    let reply = eval(&mut replica, script);
+    assert!(reply.contains("(the free memory of a node)"), "{reply}");
+    replica.store.set_feature_level(9);
+    assert_eq!(eval(&mut replica, script), "$-1|");
 }
 
 #[test]

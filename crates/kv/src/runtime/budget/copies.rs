@@ -13,9 +13,6 @@ const LEAF_BYTES: u64 = 2 << 10;
 /// A string up to this size is copied whole.
 const FLAT_BYTES_MAX: u64 = 64 << 10;
 
-/// The memory that a key in the journal takes beside its copy.
-const KEY_BYTES: u64 = 160;
-
 /// The copies of one command, transaction or script.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
@@ -76,7 +73,6 @@ impl Copies {
             Some(it) => (it.shared_bytes, 0, command_bytes),
             None => {
                 let (bytes, is_string) = value();
-                self.bytes += KEY_BYTES * u64::from(bytes > 0);
                 match is_string && bytes <= FLAT_BYTES_MAX {
                     true => (bytes, 0, bytes),
                     false => (bytes, 0, command_bytes.max(2 * LEAF_BYTES)),

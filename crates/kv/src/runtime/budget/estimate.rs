@@ -5,7 +5,8 @@
 //! without a journal and always to their end. `tests/budget` checks each declaration.
 
 use crate::runtime::command::possible_keys;
-use crate::runtime::{Bound, CommandSpec, State, command_keys};
+use crate::runtime::facts::Growth;
+use crate::runtime::{Bound, CommandFlags, CommandSpec, State, command_keys};
 use crate::system::DATABASE_COUNT;
 use crate::work::meter;
 
@@ -23,6 +24,9 @@ const VALUE_BYTES_FACTOR: u64 = 8;
 
 /// More than a dense HyperLogLog has, and more steps than its making takes.
 const SKETCH_BYTES: u64 = 16 << 10;
+
+/// A deletion with this many arguments is estimated to store nothing.
+const MANY_ARGUMENTS_MIN: usize = 1 << 10;
 
 /// An upper bound on the work of a command or transaction.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,6 +55,13 @@ impl Estimate {
     #[inline(always)]
     pub(crate) fn of(state: &State, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
         match spec.bound {
+            // A journal would take more memory than the deletion frees.
+            Bound::Arguments if args.len() >= MANY_ARGUMENTS_MIN && only_removes(state, spec) => {
+                Estimate {
+                    bytes: 0,
+                    ..Estimate::of_arguments(args)
+                }
+            }
             Bound::Arguments if !compares_digest(spec, args) => Estimate::of_arguments(args),
             Bound::Unknown if spec.name == "pfadd" => Estimate::of_sketch(state, database, args),
             _ => Estimate::by_bound(spec, args, || {
@@ -176,6 +187,16 @@ impl Estimate {
         }
         estimate
     }
+}
+
+/// Returns true if a command stores nothing, not even a wait or an entry of a feed.
+#[cold]
+fn only_removes(state: &State, spec: &CommandSpec) -> bool {
+    state.feature_level() >= levels::JOURNAL_COPIES
+        && state.feeds.is_empty()
+        && spec.growth() == Growth::ByFlag
+        && !spec.flags.contains(CommandFlags::DENYOOM)
+        && !spec.flags.contains(CommandFlags::BLOCKING)
 }
 
 /// Returns true if a SET may read the whole old value, which its bound does not cover.

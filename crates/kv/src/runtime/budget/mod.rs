@@ -10,7 +10,7 @@
 //! Within a command it also holds all that the command has allocated. It may hold
 //! `command-bytes-max` plus the size of the distinct keys that it reads. `maxmemory` lowers that limit.
 //! Its real memory must also fit into the members' room, and so must the zeros and copies that it promises.
-//! That memory includes the [`copies`] of values whose old forms the journal keeps.
+//! That memory includes the journal's records, and the [`copies`] of values whose old forms it keeps.
 
 mod copies;
 mod estimate;
@@ -61,6 +61,8 @@ pub(crate) struct Budget {
     room_bytes: u64,
     /// True if the growth of the count must fit into that room too.
     counts_promises: bool,
+    /// True if the journal's records must fit into it as well.
+    counts_records: bool,
     /// The size of the data at the start of a write.
     start_bytes: u64,
     /// The size that a write may give the data.
@@ -180,6 +182,7 @@ impl Budget {
         let paid_count = estimate.argument_count * u64::from(is_wide);
         let budget = Budget {
             counts_promises: state.feature_level() >= levels::RELIEF,
+            counts_records: state.feature_level() >= levels::JOURNAL_COPIES,
             start_bytes,
             ceiling_bytes: Budget::ceiling_bytes(state),
             first_version,
@@ -225,6 +228,7 @@ impl Budget {
             },
             room_bytes: room.map_or(u64::MAX, |bytes| bytes.max(SLACK_BYTES_MIN)),
             counts_promises: false,
+            counts_records: false,
             start_bytes: 0,
             ceiling_bytes: u64::MAX,
             first_version: u64::MAX,
@@ -324,7 +328,8 @@ impl Budget {
             false => data_bytes + feed_bytes,
         };
         let has_grown = data_bytes > self.start_bytes;
-        let copied_bytes = journal.copies.end_command();
+        let record_bytes = journal.record_bytes() * u64::from(self.counts_records);
+        let copied_bytes = journal.copies.end_command() + Copies::room_bytes(record_bytes);
         let counted_bytes = journal
             .bytes_with(data_bytes)
             .saturating_sub(self.start_bytes);
