@@ -5,7 +5,6 @@ import shutil
 from pathlib import Path
 
 import yaml  # type: ignore[import-untyped]
-
 from support import PACKAGING, QUORATE, run, wrapper
 
 VERSION = str(run(QUORATE, "--version")).split()[1]
