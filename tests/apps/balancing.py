@@ -223,10 +223,12 @@ def freeze() -> None:
 
 def power_loss_after_reload() -> None:
     (first, second, _), balancer = three()
-    old = balancer.await_node(first.address)
+    idle, busy = (balancer.await_node(first.address) for _ in range(2))
     balancer.reload()
     with dropping(f"ip daddr {first.address}", f"ip saddr {first.address}"):
-        await_close(old)
+        busy.sendall(b"?")
+        await_close(idle)
+        await_close(busy)
         balancer.await_node(second.address)
 
 

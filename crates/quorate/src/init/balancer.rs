@@ -14,6 +14,10 @@ use super::plan::{ADMIN_PORT, CLIENT_PORT, Machine, Plan};
 /// The number of a name's addresses in DNS that the balancer tries.
 const DNS_ADDRESSES: usize = 3;
 
+/// A connection ends if its machine acknowledges nothing for this long. That covers a sent request,
+/// during which no keepalive runs. It exceeds the time for which a slow script can stop a node's reads.
+const DEAD_SECONDS: u32 = 12;
+
 /// A way to find a machine's address. Each way has its own servers.
 ///
 /// HAProxy asks the system's resolver only at its start, and takes one address. Its own resolver
@@ -46,7 +50,8 @@ impl Lookup {
             ),
             (Lookup::System | Lookup::Dns, false) => return None,
         };
-        Some(format!("    {line}\n"))
+        // HAProxy ignores this option in `default-server`.
+        Some(format!("    {line} tcp-ut {DEAD_SECONDS}s\n"))
     }
 }
 
@@ -69,7 +74,7 @@ defaults
     timeout connect 1s
     timeout client 24h
     timeout server 24h
-    # Connections from before a reload have no checks. They notice a dead machine by keepalives.
+    # Connections from before a reload have no checks. They notice a dead machine by keepalives and tcp-ut.
     srvtcpka-idle 4s
     srvtcpka-intvl 1s
     srvtcpka-cnt 4
