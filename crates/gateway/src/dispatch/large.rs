@@ -46,8 +46,8 @@ impl Size {
         self.bytes > LARGE_WRITE_BYTES || self.count > ARGUMENT_COUNT_MAX
     }
 
-    fn memory_bytes(self) -> usize {
-        self.bytes + self.count * ARGUMENT_BYTES
+    fn list_bytes(self) -> u64 {
+        (self.count * ARGUMENT_BYTES) as u64
     }
 }
 
@@ -101,13 +101,15 @@ impl Node<'_> {
         let share_bytes = spare_bytes / share_count;
         let others_bytes = holding_bytes.saturating_sub(own_bytes) as u64;
         let unapplied_bytes = self.gateway.outbox.unapplied_bytes() as u64;
-        let needed_bytes = size.memory_bytes() as u64;
+        // A node holds the batches of all gateways, but lists the arguments of one request at a time.
+        let needed_bytes = size.bytes as u64 + size.list_bytes() / share_count;
+        let held_bytes = size.bytes as u64 + size.list_bytes();
         let left_bytes = share_bytes.saturating_sub(others_bytes);
         let disk_bytes = (size.bytes as u64 + unapplied_bytes) * share_count;
         if needed_bytes > left_bytes {
             Admission::Refused(errors::no_memory_for(needed_bytes, left_bytes))
-        } else if needed_bytes + others_bytes > holding_bytes_max as u64 && !is_configured {
-            Admission::Refused(errors::beyond_client_memory(needed_bytes))
+        } else if held_bytes + others_bytes > holding_bytes_max as u64 && !is_configured {
+            Admission::Refused(errors::beyond_client_memory(held_bytes))
         } else if disk_bytes > self.group.spare_disk_bytes() && !is_configured {
             Admission::Refused(errors::no_disk_for(size.bytes))
         } else if needed_bytes + unapplied_bytes > left_bytes {
