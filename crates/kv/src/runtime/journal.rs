@@ -28,6 +28,9 @@ const KEY_BYTES: u64 = 160;
 /// The bytes counted for a held event or message, apart from its text.
 const EFFECT_BYTES: u64 = 96;
 
+/// The most bytes of one record that count against the room. So one long name or message still fits.
+const RECORD_BYTES_MAX: u64 = 4 << 10;
+
 /// The changes of one command, transaction or script.
 #[derive(Debug)]
 pub(crate) struct Journal {
@@ -44,8 +47,8 @@ pub(crate) struct Journal {
     change_count: u64,
     /// The memory that the journal holds, apart from the old values of single keys.
     bytes: u64,
-    /// The part of `bytes` that is the contents of flushed databases, which take no new memory.
-    flushed_bytes: u64,
+    /// The part of `bytes` that counts against the room: the records of keys and effects.
+    record_bytes: u64,
     /// The size of the keys that flushes have kept. It counts small keys as the first feature level does, so it can exceed `bytes`.
     kept_bytes: u64,
     /// The size of the old values of single keys. They share all that the write has not changed.
@@ -80,7 +83,7 @@ impl Journal {
             has_system_changes: false,
             change_count: 0,
             bytes: 0,
-            flushed_bytes: 0,
+            record_bytes: 0,
             kept_bytes: 0,
             old_value_bytes: 0,
             rewritten_bytes: 0,
@@ -102,7 +105,7 @@ impl Journal {
         let entry = database.raw(key);
         old.keys
             .insert(Key::new(key), (entry.map(EntryRef::to_stored), None));
-        self.bytes += KEY_BYTES + 2 * key.len() as u64;
+        self.count_record(KEY_BYTES + 2 * key.len() as u64);
         let value_bytes = entry.map_or(0, |entry| entry.value.data_bytes());
         self.old_value_bytes += value_bytes as u64;
         if ColdValue::BYTES.contains(&value_bytes) {
@@ -141,7 +144,6 @@ impl Journal {
         }
         old.flushed = Some(Box::new(database.take_contents()));
         self.bytes += bytes;
-        self.flushed_bytes += bytes;
         self.kept_bytes += kept_bytes;
     }
 
@@ -151,15 +153,20 @@ impl Journal {
     }
 
     pub(crate) fn hold_event(&mut self, event: KeyEvent, database: u8, key: &[u8]) {
-        self.bytes += EFFECT_BYTES + key.len() as u64;
+        self.count_record(EFFECT_BYTES + key.len() as u64);
         self.held
             .push_back(Held::Event(event, database, Key::new(key)));
     }
 
     pub(crate) fn hold_message(&mut self, sharded: bool, channel: &[u8], message: &[u8]) {
-        self.bytes += EFFECT_BYTES + (channel.len() + message.len()) as u64;
+        self.count_record(EFFECT_BYTES + (channel.len() + message.len()) as u64);
         self.held
             .push_back(Held::Message(sharded, channel.into(), message.into()));
+    }
+
+    fn count_record(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        self.record_bytes += bytes.min(RECORD_BYTES_MAX);
     }
 
     /// Delivers up to `count` effects or frees as many old entries. Returns true when none remain.
@@ -242,7 +249,7 @@ impl Journal {
 
     /// Returns the size of the journal's own records of keys and effects.
     pub(crate) fn record_bytes(&self) -> u64 {
-        self.bytes - self.flushed_bytes
+        self.record_bytes
     }
 
     pub(crate) fn old_value_bytes(&self) -> u64 {
