@@ -206,11 +206,14 @@ def unready() -> None:
 
 
 def refusal() -> None:
-    """A connection that one node refuses goes to another, before any check has failed."""
+    """A connection that one node refuses goes to another, before any check has failed. Later ones follow it."""
     (first, second, _), balancer = three()
     balancer.await_node(first.address)
     first.clients.shutdown(socket.SHUT_RDWR)
     expect("the node of a new connection", node_of(connect()), second.address)
+    first.clients.close()
+    first.listen(CLIENT, first.serve)
+    expect("the node of a connection after the return", node_of(connect()), second.address)
 
 
 def freeze() -> None:

@@ -118,6 +118,11 @@ fn listener(plan: &Plan) -> String {
              if !chosen_is_ready {{ nbsrv({name}:node-{id}) gt 0 }}\n"
         )
     }));
+    let arrivals = String::from_iter(machines.iter().map(|Machine { id, .. }| {
+        format!(
+            "    tcp-response content sc-set-gpt0(0) {id} if {{ srv_name -m reg ^node-{id}(-|$) }}\n"
+        )
+    }));
     let mut endings = vec![String::new()];
     if machines.iter().any(has_name) {
         endings.push("-any".to_owned());
@@ -140,7 +145,8 @@ listen {name}
     tcp-request content track-sc0 int(1) if {{ table_cnt gt 0 }} || WAIT_END
     acl chosen_is_ready sc_get_gpt0(0),regsub(^,{name}:node-),nbsrv gt 0
 {choices}{routes}    balance first
-    # A node that is silent for five seconds loses its connections. An unready node keeps them,
+    # A connection that the chosen node refuses goes to another, which is then the chosen one.
+{arrivals}    # A node that is silent for five seconds loses its connections. An unready node keeps them,
     # and closes them itself, between two requests.
     option httpchk GET /healthz
     timeout check 1s
