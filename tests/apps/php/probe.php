@@ -41,7 +41,12 @@ $children = getenv('PROBES') ? [
     // A deaf subscriber reaches its timeout, and so never passes.
     probe('idle-subscriber', function ($client, $number) {
         $news = connect()->pubSubLoop(['subscribe' => 'predis:news']);
-        $news->current();
+        try {
+            $news->current();
+        } catch (Error $error) {
+            // Predis throws this if SUBSCRIBE gets an error reply.
+            throw new Predis\ClientException($error->getMessage());
+        }
         sleep(LONG_SECONDS);
         $client->publish('predis:news', $number);
         $news->current();
