@@ -39,7 +39,9 @@ def origin(machines: Sequence[Mapping[str, Any]]) -> str:
     cores = " or ".join(sorted({str(it["cores"]) for it in machines}))
     return (
         f"These figures are of Quorate {versions}, built with {report.builds(machines)}. All nodes and clients shared {cores} cores, and "
-        f"the zones were simulated. [Benchmarks]({PAGE}) has the method and the ranges, and also Valkey, tail latency, memory and shards."
+        "the zones were simulated. In the zones, the clients of Quorate and etcd use a follower, where etcd is slower than at its leader. "
+        f"Those of Redis use the master. [Benchmarks]({PAGE}) has the method, the ranges and the leaders' figures, "
+        "and also Valkey, tail latency, memory and shards."
     )
 
 
