@@ -89,7 +89,9 @@ pub use net::blocking::BlockingStream;
 pub use net::tls_failures::tls_error_in_words;
 pub use os::allocator::set_allocator;
 #[doc(hidden)]
-pub use ports::tls::probe_client;
+pub use ports::tls::{
+    Certificate, DROPPED_LABEL, Names as CertificateNames, dropped_names, probe_client,
+};
 pub use ports::tls::{
     ClientTlsNames, chain_end, pem_item, pem_items, server_verifier, vouches_for,
 };

@@ -1,4 +1,4 @@
-//! The ends of certificates and of their authorities.
+//! The certificates that a node uses, and the ends of those and of their authorities.
 //!
 //! Some authorities issue certificates for a day or less, and renew them when a half or a third is left. So each
 //! certificate of a chain is judged by its own lifetime. The log and the alerts take their times from here too.
@@ -70,9 +70,51 @@ record! {
         chains.iter().flat_map(|it| it.iter().skip(1).copied()).collect();
     /// The settings whose files hold another authority, which has expired.
     "node_expired_authorities" expired_in: Vec<String> = settings;
+    /// `None` up to release 0.7.0.
+    "" pub in_use: Option<CertificatesInUse> = None;
+}
+
+record! {
+    /// The certificates that new connections get. `quorate cert` confirms its steps by them.
+    pub struct CertificatesInUse;
+    pub fn of(of_peers: Option<PortCertificate>, of_clients: Option<PortCertificate>, lost: Vec<String>);
+    "node_peer_certificate" pub peers: Option<PortCertificate> = of_peers;
+    "node_client_certificate" pub clients: Option<PortCertificate> = of_clients;
+    /// The names that a recent change of a certificate has lost, unless that was meant.
+    "node_certificate_lost_names" pub lost_names: Vec<String> = lost;
+}
+
+record! {
+    /// The certificate of a port and its authorities. Each is named by a digest of its subject and its key.
+    pub struct PortCertificate;
+    pub fn of(own: String, signer: Option<String>, authorities: Vec<String>);
+    "id" pub id: String = own;
+    /// `None` if the node trusts no authority that has signed the certificate.
+    "issuer" pub issuer: Option<String> = signer;
+    /// The authorities by which the port verifies the other side.
+    "trusted" pub trusted: Vec<String> = authorities;
+}
+
+impl CertificatesInUse {
+    /// Returns the certificate for peers, and then that for clients.
+    pub fn ports(&self) -> impl Iterator<Item = &PortCertificate> {
+        self.peers.iter().chain(&self.clients)
+    }
 }
 
 impl NodeInfo {
+    /// Returns `None` for a node without TLS, or of a release up to 0.7.0.
+    #[doc(hidden)]
+    pub fn certificates_in_use(&self) -> Option<&CertificatesInUse> {
+        self.shell.certificates.as_ref()?.in_use.as_ref()
+    }
+
+    /// Returns the peer addresses of new shards that have told this node that they wait.
+    #[doc(hidden)]
+    pub fn waiting_shard_addresses(&self) -> Option<&str> {
+        self.shell.waiting_shards.as_deref()
+    }
+
     pub(super) fn certificate_expiry_seconds(&self) -> Option<u64> {
         self.shell.certificates.as_ref()?.expiry_seconds
     }
@@ -102,15 +144,15 @@ impl Status {
             severity.problem(
                 format!("a certificate of node {id} {when}"),
                 "Replace its files; the node reads them without a restart. To make new ones",
-                "quorate cert --help",
+                "quorate cert --renew --authority DIR",
             )
         });
         let issuer = self.most_urgent(report.issuers.iter());
         let issuer = issuer.map(|(severity, when)| {
             severity.problem(
                 format!("the authority of a certificate of node {id} {when}"),
-                "Give all nodes and clients a new authority, and then replace the certificates. To make them",
-                "quorate cert --help",
+                "Give all nodes and clients a new authority, and then replace the certificates. To be guided",
+                "quorate cert --authority DIR --new-authority NEW",
             )
         });
         let others = report.expired_in.iter().map(|setting| {
@@ -121,7 +163,17 @@ impl Status {
                 "quorate serve --print-config",
             )
         });
-        own.into_iter().chain(issuer).chain(others).collect()
+        let lost = report.in_use.as_ref().map(|it| &it.lost_names);
+        let lost = lost.filter(|it| !it.is_empty()).map(|names| {
+            Severity::Warning.problem(
+                format!("the new certificate of node {id} lacks {}", names.join(", ")),
+                "New connections by such a name fail. If you meant that, renew with --drop-host NAME. To bring \
+                 a name back",
+                "quorate cert --renew --authority DIR --host NAME",
+            )
+        });
+        let problems = own.into_iter().chain(issuer).chain(others);
+        problems.chain(lost).collect()
     }
 
     /// Returns the severity of the most urgent certificate, and the end of a sentence about it.

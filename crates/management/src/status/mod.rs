@@ -54,7 +54,7 @@ use std::time::UNIX_EPOCH;
 
 use replica::internal::RegionRole;
 
-pub use self::certificates::{CertificateReport, Validity};
+pub use self::certificates::{CertificateReport, CertificatesInUse, PortCertificate, Validity};
 pub use self::health::time_text;
 use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};

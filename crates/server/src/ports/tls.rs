@@ -3,9 +3,11 @@
 //! Client certificates are optional. Peer TLS is always mutual, because the peer port can change
 //! the data.
 
+mod certificate;
 mod chain;
 mod client;
 mod expiry;
+mod in_use;
 mod metrics;
 mod names;
 mod pem_file;
@@ -28,10 +30,11 @@ use crate::error::ServeError;
 use crate::net::tls_failures::tls_error_in_words;
 use crate::net::transport::{PeerTls, ServerTls, server_name};
 
+pub use self::certificate::{Certificate, DROPPED_LABEL, dropped_names};
 pub use self::chain::{chain_end, vouches_for};
 pub use self::client::ClientTlsNames;
 pub(crate) use self::metrics::CertificateMetrics;
-pub(crate) use self::names::Names;
+pub use self::names::Names;
 pub use self::pem_file::{pem_item, pem_items};
 pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{AdminTls, NodeTls, Renewal};

@@ -72,6 +72,15 @@ pub(super) fn end_of(validity: Validity) -> Option<SystemTime> {
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(validity.end_seconds))
 }
 
+/// Returns true if the first certificate has signed the second.
+pub(super) fn signs(issuer: &[u8], other: &[u8]) -> bool {
+    let [issuer, other] = [issuer, other].map(|it| X509Certificate::from_der(it).ok());
+    issuer.zip(other).is_some_and(|((_, issuer), (_, other))| {
+        other.issuer() == issuer.subject()
+            && other.verify_signature(Some(issuer.public_key())).is_ok()
+    })
+}
+
 fn follow<'a>(link: &Link<'a>, pool: &[&Link<'a>]) -> Option<Vec<(Validity, &'a Path)>> {
     let mut chain = vec![(link.validity()?, link.path)];
     if !link.signs(link) {
@@ -104,12 +113,7 @@ impl Link<'_> {
     }
 
     fn signs(&self, other: &Link<'_>) -> bool {
-        self.parse()
-            .zip(other.parse())
-            .is_some_and(|(issuer, other)| {
-                other.issuer() == issuer.subject()
-                    && other.verify_signature(Some(issuer.public_key())).is_ok()
-            })
+        signs(&self.der, &other.der)
     }
 
     fn parse(&self) -> Option<X509Certificate<'_>> {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use management::status::{CertificateReport, Validity};
+use management::status::{CertificateReport, CertificatesInUse, Validity};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
@@ -16,7 +16,13 @@ pub(crate) struct CertificateMetrics {
     warning: ByPort,
     alarm: ByPort,
     renewal_failed: Gauge,
-    report: Arc<Mutex<Option<CertificateReport>>>,
+    reports: Arc<Mutex<Reports>>,
+}
+
+#[derive(Debug, Default)]
+struct Reports {
+    ends: Option<CertificateReport>,
+    in_use: Option<CertificatesInUse>,
 }
 
 impl CertificateMetrics {
@@ -40,7 +46,11 @@ impl CertificateMetrics {
             set(&self.alarm, Validity::alarm_seconds);
         }
         let chains = Vec::from_iter(chains.iter().map(|(_, chain)| chain.as_slice()));
-        *self.lock() = Some(CertificateReport::of(&chains, expired_in));
+        self.lock().ends = Some(CertificateReport::of(&chains, expired_in));
+    }
+
+    pub(crate) fn set_in_use(&self, in_use: CertificatesInUse) {
+        self.lock().in_use = Some(in_use);
     }
 
     pub(crate) fn has_renewal_failed(&self) -> bool {
@@ -49,7 +59,10 @@ impl CertificateMetrics {
 
     /// Returns `None` without TLS.
     pub(crate) fn report(&self) -> Option<CertificateReport> {
-        self.lock().clone()
+        let reports = self.lock();
+        let mut report = reports.ends.clone()?;
+        report.in_use.clone_from(&reports.in_use);
+        Some(report)
     }
 
     pub(crate) fn register(&self, registry: &mut Registry) {
@@ -78,7 +91,7 @@ impl CertificateMetrics {
         );
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<CertificateReport>> {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Reports> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,11 +9,12 @@ use x509_parser::prelude::FromDer as _;
 use crate::config::UserField;
 
 /// A certificate that cannot be read has no names.
-#[derive(Debug, Default)]
-pub(crate) struct Names {
-    common: Option<String>,
-    uris: Vec<String>,
-    hosts: Vec<String>,
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Names {
+    pub common: Option<String>,
+    pub uris: Vec<String>,
+    /// Host names, which may begin with a wildcard, and IP addresses.
+    pub hosts: Vec<String>,
 }
 
 impl Names {
@@ -55,7 +56,44 @@ impl Names {
         }
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &String> {
+    pub fn all(&self) -> impl Iterator<Item = &String> {
         self.common.iter().chain(&self.uris).chain(&self.hosts)
+    }
+
+    /// Returns true if the certificate is good for this host or URI, also through a wildcard.
+    pub fn covers(&self, name: &str) -> bool {
+        let address = name.parse::<IpAddr>().ok().map(|it| it.to_string());
+        let name = address.as_deref().unwrap_or(name);
+        // A host name may end with the dot of the root.
+        let (whole, name) = (name, name.trim_end_matches('.'));
+        let parent = name.split_once('.').map(|it| it.1);
+        let fits = |host: &String| match host.strip_prefix("*.") {
+            Some(domain) => parent.is_some_and(|it| it.eq_ignore_ascii_case(domain)),
+            None => host.trim_end_matches('.').eq_ignore_ascii_case(name),
+        };
+        self.hosts.iter().any(fits) || self.uris.iter().any(|it| it == whole)
+    }
+
+    /// Returns the hosts and URIs for which a certificate with the names `new` is not good.
+    pub fn lost_in<'a>(&'a self, new: &Names) -> impl Iterator<Item = &'a String> {
+        let names = self.hosts.iter().chain(&self.uris);
+        names.filter(|it| !new.covers(it))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_keeps_the_names_that_it_covers() {
+        let names = |hosts: &str| Names {
+            hosts: hosts.split(' ').map(String::from).collect(),
+            ..Names::default()
+        };
+        let old = names("DB1 db.example.com a.db.example.com *.example.com *.test 10.0.0.1");
+        let new = names("db1 *.example.com one.test");
+        let lost = Vec::from_iter(old.lost_in(&new));
+        assert_eq!(lost, ["a.db.example.com", "*.test", "10.0.0.1"]);
     }
 }

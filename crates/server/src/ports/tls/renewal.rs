@@ -8,25 +8,26 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use management::status::Validity;
+use management::status::{CertificatesInUse, Validity};
 use tracing::{error, info, warn};
 
 use super::chain;
 use super::expiry::Expiry;
+use super::in_use::{InUse, Ports};
 use crate::config::{AllowedNames, Config};
 use crate::error::ServeError;
 use crate::net::transport::{PeerTls, ServerTls};
 use crate::ports::tls::CertificateMetrics;
 
-/// The interval between checks of the files.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval between checks of the files. `quorate join` waits for the next one.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Looks at files that do not fit together before that is an error.
-const LOOKS_PATIENT: u32 = 6;
+const LOOKS_PATIENT: u32 = 60;
 
 /// The TLS of the admin port, whose thread does not depend on the reactor.
 pub(crate) type AdminTls = tokio::sync::watch::Sender<Arc<rustls::ServerConfig>>;
@@ -58,6 +59,7 @@ pub(crate) struct Renewal {
     /// `None` if no port speaks TLS.
     asks: Option<Sender<Ask>>,
     renewed: Arc<Renewed>,
+    metrics: CertificateMetrics,
 }
 
 /// A request to the thread.
@@ -72,11 +74,24 @@ enum Ask {
 #[derive(Debug, Default)]
 struct Renewed {
     is_there: AtomicBool,
-    tls: Mutex<Option<NodeTls>>,
+    news: Mutex<News>,
+}
+
+/// The report travels with the certificates, so that it never shows them before the ports do.
+#[derive(Debug, Default)]
+struct News {
+    tls: Option<NodeTls>,
+    report: Option<CertificatesInUse>,
+}
+
+impl Renewed {
+    fn lock(&self) -> MutexGuard<'_, News> {
+        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Renewal {
-    /// Starts to look after the files of this configuration, which have just been read.
+    /// Starts to look after the files of this configuration.
     pub(crate) fn start(
         config: &Config,
         metrics: CertificateMetrics,
@@ -87,6 +102,7 @@ impl Renewal {
             return Ok(Renewal {
                 asks: None,
                 renewed,
+                metrics,
             });
         }
         let (asks, asked) = channel();
@@ -94,22 +110,29 @@ impl Renewal {
             .inspect_err(|reason| warn!("other nodes may refuse this one: {reason}"));
         let mut watch = Watch {
             config: config.clone(),
-            contents: contents(config),
+            contents: Vec::new(),
             is_verified: verified.is_ok(),
             misfits: 0,
             ends: ends(config),
             authorities: authorities(config),
             expiry: Expiry::default(),
+            in_use: InUse::default(),
             admin,
-            metrics,
+            metrics: metrics.clone(),
             renewed: Arc::clone(&renewed),
         };
+        // The files may have changed while the node read its data.
+        let (contents, ports) = (contents(config), Ports::read(config));
+        if let Ok(tls) = NodeTls::load(config) {
+            watch.take_into_use(contents, tls, ports);
+        }
         thread::Builder::new()
             .name("certificates".into())
             .spawn(move || watch.run(&asked))?;
         Ok(Renewal {
             asks: Some(asks),
             renewed,
+            metrics,
         })
     }
 
@@ -130,14 +153,17 @@ impl Renewal {
         }
     }
 
-    /// Returns the certificates that were renewed since the last call.
+    /// Returns the certificates that were renewed since the last call. The caller must use them at
+    /// once, because the node now reports them.
     pub(crate) fn take(&self) -> Option<NodeTls> {
         if !self.renewed.is_there.swap(false, Ordering::Acquire) {
             return None;
         }
-        let mut tls = self.renewed.tls.lock();
-        tls.as_mut()
-            .map_or_else(|error| error.get_mut().take(), |tls| tls.take())
+        let News { tls, report } = std::mem::take(&mut *self.renewed.lock());
+        if let Some(report) = report {
+            self.metrics.set_in_use(report);
+        }
+        tls
     }
 }
 
@@ -155,6 +181,7 @@ struct Watch {
     /// The authorities that each setting trusts.
     authorities: Vec<(&'static str, Vec<Validity>)>,
     expiry: Expiry,
+    in_use: InUse,
     admin: Option<AdminTls>,
     metrics: CertificateMetrics,
     renewed: Arc<Renewed>,
@@ -171,6 +198,8 @@ impl Watch {
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             self.look_at_expiry();
+            // The warning of a lost name ends with time.
+            self.hand_over(None);
         }
     }
 
@@ -197,25 +226,21 @@ impl Watch {
             self.metrics.set_renewal_failed(false);
             return;
         }
-        let ends = ends(&self.config);
-        match self.load(&ends) {
+        let (ends, ports) = (ends(&self.config), Ports::read(&self.config));
+        let loaded = self.load(&ends);
+        // Files that change while they are read would be reported wrongly.
+        if contents != self::contents(&self.config) {
+            return;
+        }
+        match loaded {
             Ok((tls, is_verified)) => {
                 self.is_verified = is_verified;
-                if let Some((admin, new)) = self.admin.as_ref().zip(tls.admin.clone()) {
-                    admin.send_replace(new);
-                }
+                self.take_into_use(contents, tls, ports);
                 info!("new certificates are used from now on");
-                self.contents = contents;
                 self.ends = ends;
                 self.authorities = authorities(&self.config);
                 self.metrics.set_renewal_failed(false);
                 self.misfits = 0;
-                *self
-                    .renewed
-                    .tls
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner) = Some(tls);
-                self.renewed.is_there.store(true, Ordering::Release);
             }
             Err(reason) => {
                 self.misfits += 1;
@@ -225,6 +250,23 @@ impl Watch {
                 }
             }
         }
+    }
+
+    fn take_into_use(&mut self, contents: Vec<Option<Vec<u8>>>, tls: NodeTls, ports: Ports) {
+        if let Some((admin, new)) = self.admin.as_ref().zip(tls.admin.clone()) {
+            admin.send_replace(new);
+        }
+        self.contents = contents;
+        self.in_use.replace(ports, Instant::now());
+        self.hand_over(Some(tls));
+    }
+
+    /// Passes the present report to the reactor, with new certificates if there are any.
+    fn hand_over(&self, tls: Option<NodeTls>) {
+        let mut news = self.renewed.lock();
+        news.tls = tls.or(news.tls.take());
+        news.report = Some(self.in_use.report(Instant::now()));
+        self.renewed.is_there.store(true, Ordering::Release);
     }
 
     /// Reads the files. The second result is true if the peer certificate passes its verification.
