@@ -5,6 +5,7 @@ mod archive;
 mod backup;
 mod backup_addresses;
 mod bloom_transfer;
+mod certificates;
 mod cli;
 mod clients_fred;
 mod clients_redis;

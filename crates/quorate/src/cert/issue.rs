@@ -7,8 +7,9 @@ use std::{
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, SanType,
 };
+use server::CertificateNames;
 
 use crate::failure::Failure;
 
@@ -20,7 +21,7 @@ pub(super) const AUTHORITY_DAYS: u32 = 3_650;
 pub(crate) const NODE_DAYS: u32 = 825;
 
 /// Names in every node's certificate, for tools on the node's own machine.
-const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
+pub(super) const LOCAL_HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 
 /// A certificate and its private key, in PEM form.
 pub(crate) struct Pem {
@@ -50,9 +51,28 @@ pub(crate) fn node<'a>(
     hosts: impl IntoIterator<Item = &'a str>,
     days: u32,
 ) -> Result<Pem, Failure> {
-    let hosts = BTreeSet::from_iter(hosts.into_iter().chain(LOCAL_HOSTS));
+    let names = CertificateNames {
+        common: Some(format!("Quorate {name}")),
+        hosts: hosts.into_iter().map(str::to_owned).collect(),
+        uris: Vec::new(),
+    };
+    with_names(issuer, &names, days)
+}
+
+/// Makes the certificate of a node with these names, and with those of its own machine.
+pub(super) fn with_names(
+    issuer: &Issuer<'_, KeyPair>,
+    names: &CertificateNames,
+    days: u32,
+) -> Result<Pem, Failure> {
+    let hosts = BTreeSet::from_iter(names.hosts.iter().map(String::as_str).chain(LOCAL_HOSTS));
     let hosts = hosts.into_iter().map(str::to_owned).collect();
-    let mut params = parameters(&format!("Quorate {name}"), hosts, days)?;
+    let common = names.common.as_deref().unwrap_or("Quorate node");
+    let mut params = parameters(common, hosts, days)?;
+    for uri in &names.uris {
+        let uri = uri.as_str().try_into().map_err(not_made)?;
+        params.subject_alt_names.push(SanType::URI(uri));
+    }
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![
@@ -86,7 +106,7 @@ fn parameters(name: &str, hosts: Vec<String>, days: u32) -> Result<CertificatePa
     Ok(params)
 }
 
-fn since_1970() -> Duration {
+pub(super) fn since_1970() -> Duration {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 

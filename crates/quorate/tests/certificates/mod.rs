@@ -1,0 +1,3 @@
+//! The renewal of certificates, and the change of their authority.
+
+mod folder;
