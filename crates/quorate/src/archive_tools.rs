@@ -6,12 +6,12 @@ mod ranges;
 mod users;
 mod verify;
 
-use std::process::ExitCode;
+use std::{path::PathBuf, process::ExitCode};
 
 use bucket::Address;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 
-use crate::{archived::Archive, failure::Failure, outcome::Format, point, search::Filter};
+use crate::{archived::Archive, failure::Failure, local, outcome::Format, point, search::Filter};
 
 /// Subcommands of `quorate archive`.
 #[derive(Debug, Subcommand)]
@@ -20,8 +20,8 @@ pub(crate) enum ArchiveCommand {
     ///
     /// This reads only the names of objects. The exit code is 1 if there are none.
     List {
-        /// The archive: s3://BUCKET/PREFIX, or a directory.
-        address: Address,
+        #[command(flatten)]
+        place: Place,
         #[command(flatten)]
         format: Format,
     },
@@ -29,8 +29,8 @@ pub(crate) enum ArchiveCommand {
     ///
     /// This needs as much memory as a node. The exit code is 1 if an object is damaged or missing.
     Verify {
-        /// The archive: s3://BUCKET/PREFIX, or a directory.
-        address: Address,
+        #[command(flatten)]
+        place: Place,
         #[command(flatten)]
         format: Format,
     },
@@ -40,8 +40,8 @@ pub(crate) enum ArchiveCommand {
     /// matches. Long arguments are cut short, except with --json.
     #[command(after_help = point::HELP)]
     Find {
-        /// The archive: s3://BUCKET/PREFIX, or a directory.
-        address: Address,
+        #[command(flatten)]
+        place: Place,
         #[command(flatten)]
         filter: Filter,
         #[command(flatten)]
@@ -49,15 +49,37 @@ pub(crate) enum ArchiveCommand {
     },
 }
 
+// A doc comment here would become part of the help.
+#[derive(Debug, Args)]
+pub(crate) struct Place {
+    /// The archive: s3://BUCKET/PREFIX, or a directory [default: that of the node's settings]
+    address: Option<Address>,
+    /// Take the archive and its credentials from a node's settings [default: QUORATE_CONFIG, else
+    /// /etc/quorate/quorate.toml]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl Place {
+    fn address(&self) -> Result<Address, Failure> {
+        local::use_settings(self.config.as_deref());
+        self.address.clone().map_or_else(local::archive, Ok)
+    }
+}
+
 pub(crate) fn run(command: &ArchiveCommand) -> Result<ExitCode, Failure> {
     match command {
-        ArchiveCommand::List { address, format } => list::run(&Archive::open(address)?, *format),
-        ArchiveCommand::Verify { address, format } => verify::run(&open_filled(address)?, *format),
+        ArchiveCommand::List { place, format } => {
+            list::run(&Archive::open(&place.address()?)?, *format)
+        }
+        ArchiveCommand::Verify { place, format } => {
+            verify::run(&open_filled(&place.address()?)?, *format)
+        }
         ArchiveCommand::Find {
-            address,
+            place,
             filter,
             format,
-        } => find::run(&open_filled(address)?, filter, *format),
+        } => find::run(&open_filled(&place.address()?)?, filter, *format),
     }
 }
 

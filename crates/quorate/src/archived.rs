@@ -5,12 +5,13 @@ mod fetch;
 mod rebuild;
 
 use archive::{Catalog, Name, Object, Plan, PlanError, Point, Position, Span, Timeline};
-use bucket::{Address, Bucket, Retries};
+use bucket::{Address, Bucket};
 use server::inspect::time_text;
 use shards::ShardId;
 
 use crate::{
     failure::Failure,
+    local,
     progress::{Progress, grouped},
 };
 
@@ -32,7 +33,7 @@ pub(crate) struct Archive {
 impl Archive {
     /// Lists an address. Objects that belong to no archive are ignored.
     pub(crate) fn open(address: &Address) -> Result<Archive, Failure> {
-        let bucket = Bucket::open(address, Retries::Many).map_err(Failure::usage)?;
+        let bucket = local::open_bucket(address)?;
         let (mut objects, mut progress) = (Vec::new(), Progress::new());
         for object in bucket.list_matching("", Name::may_be_below) {
             let object = object.map_err(Failure::running)?;
@@ -46,7 +47,7 @@ impl Archive {
 
     /// Lists only the objects of the clusters that have a node's name and first members.
     pub(crate) fn of_node(address: &Address, config: &server::Config) -> Result<Archive, Failure> {
-        let bucket = Bucket::open(address, Retries::Many).map_err(Failure::usage)?;
+        let bucket = local::open_bucket(address)?;
         let catalog = server::own_objects(&bucket, config).and_then(Iterator::collect);
         let catalog = catalog.map_err(Failure::running)?;
         Ok(Archive { bucket, catalog })

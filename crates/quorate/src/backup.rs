@@ -149,6 +149,7 @@ enum Obtained {
 
 /// Takes or checks a backup.
 pub(crate) fn run(arguments: &BackupArguments) -> Result<ExitCode, Failure> {
+    crate::local::use_settings(arguments.cluster.config());
     if let Some(BackupCommand::Verify { file, format }) = &arguments.command {
         return verify_at(file, *format);
     }

@@ -13,6 +13,7 @@ mod output;
 mod password;
 mod prompt;
 mod scan;
+mod scope;
 mod session;
 mod subscription;
 mod text;

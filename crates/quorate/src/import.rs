@@ -45,6 +45,7 @@ use crate::{
     archived::PointArguments,
     client::Cluster,
     failure::Failure,
+    local,
     progress::{Progress, grouped, per_second},
     saved::{Saved, is_backup},
     target::ClusterArguments,
@@ -60,7 +61,7 @@ const NO_PAST: &str =
     mut_arg("cluster", |cluster| cluster.visible_alias("to")),
     after_help = "Keys keep their expiry and their database. Function libraries are copied too. Values of \
     modules other than JSON and Bloom filters are counted and skipped. A database that holds keys needs --replace or --keep.\n\n\
-    To bring deleted keys back from an archive: quorate import s3://BUCKET/PREFIX --time 11:59 --db 0 --match 'user:*' --keep\n\n\
+    To bring deleted keys back from the node's archive: quorate import --time 11:59 --db 0 --match 'user:*' --keep\n\n\
     Files are checked to their end before the first key is sent. For a Redis Cluster, --from reads all masters. \
     Stop the writers first, or use --follow.\n\n\
     Repeat an interrupted import with --replace or --keep. The exit code is 0 if the copy is complete. It is 1 if \
@@ -68,8 +69,9 @@ const NO_PAST: &str =
 )]
 pub(crate) struct ImportArguments {
     /// RDB file, append-only file or append-only directory, of Redis or Valkey. Or a
-    /// backup or an archive of Quorate: a file, a directory or `s3://BUCKET/PREFIX`.
-    #[arg(value_name = "PATH", required_unless_present = "from")]
+    /// backup or an archive of Quorate: a file, a directory or `s3://BUCKET/PREFIX` [default with --time
+    /// or --before: the archive of the node's settings]
+    #[arg(value_name = "PATH", required_unless_present_any = ["from", "time", "before"])]
     file: Option<PathBuf>,
     /// A running Redis: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DB]`, or `rediss://` for TLS. Without
     /// /DB, all databases are imported. The password can also come from QUORATE_FROM_PASSWORD.
@@ -135,6 +137,11 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     if let (true, Some(origin)) = (arguments.follow, &origin) {
         return follow::run(arguments, origin);
     }
+    local::use_settings(arguments.cluster.config());
+    let path = match (&arguments.file, &origin) {
+        (None, None) => Some(PathBuf::from(local::archive()?.to_string())),
+        (path, _) => path.clone(),
+    };
     let existing = match (arguments.replace, arguments.keep) {
         (true, _) => Existing::Replace,
         (_, true) => Existing::Keep,
@@ -150,7 +157,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     target.preview = arguments.dry_run.then(|| Preview::new(arguments.format));
     target.tally.is_preview = arguments.dry_run;
     target.tally.requires_feeds = arguments.require_feeds;
-    let started = match (&arguments.file, &origin) {
+    let started = match (&path, &origin) {
         (Some(path), _) => from_path(path, arguments, &selection, &mut target)?,
         (None, Some(origin)) => {
             from_redis(origin, patience, arguments.users, &selection, &mut target)?

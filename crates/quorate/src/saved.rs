@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bucket::{Address, Bucket, Retries};
+use bucket::Address;
 use kv::export::{BlockKeys, Export, KeyReader, Survey};
 use shards::ShardId;
 use snapshot::{Meta, Reader};
@@ -231,7 +231,7 @@ impl Backup {
             Backup::File(file) => Reader::open(&StdVfs::new(), file),
             Backup::Object(address) => {
                 let (folder, name) = address.split_last().expect("an object has a name");
-                let bucket = Bucket::open(&folder, Retries::Many).map_err(Failure::usage)?;
+                let bucket = crate::local::open_bucket(&folder)?;
                 let stream = bucket.reader(&name).map_err(Failure::running)?;
                 let bytes = stream.size();
                 Reader::of_stream(stream, bytes, Path::new(&address.to_string()))

@@ -11,11 +11,12 @@ use clap::{Args, ValueEnum};
 pub(crate) use procedures::survey::{ask, survey};
 pub(crate) use server::status::aligned;
 use server::{
-    config::value::Value,
+    config::{Address, Config, value::Value},
     status::{Absence, Status},
 };
 
 use crate::{
+    client::CONNECT_TIMEOUT,
     failure::Failure,
     health,
     login::Login,
@@ -72,14 +73,16 @@ enum Condition {
 /// Prints the status of a cluster.
 pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     let (seeds, login) = arguments.cluster.resolve()?;
+    let local = arguments.cluster.local_settings();
+    let local_address = local.as_ref().map(Config::client_address);
     let mut addresses = seeds.clone();
     let mut look = || {
         let mut rows = survey(&addresses, &login);
         // A starting node serves only its admin port.
-        if let [row] = &mut rows[..]
+        if let Some(row) = rows.iter_mut().find(|it| it.address == local_address)
             && matches!(row.node, Err(Absence::Unreachable(_)))
-            && let Some(admin) = arguments.cluster.local_admin()
-            && health::get(&admin, "/readyz", None).is_ok_and(|(_, why)| why.contains("starting: "))
+            && let Some(admin) = local.as_ref().and_then(|it| it.admin_bind.as_ref())
+            && health::get(admin, "/readyz", None).is_ok_and(|(_, why)| why.contains("starting: "))
         {
             row.node = Err(Absence::Unwilling {
                 wish: "is starting",
@@ -98,7 +101,10 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
         return watch(look, arguments);
     }
     let (status, is_late) = match arguments.wait {
-        Some(condition) => wait(look, condition, arguments.timeout, &login),
+        Some(condition) => {
+            let local = local_address.as_ref();
+            wait(look, condition, arguments.timeout, &login, local)
+        }
         None => (look(), false),
     };
     let text = match arguments.json {
@@ -152,12 +158,22 @@ fn other_standby_obstacle(status: &Status, login: &Login) -> Option<String> {
     })
 }
 
+/// Scripts wait for these conditions after a start of the local node, so the other members cannot meet them alone.
+fn local_obstacle(local: &Address, condition: Condition, login: &Login) -> Option<String> {
+    if !matches!(condition, Condition::Ready | Condition::CaughtUp) {
+        return None;
+    }
+    let error = ask(local, login, CONNECT_TIMEOUT).err()?;
+    Some(format!("the node of this machine does not answer: {error}"))
+}
+
 /// Returns the last status, and true if the time ran out.
 fn wait(
     mut look: impl FnMut() -> Status,
     condition: Condition,
     timeout: Duration,
     login: &Login,
+    local: Option<&Address>,
 ) -> (Status, bool) {
     let started = Instant::now();
     // Under load no follower is ever level with the leader. A node has caught up if it has applied
@@ -176,7 +192,7 @@ fn wait(
                 .or_else(|| other_standby_obstacle(&status, login)),
             (true, Condition::CaughtUp) => status.obstacle(goal.unwrap_or(status.commit())),
         };
-        let Some(obstacle) = obstacle else {
+        let Some(obstacle) = obstacle.or_else(|| local_obstacle(local?, condition, login)) else {
             return (status, false);
         };
         if started.elapsed() >= timeout {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, builder::NonEmptyStringValueParser};
-use server::config::{Address, Members};
+use server::config::{Address, Config, Members};
 
 use crate::{
     failure::Failure,
@@ -82,7 +82,7 @@ impl ClusterArguments {
         }
     }
 
-    /// Falls back to the node of the local settings if there are no addresses.
+    /// Without addresses, takes the node of the local settings, or another member if that node does not answer.
     fn or_local_node(
         &self,
         addresses: Vec<Address>,
@@ -95,7 +95,7 @@ impl ClusterArguments {
             );
         }
         match addresses.is_empty() {
-            true => Ok((vec![local::node(self.config(), &mut login)?], login)),
+            true => Ok((vec![local::any_member(self.config(), &mut login)?], login)),
             false => Ok((addresses, login)),
         }
     }
@@ -177,13 +177,13 @@ impl ClusterArguments {
         self.config.as_deref()
     }
 
-    /// Returns the local node's admin port, unless the addresses of a cluster are given.
-    pub(crate) fn local_admin(&self) -> Option<Address> {
+    /// Returns the local node's settings, unless the addresses of a cluster are given.
+    pub(crate) fn local_settings(&self) -> Option<Config> {
         let is_named = self.names_one_node() || !self.cluster.is_empty();
         if is_named || variable(ADDRESSES_VARIABLE).is_some() {
             return None;
         }
-        local::config(self.config()).ok()?.admin_bind
+        local::config(self.config()).ok()
     }
 }
 

@@ -74,6 +74,8 @@ pub use self::archive::own_objects;
 pub use config::Config;
 pub use config::reload::Loader;
 pub use data_dir::identity::{begin_charter, is_in_use, read_charter, write_charter};
+#[doc(hidden)]
+pub use data_dir::known_members::KnownMembers;
 pub use data_dir::ownership::check_ownership;
 #[doc(hidden)]
 pub use data_dir::rejoin::finish_rejoin;

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, fmt, fs, path::Path};
 
-use bucket::{Address, Bucket, Retries};
+use bucket::{Address, Bucket};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use shards::ShardId;
 use snapshot::{Meta, Report};
@@ -281,5 +281,5 @@ fn files_in(directory: &Path) -> Result<impl Iterator<Item = (String, u64)> + us
 }
 
 pub(super) fn open_bucket(address: &Address) -> Result<Bucket, Failure> {
-    Bucket::open(address, Retries::Many).map_err(Failure::usage)
+    crate::local::open_bucket(address)
 }

@@ -293,8 +293,21 @@ impl CliArguments {
         Ok(cluster)
     }
 
+    /// Returns true if every member would answer alike. Commands from the input may concern the node itself.
+    fn suits_any_member(&self) -> bool {
+        let walks_keys = self.scan || self.bigkeys || self.memkeys;
+        self.command().is_ok_and(|words| match words.is_empty() {
+            true => walks_keys,
+            false => super::scope::is_of_cluster(&Vec::from_iter(words.iter().map(Vec::as_slice))),
+        })
+    }
+
     fn local_node(&self, login: &mut Login) -> Result<Address, Failure> {
-        match local::node(self.target.config(), login) {
+        let found = match self.suits_any_member() {
+            true => local::any_member(self.target.config(), login),
+            false => local::node(self.target.config(), login),
+        };
+        match found {
             // Scripts for redis-cli must also run for a user who cannot read the node's files.
             Err(Failure::Usage(line)) if self.target.config().is_none() => {
                 eprintln!("quorate: ignoring the local settings: {line}");

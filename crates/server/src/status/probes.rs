@@ -10,6 +10,7 @@ use replica::{BackupAnswer, ClientId, Now, Replica};
 use super::{NodeInfo, Snapshot};
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
+use crate::data_dir::known_members::MembersFile;
 use crate::data_dir::last_backup::LastBackup;
 use crate::disk::DiskMetrics;
 use crate::peer::Peers;
@@ -22,6 +23,7 @@ pub(crate) struct Observer {
     model: model::Observer,
     free_space: FreeSpace,
     last_backup: LastBackup,
+    members: MembersFile,
     certificates: CertificateMetrics,
     disk: DiskMetrics,
 }
@@ -40,6 +42,7 @@ impl Observer {
         Observer {
             model,
             last_backup,
+            members: MembersFile::open(&config.data_dir),
             free_space: FreeSpace::watch(space),
             certificates: certificates.clone(),
             disk: disk.clone(),
@@ -75,6 +78,9 @@ impl Observer {
             has_audit_failed: snapshot.has_audit_failed,
         };
         let (own, rows) = self.model.observe(now, replica, peers, &readings);
+        if snapshot.replica.ready {
+            self.members.record(&own);
+        }
         (snapshot.own, snapshot.rows) = (Some(own), rows);
         self.last_backup.record(self.model.backup_seconds());
     }
