@@ -118,7 +118,8 @@ impl Node<'_> {
         if access.rounds.has_caught_up() && owns_common_state(self.group) {
             // The next change, of another node, may hide that this node's own was applied.
             let level = self.group.machine().feature_level();
-            access.sources.pending(users, requirepass, level);
+            access.sources.pending(users, requirepass);
+            access.sources.review_file(users, level);
         }
     }
 

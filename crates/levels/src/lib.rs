@@ -328,3 +328,7 @@ pub const JOURNAL_COPIES: u32 = 10;
 /// The budget of a write with over a million arguments grows with their number.
 #[doc(hidden)]
 pub const LARGE_WRITES: u32 = 10;
+
+/// The log merges an edit of one node's `acl-file` into the users.
+#[doc(hidden)]
+pub const FILE_EDITS: u32 = 10;

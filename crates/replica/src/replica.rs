@@ -281,6 +281,12 @@ impl Replica {
         self.gateway.user_news(news);
     }
 
+    /// Returns the contents of `acl-file` once they are settled, for [`UserNews::Baseline`] at the next start.
+    #[doc(hidden)]
+    pub fn take_acl_baseline(&mut self) -> Option<crate::UsersFile> {
+        self.gateway.take_acl_baseline()
+    }
+
     /// Returns a number that rises with each ACL LOAD. The shell answers a new one with [`UserNews::File`].
     pub fn acl_file_request(&self) -> u64 {
         self.gateway.acl_file_request()

@@ -400,6 +400,95 @@ fn an_old_copy_of_a_file_undoes_nothing_and_a_revert_does() {
     assert_eq!(users_after(1, "user old"), "[ann default old]");
 }
 
+fn give_file(world: &mut World, node: u64, text: &str) {
+    let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
+    world
+        .replica(node)
+        .user_news(UserNews::File { file, request: 0 });
+}
+
+/// Returns the passwords among `a` to `d` that the user app has, and its rules for keys, channels and commands.
+fn state_of_app(world: &mut World) -> String {
+    world.run_ms(300);
+    let leader = world.leader();
+    let Some(user) = world.replica(leader).store().users().named(b"app").cloned() else {
+        return "deleted".to_owned();
+    };
+    let has = |it: &&str| user.accepts(Some(kv::users::Sha256::of(it.as_bytes())));
+    let line = String::from_utf8(user.describe()).expect("text");
+    let rules = line.split(' ').filter(|it| it.starts_with(['~', '&', '+']));
+    Vec::from_iter(["a", "b", "c", "d"].into_iter().filter(has).chain(rules)).join(" ")
+}
+
+#[test]
+fn only_the_edited_parts_of_a_file_count() {
+    let held = World::ready_with(3, |config| config.feature_level_max = 9);
+    for (level, mut world) in [("held", held), ("newest", World::ready(3))] {
+        (1..=3).for_each(|id| give_file(&mut world, id, "user app on >a ~x +get"));
+        world.run_ms(300);
+        let admin = world.client(1);
+        // Node 0 stands for a command.
+        for (node, text, expected) in [
+            (2, "user app on >a >b ~x +get", "a b ~x +get"),
+            (2, "user app on >b ~y +get", "b ~y +get"),
+            (1, "user app on >a ~x +get\nuser ann", "b ~y +get"),
+            (1, "user app on >a ~x +set\nuser ann", "b ~y +set"),
+            (0, "ACL SETUSER app resetpass >c", "c ~y +set"),
+            (2, "user app on >b ~y +get\nuser bob", "c ~y +set"),
+            (3, "user app on >a >b ~x +get", "c ~y +set"),
+            (3, "user app on >a >b >d ~x +get", "c d ~y +set"),
+            (3, "user app on >a >b ~x +get", "c ~y +set"),
+            (1, "user app on >d ~x +set\nuser ann", "d ~y +set"),
+            (0, "ACL DELUSER app", "deleted"),
+            (2, "user app on >b ~y +get", "deleted"),
+            (2, "user app on >b ~z +get", "~z +get"),
+        ] {
+            match node {
+                0 => assert!(!ask(&mut world, admin, text).starts_with('-')),
+                _ => give_file(&mut world, node, text),
+            }
+            assert_eq!(state_of_app(&mut world), expected, "{level}: {text}");
+        }
+        assert_eq!(ask(&mut world, admin, "ACL USERS"), "[ann app default]");
+        assert_replicas_equal(&mut world);
+    }
+}
+
+#[test]
+fn edits_that_wait_at_a_lagging_node_undo_no_later_change() {
+    let (mut world, admin, ann) = with_ann("+ping");
+    give_file(&mut world, ann.node, "user app on >a +get");
+    assert_eq!(state_of_app(&mut world), "a +get");
+    world.isolate(ann.node);
+    give_file(&mut world, ann.node, "user app on >a >c +set");
+    world.run_ms(50);
+    give_file(&mut world, ann.node, "user app on >a >d +set");
+    expect(&mut world, admin, &[("ACL SETUSER app resetpass >b", "OK")]);
+    world.heal();
+    world.run_ms(3_000);
+    assert_eq!(state_of_app(&mut world), "b d +set");
+    assert_replicas_equal(&mut world);
+}
+
+#[test]
+fn a_restart_with_a_retired_requirepass_does_not_bring_it_back() {
+    let mut world = World::ready_with(3, |config| config.requirepass = Some("old".into()));
+    let steps = [
+        "AUTH old",
+        "ACL SETUSER default >new",
+        "ACL SETUSER default resetpass >new",
+    ];
+    visit(&mut world, 1, &steps.map(|it| (it, "OK")));
+    world.kill(2);
+    world.start(2);
+    world.run_ms(3_000);
+    visit(
+        &mut world,
+        2,
+        &[("AUTH old", "-WRONGPASS"), ("AUTH new", "OK")],
+    );
+}
+
 #[test]
 fn rules_that_an_old_node_cannot_read_wait_for_feature_level_5() {
     let mut world = World::ready_with(1, |config| config.feature_level_max = 4);

@@ -1,6 +1,6 @@
 //! Sends the users of this node's files to the log, and reports changes of users.
 
-use kv::users::{CHANGE, NodeChange, Sha256};
+use kv::users::{CHANGE, Sha256, UsersFile};
 
 use crate::audit::{AuditKind, RULES_MAX, shortened, text};
 use crate::commands::COMMANDS;
@@ -15,6 +15,7 @@ impl Gateway {
         access.next_offer_us = 0;
         match news {
             UserNews::File { file, request } => access.sources.note_file(file, request),
+            UserNews::Baseline(file) => access.sources.note_baseline(file),
             UserNews::Reset { token, password } => access.sources.note_reset(&token, &password),
             UserNews::Requirepass(password) => {
                 let old = self
@@ -28,6 +29,12 @@ impl Gateway {
         }
     }
 
+    /// Returns the contents of `acl-file` once they are settled, for [`UserNews::Baseline`] at the next start.
+    #[doc(hidden)]
+    pub fn take_acl_baseline(&mut self) -> Option<UsersFile> {
+        self.access.sources.take_baseline()
+    }
+
     /// Returns the number of the last ACL LOAD.
     pub fn acl_file_request(&self) -> u64 {
         self.access.sources.requested()
@@ -38,6 +45,11 @@ impl Node<'_> {
     /// Offers this node's files to the log. Returns true if the users have changed since the last call.
     pub fn tick_users(&mut self) -> bool {
         let store = self.group.store();
+        let access = &mut self.gateway.access;
+        if access.has_changed && access.sources.is_offering_file() {
+            // The change may be this node's own, for which a later edit waits.
+            access.next_offer_us = 0;
+        }
         if owns_common_state(self.group) {
             self.offer_files();
         } else if !store.shards().is_first() && store.common_version() != 0 {
@@ -72,22 +84,20 @@ impl Node<'_> {
         if replacement.is_none() {
             access.replaced_passwords.clear();
         }
-        let changes =
-            access
-                .sources
-                .pending(users, requirepass.filter(|_| replacement.is_none()), level);
-        let changes = changes.iter().map(|change| match change {
-            NodeChange::Requirepass(_) => ("requirepass", Vec::new(), change.to_args()),
-            NodeChange::File(file, _) => (
-                "acl-file",
-                shortened(file.names().map(text), RULES_MAX),
-                change.to_args(),
-            ),
-            NodeChange::Reset { .. } => ("reset-password", Vec::new(), change.to_args()),
-        });
-        for (file, names, args) in
-            Vec::from_iter(changes.chain(replacement.map(|it| ("requirepass", Vec::new(), it))))
-        {
+        let requirepass = requirepass.filter(|_| replacement.is_none());
+        let others = access.sources.pending(users, requirepass).into_iter();
+        let mut changes = Vec::from_iter(others.map(|(file, it)| (file, Vec::new(), it.to_args())));
+        if let Some((names, args)) = access.sources.pending_file(users, level) {
+            let names = shortened(names.iter().map(|it| text(it)), RULES_MAX);
+            // A reset must win over the file's line for the default user.
+            let place = changes
+                .iter()
+                .take_while(|it| it.0 == "requirepass")
+                .count();
+            changes.insert(place, ("acl-file", names, args));
+        }
+        changes.extend(replacement.map(|it| ("requirepass", Vec::new(), it)));
+        for (file, names, args) in changes {
             self.gateway.audit_file(AuditKind::Users, file, names);
             self.gateway.send_user_change(&args);
             self.gateway.access.next_offer_us = now_us + self.gateway.timeout_us();

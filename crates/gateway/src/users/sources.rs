@@ -13,6 +13,9 @@ pub enum UserNews {
         /// The `Replica::acl_file_request` that this answers, or 0.
         request: u64,
     },
+    /// The contents of `acl-file` from which the node's next edit counts. It must come before the first `File`.
+    #[doc(hidden)]
+    Baseline(UsersFile),
     /// The password in `requirepass-file`.
     Requirepass(Vec<u8>),
     /// The owner of the machine gives the default user all rights and a new password.
@@ -24,13 +27,22 @@ pub enum UserNews {
     },
 }
 
+/// The names of the users that a change concerns, and its arguments.
+type FileChange = (Vec<Vec<u8>>, Vec<Vec<u8>>);
+
 /// The state of a node's files. Each change is offered to the log until the applied users show it.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     /// The last contents of `acl-file`; `None` without that setting.
     file: Option<Result<UsersFile, String>>,
-    /// The digests of the last good contents, and of the good contents before.
-    digests: [Option<Sha256>; 2],
+    /// The digest of the last good contents, and true if they have replaced others while the node ran.
+    newest: Option<(Sha256, bool)>,
+    /// The last contents that were settled. Only the differences from them are sent.
+    baseline: Option<UsersFile>,
+    /// The shell has not stored the baseline yet.
+    is_baseline_new: bool,
+    /// The contents on their way into the log, with the flag of `newest`. Later contents wait for them.
+    offered: Option<(UsersFile, bool)>,
     /// The log has taken the last contents, or has passed over them.
     is_file_settled: bool,
     /// The last contents wait for a higher feature level, and a warning has said so.
@@ -49,8 +61,8 @@ pub(crate) struct Sources {
 impl Sources {
     pub(crate) fn note_file(&mut self, file: Result<UsersFile, String>, request: u64) {
         match &file {
-            Ok(file) if self.digests[0] != Some(file.digest()) => {
-                self.digests = [Some(file.digest()), self.digests[0]];
+            Ok(file) if self.newest.map(|it| it.0) != Some(file.digest()) => {
+                self.newest = Some((file.digest(), self.newest.is_some()));
                 (self.is_file_settled, self.is_file_early) = (false, false);
             }
             Ok(_) => {}
@@ -58,6 +70,88 @@ impl Sources {
         }
         self.file = Some(file);
         self.answered = self.answered.max(request);
+    }
+
+    pub(crate) fn note_baseline(&mut self, file: UsersFile) {
+        self.baseline = Some(file);
+    }
+
+    /// Returns the baseline once after each change, for the shell to store.
+    pub(crate) fn take_baseline(&mut self) -> Option<UsersFile> {
+        std::mem::take(&mut self.is_baseline_new).then(|| self.baseline.clone())?
+    }
+
+    pub(crate) fn is_offering_file(&self) -> bool {
+        self.offered.is_some()
+    }
+
+    /// Settles the offered contents if the log has them, and then turns to the last contents.
+    pub(crate) fn review_file(&mut self, users: &Users, feature_level: u32) {
+        let baseline = self.baseline.as_ref();
+        if let Some((file, _)) = (self.offered).take_if(|it| users.has_seen(baseline, &it.0, it.1))
+        {
+            tracing::info!("the users of acl-file are in the log");
+            self.settle(file);
+        }
+        if self.offered.is_none() && !self.is_file_settled {
+            self.judge_file(users, feature_level);
+        }
+    }
+
+    /// Returns the names of the affected users and the change, if the log lacks an edit of `acl-file`.
+    pub(crate) fn pending_file(&mut self, users: &Users, feature_level: u32) -> Option<FileChange> {
+        self.review_file(users, feature_level);
+        let (file, _) = self.offered.as_ref()?;
+        Some(
+            match self.baseline.as_ref().filter(|_| !users.files().is_empty()) {
+                Some(baseline) => {
+                    let (names, args) = users.file_edit((baseline, file), feature_level);
+                    (names.into_iter().map(Vec::from).collect(), args)
+                }
+                // A cluster's first file counts as a whole. So does an unknown one after a restore or an upgrade.
+                None => (
+                    file.names().map(Vec::from).collect(),
+                    NodeChange::File(file, None).to_args(),
+                ),
+            },
+        )
+    }
+
+    /// Offers the last contents, settles them, or lets them wait for a feature level.
+    fn judge_file(&mut self, users: &Users, feature_level: u32) {
+        let (Some(Ok(file)), Some((digest, was_watched))) = (&self.file, self.newest) else {
+            return;
+        };
+        let baseline = self.baseline.as_ref();
+        let is_unedited = baseline.is_some_and(|it| it.digest() == digest);
+        if users.has_seen(baseline, file, was_watched) {
+            if !is_unedited && users.files().last() != Some(&digest) {
+                tracing::warn!(
+                    "acl-file has no effect: the cluster has applied a newer one; ACL LOAD goes back to this one"
+                );
+            }
+        } else if is_unedited && !users.files().is_empty() {
+            tracing::warn!(
+                "acl-file differs from the files that the cluster has applied, so only later edits of it take effect; \
+                 ACL LOAD applies all of it"
+            );
+        } else if let Some(reason) = file.refusal_at(feature_level) {
+            if !std::mem::replace(&mut self.is_file_early, true) {
+                tracing::warn!("{reason}; the file waits for that level");
+            }
+            return;
+        } else {
+            self.offered = Some((file.clone(), was_watched));
+            return;
+        }
+        self.settle(file.clone());
+    }
+
+    fn settle(&mut self, file: UsersFile) {
+        let digest = Some(file.digest());
+        self.is_file_settled = self.newest.map(|it| it.0) == digest;
+        self.is_baseline_new |= self.baseline.as_ref().map(UsersFile::digest) != digest;
+        self.baseline = Some(file);
     }
 
     /// Returns true while the file waits for a higher feature level.
@@ -75,20 +169,19 @@ impl Sources {
         self.requested
     }
 
-    /// The changes that the log still lacks. `users` are those of a node that has caught up.
+    /// The other changes that the log still lacks. `users` are those of a node that has caught up.
     pub(crate) fn pending(
         &mut self,
         users: &Users,
         requirepass: Option<Sha256>,
-        feature_level: u32,
-    ) -> Vec<NodeChange<'_>> {
+    ) -> Vec<(&'static str, NodeChange<'static>)> {
         let mut changes = Vec::new();
         if let Some(own) = requirepass
             && self.settled_requirepass != requirepass
         {
             match users.named(DEFAULT_NAME) {
                 None if users.requirepass() != requirepass => {
-                    changes.push(NodeChange::Requirepass(own))
+                    changes.push(("requirepass", NodeChange::Requirepass(own)))
                 }
                 Some(default) if default.takes_any_password() || !default.accepts(requirepass) => {
                     tracing::warn!(
@@ -99,31 +192,12 @@ impl Sources {
                 _ => self.settled_requirepass = requirepass,
             }
         }
-        if let Some(Ok(file)) = &self.file
-            && !self.is_file_settled
-        {
-            let previous = self.digests[1];
-            self.is_file_settled = !users.takes_file(file.digest(), previous);
-            if let Some(reason) = file.refusal_at(feature_level) {
-                if !std::mem::replace(&mut self.is_file_early, true) {
-                    tracing::warn!("{reason}; the file waits for that level");
-                }
-            } else if !self.is_file_settled {
-                changes.push(NodeChange::File(file, previous));
-            } else if users.files().last() == Some(&file.digest()) {
-                tracing::info!("the users of acl-file are in the log");
-            } else {
-                tracing::warn!(
-                    "acl-file has no effect: the cluster has applied a newer one; ACL LOAD goes back to this one"
-                );
-            }
-        }
         self.reset
             .take_if(|(token, _)| users.resets().contains(token));
-        changes.extend(
-            self.reset
-                .map(|(token, password)| NodeChange::Reset { token, password }),
-        );
+        changes
+            .extend(self.reset.map(|(token, password)| {
+                ("reset-password", NodeChange::Reset { token, password })
+            }));
         changes
     }
 

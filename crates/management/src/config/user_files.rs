@@ -4,8 +4,12 @@
 //! A thread reads them each second, and at once for ACL LOAD. It compares contents, because times
 //! and inodes do not show that Kubernetes has swapped a link. New contents count once two reads
 //! agree, so a half-written file is not applied.
+//!
+//! Only the edits of `acl-file` count. So the data directory keeps the *baseline*: the users of the last version that
+//! was settled, with digests for passwords. A start finds the edits of its downtime by that.
 
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,6 +24,7 @@ use crate::config::{Config, Secret, text_file, warnings};
 
 /// The file in the data directory that holds a new password for the default user.
 const RESET_NAME: &str = "RESET-PASSWORD";
+const BASELINE_NAME: &str = "ACL-BASELINE";
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between the two reads of a changed file.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
@@ -28,11 +33,18 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The thread that reads the files. It ends when this is dropped.
 #[derive(Debug)]
 pub struct UserFiles {
-    requests: Sender<u64>,
+    requests: Sender<Request>,
     news: Receiver<UserNews>,
     last_request: u64,
     is_acl_file_bad: bool,
     is_password_file_bad: Arc<AtomicBool>,
+}
+
+#[derive(Debug)]
+enum Request {
+    /// Read `acl-file` for the ACL LOAD of this number.
+    Load(u64),
+    KeepBaseline(UsersFile),
 }
 
 impl UserFiles {
@@ -44,10 +56,11 @@ impl UserFiles {
             password: config.requirepass_file.clone().map(Watched::new),
             first_password: config.requirepass.clone(),
             reset: Watched::new(config.data_dir.join(RESET_NAME)),
+            baseline: config.data_dir.join(BASELINE_NAME),
             news: sender,
             is_password_file_bad: Arc::default(),
         };
-        watch.load_users(0);
+        watch.begin(replica.group().consensus().last.0 == 0);
         let mut files = UserFiles {
             requests,
             news,
@@ -67,7 +80,10 @@ impl UserFiles {
         let request = replica.acl_file_request();
         if std::mem::replace(&mut self.last_request, request) != request {
             // The thread lives as long as `self`, so this cannot fail.
-            let _ = self.requests.send(request);
+            let _ = self.requests.send(Request::Load(request));
+        }
+        if let Some(file) = replica.take_acl_baseline() {
+            let _ = self.requests.send(Request::KeepBaseline(file));
         }
         for news in self.news.try_iter() {
             if let UserNews::File { file, .. } = &news {
@@ -103,18 +119,57 @@ struct Watch {
     /// The password of the start, which has had its warning.
     first_password: Option<Secret>,
     reset: Watched,
+    baseline: PathBuf,
     news: Sender<UserNews>,
     is_password_file_bad: Arc<AtomicBool>,
 }
 
 impl Watch {
-    fn run(&mut self, requested: &Receiver<u64>) {
+    /// Tells the baseline and the first contents of `acl-file`. The file of a node without a log is its own baseline,
+    /// because it may be an old copy.
+    fn begin(&mut self, is_new_node: bool) {
+        let Some(users) = &mut self.users else {
+            return;
+        };
+        users.seen = read(&users.path);
+        let file = parse_users(&users.path, users.seen.clone());
+        let stored = fs::read(&self.baseline).unwrap_or_default();
+        let mut baseline = UsersFile::from_bytes(&replica::COMMANDS, &stored);
+        if let (None, Ok(file), true) = (&baseline, &file, is_new_node) {
+            self.keep_baseline(file);
+            baseline = Some(file.clone());
+        }
+        if let Some(baseline) = baseline {
+            self.tell(UserNews::Baseline(baseline));
+        }
+        self.tell(UserNews::File { file, request: 0 });
+    }
+
+    fn keep_baseline(&self, users: &UsersFile) {
+        let new = self.baseline.with_extension("new");
+        let mut options = fs::File::options();
+        options.write(true).create(true).truncate(true).mode(0o600);
+        let written = options.open(&new).and_then(|mut file| {
+            file.write_all(&users.to_bytes())?;
+            file.sync_data()?;
+            fs::rename(&new, &self.baseline)
+        });
+        if let Err(error) = written {
+            warn!(
+                "cannot write {}: {error}; until the next edit of acl-file, edit it only while the node runs",
+                self.baseline.display()
+            );
+        }
+    }
+
+    fn run(&mut self, requested: &Receiver<Request>) {
         loop {
             self.look_at_users();
             self.look_at_password();
             self.look_at_reset();
             match requested.recv_timeout(LOOK_INTERVAL) {
-                Ok(request) => self.load_users(request),
+                Ok(Request::Load(request)) => self.load_users(request),
+                Ok(Request::KeepBaseline(file)) => self.keep_baseline(&file),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }

@@ -9,6 +9,7 @@
 //! | `node requirepass digest` | a node |
 //! | `node password old-digest new-digest`, from [`levels::LOGINS`] | a node |
 //! | `node file previous-digest file…` | a node |
+//! | `node edit previous-digest digest [name before after]…`, from [`levels::FILE_EDITS`] | a node |
 //! | `node reset token digest` | a node |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ use resp::Encoder;
 use super::file::UsersFile;
 use super::password::Sha256;
 use super::user::{RuleError, User, join_selectors, level_of};
-use super::{DEFAULT_NAME, UserId, Users, digests_of, is_one_word};
+use super::{DEFAULT_NAME, UserId, Users, digests_of, is_one_word, names_of};
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
 use crate::runtime::{Bound, CommandSpec, CommandTable, ShardRule, State, WriteContext};
@@ -301,13 +302,15 @@ fn edit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
             }
         }
         (b"file", [previous, digest, users @ ..]) => {
-            let is_taken = |digest| {
-                editor
-                    .users()
-                    .takes_file(digest, Sha256::from_bytes(previous))
-            };
-            if Sha256::from_bytes(digest).is_some_and(is_taken) {
+            if editor.takes_file(digest, previous) {
                 editor.load(digest, users);
+            }
+        }
+        (b"edit", [previous, digest, lines @ ..])
+            if editor.0.feature_level() >= levels::FILE_EDITS =>
+        {
+            if editor.takes_file(digest, previous) {
+                editor.merge(digest, lines);
             }
         }
         (b"reset", [token, password]) => {
@@ -347,8 +350,39 @@ impl Editor<'_, '_> {
         for pair in users.chunks_exact(2) {
             self.save(User::decode(self.0.state().commands(), pair[0], pair[1]));
         }
-        self.0
-            .put(&tables::USER_FILE_NAMES, &(), &names.join(&b' '));
+        self.note_file(digest, &names.join(&b' '));
+    }
+
+    /// Applies edited lines. Each has a name and two stored forms, of which an empty one stands for no line.
+    fn merge(&mut self, digest: &[u8], lines: &[&[u8]]) {
+        let table = self.0.state().commands();
+        let mut names = BTreeSet::from_iter(self.users().file_names.iter().cloned());
+        for line in lines.chunks_exact(3) {
+            let name = line[0];
+            let [before, after] = [line[1], line[2]]
+                .map(|it| (!it.is_empty()).then(|| User::decode(table, name, it)));
+            if let Some(after) = after {
+                self.save(self.users().merged(before.as_ref(), &after));
+                names.insert(name.to_vec());
+            } else {
+                if name != DEFAULT_NAME {
+                    self.delete(name);
+                }
+                names.remove(name);
+            }
+        }
+        self.note_file(digest, &Vec::from_iter(names).join(&b' '));
+    }
+
+    fn takes_file(&self, digest: &[u8], previous: &[u8]) -> bool {
+        let previous = Sha256::from_bytes(previous);
+        Sha256::from_bytes(digest).is_some_and(|it| self.users().takes_file(it, previous))
+    }
+
+    /// Records an applied file, and the names of all users that come from files.
+    fn note_file(&mut self, digest: &[u8], names: &[u8]) {
+        self.0.put(&tables::USER_FILE_NAMES, &(), names);
+        self.users_mut().file_names = names_of(names);
         self.users_mut().files = self.remember(&tables::USER_FILES, digest);
     }
 

@@ -90,6 +90,36 @@ impl UsersFile {
         self.users.keys().map(Vec::as_slice)
     }
 
+    pub(super) fn user(&self, name: &[u8]) -> Option<&User> {
+        self.users.get(name)
+    }
+
+    /// Returns the form in which a node keeps the file: each of [`UsersFile::to_args`] after its length, in 4 bytes.
+    #[doc(hidden)]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let framed = |arg: Vec<u8>| [&(arg.len() as u32).to_le_bytes()[..], &arg].concat();
+        self.to_args().flat_map(framed).collect()
+    }
+
+    /// Reads the result of [`UsersFile::to_bytes`].
+    #[doc(hidden)]
+    pub fn from_bytes(table: &CommandTable, mut bytes: &[u8]) -> Option<UsersFile> {
+        let mut args = Vec::new();
+        while !bytes.is_empty() {
+            let (length, rest) = bytes.split_first_chunk()?;
+            let (arg, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+            args.push(arg);
+            bytes = rest;
+        }
+        let (digest, users) = args.split_first().filter(|it| it.1.len() % 2 == 0)?;
+        let user = |pair: &[&[u8]]| (pair[0].to_vec(), User::decode(table, pair[0], pair[1]));
+        Some(UsersFile {
+            users: users.chunks_exact(2).map(user).collect(),
+            digest: Sha256::from_bytes(digest)?,
+            later_rule: None,
+        })
+    }
+
     /// Returns the reason why a cluster at this feature level cannot take the file, if there is one.
     pub fn refusal_at(&self, feature_level: u32) -> Option<String> {
         let (line, needed) = self.later_rule.filter(|(_, it)| *it > feature_level)?;

@@ -11,6 +11,7 @@ mod change;
 mod command_rules;
 mod databases;
 mod denial;
+mod edit;
 mod file;
 mod later_names;
 mod password;
@@ -66,6 +67,8 @@ pub struct Users {
     by_id: BTreeMap<UserId, Arc<User>>,
     requirepass: Option<Sha256>,
     files: Vec<Sha256>,
+    /// The users that come from files.
+    file_names: Vec<Vec<u8>>,
     resets: Vec<Sha256>,
 }
 
@@ -78,6 +81,7 @@ impl Users {
                 .first()
                 .copied(),
             files: digests(tables::USER_FILES.get(system, &())),
+            file_names: names_of(&tables::USER_FILE_NAMES.get(system, &()).unwrap_or_default()),
             resets: digests(tables::USER_RESETS.get(system, &())),
             ..Users::default()
         };
@@ -146,6 +150,11 @@ fn is_one_word(text: &[u8]) -> bool {
     !text
         .iter()
         .any(|byte| matches!(byte, 0 | b'\t'..=b'\r' | b' '))
+}
+
+fn names_of(record: &[u8]) -> Vec<Vec<u8>> {
+    let names = record.split(|&byte| byte == b' ');
+    names.filter(|it| !it.is_empty()).map(Vec::from).collect()
 }
 
 fn digests_of(record: &[u8]) -> Vec<Sha256> {

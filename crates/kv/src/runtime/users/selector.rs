@@ -94,6 +94,26 @@ impl Selector {
         Ok(())
     }
 
+    /// Takes each of the commands, keys, channels and databases from `after`, if they differ from those of `before`.
+    pub(super) fn follow_edit(&mut self, before: &Selector, after: &Selector) {
+        let commands = |it: &Selector| Vec::from_iter(it.commands.words());
+        if commands(before) != commands(after) {
+            self.commands = after.commands.clone();
+        }
+        if before.key_words() != after.key_words() {
+            (self.has_all_keys, self.keys) = (after.has_all_keys, after.keys.clone());
+        }
+        if (before.has_all_channels, &before.channels) != (after.has_all_channels, &after.channels)
+        {
+            (self.has_all_channels, self.channels) =
+                (after.has_all_channels, after.channels.clone());
+        }
+        let databases = |it: &Selector| it.databases.as_ref().map(Databases::word);
+        if databases(before) != databases(after) {
+            self.databases.clone_from(&after.databases);
+        }
+    }
+
     pub(super) fn drop_redundant_rules(&mut self) {
         self.commands.drop_redundant();
     }

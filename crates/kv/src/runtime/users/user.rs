@@ -166,6 +166,48 @@ impl User {
         self.passwords.push(new);
     }
 
+    pub(super) fn without_passwords(&self) -> User {
+        User {
+            takes_any_password: false,
+            passwords: Vec::new(),
+            ..self.clone()
+        }
+    }
+
+    /// Takes the parts in which two versions of the user's line differ, and keeps all others.
+    pub(super) fn follow_edit(&mut self, before: &User, after: &User) {
+        if before.is_on != after.is_on {
+            self.is_on = after.is_on;
+        }
+        if before.payload_flag != after.payload_flag {
+            self.payload_flag = after.payload_flag;
+        }
+        self.follow_passwords(before, after);
+        self.root.follow_edit(&before.root, &after.root);
+        let others = |user: &User| Vec::from_iter(user.others.iter().map(Selector::describe));
+        if others(before) != others(after) {
+            self.others.clone_from(&after.others);
+        }
+    }
+
+    fn follow_passwords(&mut self, before: &User, after: &User) {
+        let (old, new) = (&before.passwords, &after.passwords);
+        if old == new && before.takes_any_password == after.takes_any_password {
+            return;
+        }
+        // A line that keeps none of its passwords is meant to end all earlier ones.
+        match old.iter().any(|it| new.contains(it)) {
+            true => (self.passwords).retain(|it| new.contains(it) || !old.contains(it)),
+            false => self.passwords.clear(),
+        }
+        for added in new.iter().filter(|it| !old.contains(it)) {
+            if !self.passwords.contains(added) {
+                self.passwords.push(*added);
+            }
+        }
+        self.takes_any_password = after.takes_any_password;
+    }
+
     /// Drops the grants by name that other rules include. Earlier releases do not store them.
     pub(super) fn drop_redundant_rules(&mut self) {
         let selectors = std::iter::once(&mut self.root).chain(&mut self.others);
