@@ -5,7 +5,7 @@
 //! evicts a key. The measured memory still protects the smaller voters.
 
 use group::internal::VoterSizes;
-use kv::MAXMEMORY;
+use kv::{MAXMEMORY, SPILL};
 
 use crate::node::Node;
 use crate::settings::ClusterSetting;
@@ -26,12 +26,12 @@ impl Node<'_> {
         if let Some(bytes) = before.filter(|_| before != logged) {
             history.former = Some((bytes, self.gateway.now.mono_us));
         }
-        let value = match owns_common_state(self.group) {
+        let value = match owns_common_state(self.group) && !self.is_share_suspended() {
             true => self.group.voter_sizes().map(|sizes| {
                 let least = sizes.unknown.and(logged).unwrap_or(0);
                 share_of(sizes, percent).max(least)
             }),
-            // The shard that owns the settings has sized the share for all.
+            // The shard that owns the settings sizes the share for all.
             false => logged,
         };
         let mut settings = self.gateway.cluster_settings.iter_mut();
@@ -58,7 +58,9 @@ impl Node<'_> {
     /// On the leader, names the voter that decides the share, unless all are alike.
     fn basis_note(&self) -> Option<String> {
         let decides = self.group.raft().is_leader() && owns_common_state(self.group);
-        let share = self.share().filter(|_| decides)?;
+        let share = self
+            .share()
+            .filter(|_| decides && !self.is_share_suspended())?;
         let (percent, sizes) = share.percent.zip(self.group.voter_sizes())?;
         let ((large, most), (small, least)) = (sizes.largest, sizes.smallest);
         let is_share_of = |bytes| share.matches(Some(ClusterSetting::share_bytes(bytes, percent)));
@@ -77,6 +79,14 @@ impl Node<'_> {
             )),
             _ => None,
         }
+    }
+
+    /// Returns true if CONFIG SET has replaced the share in a cluster that spills. The memory no longer limits such
+    /// data, so other machines must not bring the share back.
+    fn is_share_suspended(&self) -> bool {
+        let store = self.group.store();
+        let logged = store.configured_setting(&MAXMEMORY);
+        store.setting(&SPILL) == 1 && logged.is_some_and(|it| it != store.setting(&MAXMEMORY))
     }
 
     fn share(&self) -> Option<&ClusterSetting> {

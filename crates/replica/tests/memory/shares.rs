@@ -83,3 +83,15 @@ fn other_machines_move_a_share_and_the_status_says_so() {
     assert_eq!(machines.limit_mib(), 300);
     machines.assert_notes(" MiB to 300 MiB, because the machines");
 }
+
+#[test]
+fn other_machines_do_not_bring_a_share_back_to_a_cluster_that_spills() {
+    let mut machines = Machines::unequal(MIB);
+    let reply = machines.ask(1, &["CONFIG", "SET", "spill", "yes", "maxmemory", "0"]);
+    assert_eq!(reply, "OK");
+    machines.total_bytes = vec![1_280 * MIB; 3];
+    let leader = machines.world.leader();
+    machines.restart(leader, 60.0);
+    machines.run_ms(6_100);
+    assert_eq!(machines.limit_mib(), 0);
+}
