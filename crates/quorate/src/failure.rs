@@ -54,7 +54,8 @@ impl Failure {
             Self::TooEarly(_, code) => *code,
             Self::OutputClosed => return ExitCode::SUCCESS,
         };
-        eprintln!("quorate: {}", without_logins(self.into_line()));
+        let text = format!("quorate: {}", without_logins(self.into_line()));
+        eprintln!("{}", server::journal::as_error(&text));
         ExitCode::from(code)
     }
 }

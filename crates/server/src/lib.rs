@@ -87,6 +87,8 @@ pub use error::ServeError;
 pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
 #[doc(hidden)]
 pub use founding::{confirm_restored, foresee};
+#[doc(hidden)]
+pub use management::config::journal;
 pub use net::blocking::BlockingStream;
 pub use net::tls_failures::tls_error_in_words;
 pub use os::allocator::set_allocator;

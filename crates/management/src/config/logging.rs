@@ -11,6 +11,7 @@ use tracing_subscriber::fmt::time::SystemTime;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{Registry, reload};
 
+use crate::config::journal::Prioritized;
 use crate::config::{Config, LogFormat, LogLevel};
 
 static FILTER: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
@@ -23,7 +24,7 @@ pub fn init(config: &Config, stderr: fn() -> Box<dyn Write>) {
         .with_target(false)
         // The report of a lost line would panic if standard error is a file on a full disk.
         .log_internal_errors(false)
-        .with_writer(stderr);
+        .with_writer(Prioritized(stderr));
     let lines = match config.log_format {
         LogFormat::Text => lines.with_ansi(stderr_is_terminal()).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),

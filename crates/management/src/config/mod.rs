@@ -19,6 +19,8 @@ mod cluster;
 mod derive;
 mod error;
 mod home;
+#[doc(hidden)]
+pub mod journal;
 pub mod logging;
 mod placement;
 mod print;
