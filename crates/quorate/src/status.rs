@@ -26,6 +26,8 @@ use crate::{
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
+/// The time within which a node hears each peer that runs, and reports that.
+const HEARING_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The flags of `quorate status`.
 #[derive(Debug, Args)]
@@ -95,7 +97,9 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
             .filter_map(|row| row.address.clone())
             .chain(seeds.clone())
             .collect();
-        Status::new(rows).showing_keys()
+        let mut status = Status::new(rows).showing_keys();
+        status.trust(heard_voters(&status, &login));
+        status
     };
     if arguments.watch {
         return watch(look, arguments);
@@ -120,6 +124,25 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
     }
     let is_good = arguments.wait.is_some() || status.serves_all_slots();
     Ok(ExitCode::from(u8::from(!is_good)))
+}
+
+/// Returns the voters that only the cluster reaches, if the status would otherwise deny the quorum.
+fn heard_voters(status: &Status, login: &Login) -> Vec<u64> {
+    let Some((address, first)) = status.witness() else {
+        return Vec::new();
+    };
+    let (started, asked_ms) = (Instant::now(), first.server.wall_us / 1_000);
+    loop {
+        thread::sleep(WAIT_INTERVAL);
+        let node = ask(address, login, CONNECT_TIMEOUT).ok();
+        let Some(node) = node.filter(|it| it.leader.is_some()) else {
+            return Vec::new();
+        };
+        let (heard, connected) = (status.heard_by(&node, asked_ms), status.heard_by(&node, 0));
+        if heard == connected || started.elapsed() >= HEARING_PATIENCE {
+            return heard;
+        }
+    }
 }
 
 /// A terminal gets one screen, or else the columns that fit. A pipe gets all.

@@ -58,6 +58,14 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
         Test(EXPORT_TEST, "REPLICAOF"),
     ),
     ("for node in 7001 7002 7003", Test(EXPORT_TEST, "DRAIN")),
+    (
+        "NEW=$(quorate cli acl genpass)",
+        Test(MACHINE_TEST, "users.md"),
+    ),
+    (
+        "quorate cli acl setuser app",
+        Test(MACHINE_TEST, "users.md"),
+    ),
     ("keytool ", Needs("the user's Java application")),
     ("java ", Needs("the user's Java application")),
     ("docker ", Test(LONG, "packaging/tests/run engine")),
@@ -67,6 +75,7 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
 
 const CI: &str = ".ci/run";
 const LONG: &str = "tests/long";
+const MACHINE_TEST: &str = "crates/quorate/tests/member_machine.rs";
 const EXPORT_TEST: &str = "crates/quorate/tests/export.rs";
 
 /// Runs sections of the manual, by heading, on simulated machines.

@@ -36,6 +36,7 @@ mod largest;
 mod latency;
 mod linearizable;
 mod live_repair;
+mod member_machine;
 mod membership;
 mod memory;
 mod migrate;

@@ -322,6 +322,33 @@ fn fail_over(shards: &Shards) -> Value {
 }
 
 #[test]
+fn the_status_and_the_drill_name_a_shard_without_standbys() {
+    let mut shards = Shards::of(2, &Plan::of(1).set("region", "east"));
+    let add_standby = |shards: &mut Shards, group| {
+        let direct = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
+        let cluster = shards.group_mut(group);
+        let id = cluster.join(1, &[WEST, ("direct-bind", &direct)]);
+        cluster.await_ready(&[id]);
+    };
+    let warns = |node: &Node| {
+        tool(node, "status")
+            .stdout
+            .contains("WARNING: shard 2 has no standby")
+    };
+    assert!(!warns(shards.node((1, 1))));
+    add_standby(&mut shards, 1);
+    for group in 1..=2 {
+        wait_until("the warning", || warns(shards.node((group, 1))));
+    }
+    let drill = "failover west --dry-run";
+    assert_refused(shards.node((1, 2)), drill, "shard 2 has no standby in west");
+    add_standby(&mut shards, 2);
+    wait_until("the end of the warning", || !warns(shards.node((1, 1))));
+    let advice = format!("so add {}", address(shards.node((2, 2))));
+    assert_refused(shards.node((1, 2)), drill, &advice);
+}
+
+#[test]
 fn no_shard_moves_while_a_standby_of_another_lacks_its_direct_port() {
     let mut shards = shards_with_standbys();
     let standby = shards.node_mut((1, 2));

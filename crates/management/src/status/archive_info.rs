@@ -85,7 +85,7 @@ values! {
 }
 
 /// Makes a text from a store or a peer fit for one line of INFO.
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     let printable = text
         .chars()
         .map(|it| if it.is_control() { ' ' } else { it });

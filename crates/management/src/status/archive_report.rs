@@ -98,6 +98,19 @@ impl Status {
         problems.into_iter().flatten().collect()
     }
 
+    /// Names the followers that could not write the archive. A store that fails for the leader too has its own problem.
+    pub(super) fn unfit_uploaders(&self) -> impl Iterator<Item = Problem> {
+        let is_failing = self.archive().is_some_and(|it| it.is_failing());
+        self.nodes().filter(move |_| !is_failing).filter_map(|node| {
+            let fault = node.shell.archive_fault.as_ref()?;
+            Some(Severity::Warning.problem(
+                format!("node {} could not write the archive if it led: {fault}", node.id),
+                "Give it the leader's access to the store. It reads new credentials at its start. On its machine",
+                "systemctl restart quorate",
+            ))
+        })
+    }
+
     pub(super) fn archive_json(&self) -> Option<Value> {
         let archive = self.archive()?;
         let range = |it: &TimeRange| json!({"from_ms": it.from_ms, "to_ms": it.to_ms});

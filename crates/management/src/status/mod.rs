@@ -14,6 +14,7 @@
 //! | `events`, `journal` | find and keep the events |
 //! | `writes`, `health`, `problems`, `certificates`, `safeguards`, `totals` | judge the rows, and add them up |
 //! | `text`, `screen`, `json`, `page`, `lists`, `memory`, `spill` | show them |
+//! | `second_hand` | counts the voters that a tool cannot reach, but that the other nodes hear |
 //! | `stopped_scripts` | finds, logs and explains the scripts that the budget stops |
 //! | `shards` | does all that for the other shards |
 
@@ -40,6 +41,7 @@ mod readings;
 mod regions;
 mod safeguards;
 mod screen;
+mod second_hand;
 mod shards;
 mod slowest;
 mod spill;
@@ -105,6 +107,8 @@ pub struct Status {
     outage: Option<String>,
     /// True if problems may name keys. The admin port has no login, so it never does that.
     shows_keys: bool,
+    /// The voters that the observer cannot reach, although another node hears them.
+    unreached: Vec<u64>,
 }
 
 impl Status {
@@ -116,6 +120,7 @@ impl Status {
             now_ms: UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64),
             outage: None,
             shows_keys: false,
+            unreached: Vec::new(),
         }
     }
 

@@ -12,7 +12,7 @@ use replica::report::{Deferred, numbered, written};
 use replica::{BackupAnswer, ClientId, ClientsReport, Now, Replica, record, values};
 use tracing::warn;
 
-use super::archive_info::{ArchiveInfo, ArchiveSettings};
+use super::archive_info::{ArchiveInfo, ArchiveSettings, one_line};
 use super::archive_report::Reminder;
 use super::events::EventLog;
 use super::health::HealthWatch;
@@ -59,6 +59,7 @@ pub struct Observer {
     bulletins: Bulletins,
     loans: LoanWatch,
     paused_peers: Vec<u64>,
+    heard_peers: Vec<(u64, u64)>,
     /// The wall-clock time when each peer was last heard.
     heard_ms: BTreeMap<u64, u64>,
     /// The client that began a backup last, and the bytes that it has not fetched yet.
@@ -83,6 +84,10 @@ record! {
     "node_reload_failed_users" has_bad_users: bool = readings.has_bad_users;
     "node_reload_failed_settings" has_bad_settings: bool = readings.has_bad_settings;
     "node_audit_failed" pub(super) has_audit_failed: Option<bool> = readings.has_audit_failed.then_some(true);
+    /// The reason why this follower could not write the archive if it led.
+    "node_archive_fault" pub(super) archive_fault: Option<String> = readings.archive_fault.as_deref().map(one_line);
+    /// The address of a peer whose certificate this node has just refused, and the reason.
+    "node_refused_peer" pub(super) refused_peer: Option<String> = readings.refused_peer.as_deref().map(one_line);
     "node_damage_found" pub(super) damage_count: u64 = readings.damage_count;
     /// `None` until the running node finds damage in its log.
     "node_log_repaired" pub(super) is_log_repaired: Option<bool> =
@@ -99,6 +104,8 @@ record! {
     /// The members behind slow links, with the round trip in milliseconds, and those without a connection.
     "peers_slow" pub(super) slow_peers: Vec<(u64, u64)> = observer.health.slow_peers.clone();
     "peers_lost" pub(super) lost_peers: Vec<u64> = observer.health.lost_peers.clone();
+    /// The connected members, each with the wall-clock time of its last frame.
+    "peers_heard" pub heard_peers: Vec<(u64, u64)> = observer.heard_peers.clone();
     /// The shards of which this node reaches no member.
     "shards_lost" pub(super) lost_shards: Vec<u64> = observer.health.lost_shards.clone();
     "node_peer_tls" pub(super) has_peer_tls: Option<bool> = Some(observer.has_peer_tls);
@@ -204,6 +211,7 @@ impl Observer {
             bulletins: Bulletins::default(),
             loans: LoanWatch::default(),
             paused_peers: Vec::new(),
+            heard_peers: Vec::new(),
             heard_ms: BTreeMap::new(),
             backup: None,
             last_backup_seconds: None,
@@ -339,6 +347,12 @@ impl Observer {
         let nodes = || rows.iter().filter_map(|row| row.node.as_ref().ok());
         let paused = nodes().filter(|node| node.id != own.id && node.status.pause.is_some());
         self.paused_peers = paused.map(|node| node.id).collect();
+        let connected = rows
+            .iter()
+            .filter(|row| row.is_up())
+            .filter_map(|row| row.id);
+        let heard = connected.filter_map(|id| Some((id, *self.heard_ms.get(&id)?)));
+        self.heard_peers = heard.collect();
         self.known_backup_seconds = nodes().filter_map(NodeInfo::backup_seconds).max();
     }
 

@@ -85,6 +85,8 @@ impl Status {
     /// Returns all problems, worst first.
     pub(super) fn problems(&self) -> Vec<Problem> {
         let mut problems = self.unreachable_nodes();
+        problems.extend(self.unreached_nodes());
+        problems.extend(self.unfit_uploaders());
         for node in self.nodes() {
             problems.extend(differences(node));
             problems.extend(
@@ -104,6 +106,7 @@ impl Status {
             problems.extend(open_fallback(node));
             problems.extend(early_users(node));
             problems.extend(optional_tls(node));
+            problems.extend(refused_peer(node));
             problems.extend(self.certificate_problems(node));
             problems.extend(clock(node));
         }
@@ -425,6 +428,15 @@ fn optional_tls(node: &NodeInfo) -> Option<Problem> {
     Some(Severity::Warning.problem(
         format!("node {} also takes connections without TLS", node.id),
         "When all clients and nodes use TLS, remove tls-mode and peer-tls-mode. To see its settings, on its machine",
+        "quorate serve --print-config",
+    ))
+}
+
+fn refused_peer(node: &NodeInfo) -> Option<Problem> {
+    Some(Severity::Warning.problem(
+        format!("node {} refuses the peer at {}", node.id, node.shell.refused_peer.as_ref()?),
+        "If that is your machine, give it a certificate like those of the other nodes. To see the names and the \
+         authority that the node allows, on its machine",
         "quorate serve --print-config",
     ))
 }

@@ -21,6 +21,8 @@ pub struct Readings<'a> {
     pub has_bad_users: bool,
     pub has_bad_settings: bool,
     pub has_audit_failed: bool,
+    pub archive_fault: Option<String>,
+    pub refused_peer: Option<String>,
 }
 
 /// The state of the connection to one member.

@@ -82,6 +82,10 @@ impl Status {
         ))
     }
 
+    pub(super) fn standby_count(&self) -> u64 {
+        self.regions().map_or(0, |it| it.standbys.len() as u64)
+    }
+
     /// Describes the state of the standbys for other shards, if a failover would lose much or be impossible.
     pub(super) fn standby_trouble(&self) -> Option<String> {
         let ((_, report), count) = (self.standby()?, self.regions()?.standbys.len() as u64);

@@ -24,6 +24,7 @@ record! {
     "page_tls" pub(super) has_page_tls: Option<bool> = status.authority().and_then(|it| it.shell.has_admin_tls);
     "hindrance" pub(super) hindrance: Option<String> = status.hindrance();
     "standby_trouble" pub(super) standby_trouble: Option<String> = status.standby_trouble();
+    "standby_count" pub(super) standby_count: Option<u64> = Some(status.standby_count());
     "crowded_zone" pub(super) crowded_zone: Option<String> = status.authority().and_then(crowded_zone).map(|it| it.0.to_owned());
     "clients" pub(super) client_count: Option<u64> = sum(status.nodes().map(|it| it.shell.client_count));
     "commands" pub(super) command_rate: Option<u64> = status.load().commands.first().copied();

@@ -131,6 +131,11 @@ impl View {
         self.shard(self.own)?.addresses.first()
     }
 
+    /// Returns the client addresses of a shard's nodes.
+    pub(crate) fn addresses_of(&self, number: u32) -> &[Address] {
+        self.shard(number).map_or(&[], |it| &it.addresses)
+    }
+
     pub(crate) fn hears(&self, number: u32) -> bool {
         self.shard(number).is_some_and(|it| !it.is_silent())
     }

@@ -7,6 +7,7 @@
 //! An abandoned upload does no harm, because an object appears whole or not at all.
 
 mod jobs;
+mod rehearsal;
 
 use std::collections::BTreeSet;
 use std::path::Component;
@@ -21,6 +22,7 @@ use replica::{Now, Replica};
 use tracing::warn;
 
 use self::jobs::Outcome;
+pub(crate) use self::rehearsal::Rehearsal;
 use crate::config::Config;
 use crate::error::ServeError;
 use crate::snapshots::Snapshots;

@@ -14,11 +14,16 @@ const REPEATED_AFTER_US: u64 = 3_600_000_000;
 /// Failures that are remembered. When there are more, all are forgotten.
 const REMEMBERED_MAX: usize = 256;
 
+/// The time for which the status names a refused certificate. A peer that runs dials far more often.
+const REFUSAL_SHOWN_US: u64 = 3_000_000;
+
 /// Logs each reason for which a machine gets no TLS connection once.
 #[derive(Debug, Default)]
 pub(crate) struct TlsFailures {
     /// Failures that were logged, and when.
     logged: BTreeMap<(IpAddr, String), u64>,
+    /// The time of the last certificate that this node has refused, with the address and the reason.
+    refusal: Option<(u64, String)>,
 }
 
 impl TlsFailures {
@@ -33,9 +38,19 @@ impl TlsFailures {
         let Some(reason) = reason(error) else {
             return;
         };
+        let cause = error.get_ref().and_then(|it| it.downcast_ref());
+        if matches!(cause, Some(rustls::Error::InvalidCertificate(_))) {
+            self.refusal = Some((now_us, format!("{address}: {reason}")));
+        }
         if self.should_log(address, &reason, now_us) {
             warn!(%address, "no TLS connection with {other_side}: {reason}");
         }
+    }
+
+    /// Returns the address and the reason, if this node has just refused a certificate.
+    pub(crate) fn refusal(&self, now_us: u64) -> Option<&str> {
+        let (at_us, text) = self.refusal.as_ref()?;
+        (now_us < at_us + REFUSAL_SHOWN_US).then_some(text)
     }
 
     /// Logs a client that has not moved to TLS yet.

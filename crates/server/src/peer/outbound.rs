@@ -49,7 +49,7 @@ pub(super) struct Outbound {
     /// The size of the last large payload. Small messages may wait behind it beyond the queue's limit.
     large_bytes: usize,
     compression: LinkPolicy,
-    tls_failures: TlsFailures,
+    pub(super) tls_failures: TlsFailures,
     pub(super) statistics: OutboundStatistics,
 }
 

@@ -28,6 +28,12 @@ impl Peers {
         self.context.kept_index = raft.durable().min(raft.commit());
     }
 
+    /// Returns the address and the reason, if this node has just refused a peer's certificate.
+    pub(crate) fn refused_peer(&self, now_us: u64) -> Option<&str> {
+        let dialled = self.peers.iter().map(|it| &it.outbound.tls_failures);
+        (dialled.chain([&self.tls_failures])).find_map(|it| it.refusal(now_us))
+    }
+
     /// Returns a peer's latest report and the time of its last frame, if it is connected both ways.
     /// The report is `None` if the peer has sent none.
     pub(crate) fn report_of(&self, id: u64) -> Option<(Option<&NodeInfo>, u64)> {

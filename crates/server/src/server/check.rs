@@ -99,7 +99,7 @@ pub fn check_archive(config: &Config) -> Result<(), ServeError> {
         bucket.address()
     );
     let (sender, result) = mpsc::channel();
-    std::thread::spawn(move || drop(sender.send(try_store(&bucket))));
+    std::thread::spawn(move || drop(sender.send(try_store(&bucket, true))));
     result
         .recv_timeout(ARCHIVE_PATIENCE)
         .map_err(|_| ServeError::System {
@@ -126,7 +126,8 @@ impl ServeError {
     }
 }
 
-fn try_store(bucket: &Bucket) -> Result<(), ServeError> {
+/// Lists, writes and deletes an object. Without `must_delete`, the store may refuse the last.
+pub(crate) fn try_store(bucket: &Bucket, must_delete: bool) -> Result<(), ServeError> {
     // A folder that root's check created would lock the node out.
     if let Some(path) = bucket.address().directory() {
         let with_path =
@@ -139,7 +140,10 @@ fn try_store(bucket: &Bucket) -> Result<(), ServeError> {
     }
     (bucket.page_after("check", "check/"))
         .and_then(|_| bucket.put("check/probe", "probe"))
-        .and_then(|()| bucket.delete(&["check/probe"]))
+        .and_then(|()| match bucket.delete(&["check/probe"]) {
+            Err(_) if !must_delete => Ok(()),
+            deleted => deleted,
+        })
         .map_err(ServeError::Archive)
 }
 

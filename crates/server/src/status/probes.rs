@@ -8,6 +8,7 @@ use replica::report::Deferred;
 use replica::{BackupAnswer, ClientId, Now, Replica};
 
 use super::{NodeInfo, Snapshot};
+use crate::archive::Rehearsal;
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
 use crate::data_dir::known_members::MembersFile;
@@ -24,6 +25,7 @@ pub(crate) struct Observer {
     free_space: FreeSpace,
     last_backup: LastBackup,
     members: MembersFile,
+    rehearsal: Option<Rehearsal>,
     certificates: CertificateMetrics,
     disk: DiskMetrics,
 }
@@ -43,6 +45,7 @@ impl Observer {
             model,
             last_backup,
             members: MembersFile::open(&config.data_dir),
+            rehearsal: Rehearsal::new(config),
             free_space: FreeSpace::watch(space),
             certificates: certificates.clone(),
             disk: disk.clone(),
@@ -63,7 +66,12 @@ impl Observer {
             is_connected: peer.is_connected,
             round_trip_us: peer.round_trip_us,
         });
+        // The leader's uploads speak for themselves.
+        let follows = ![0, replica.config().node.0].contains(&snapshot.replica.leader);
+        let rehearsal = self.rehearsal.as_mut().filter(|_| follows);
         let readings = Readings {
+            archive_fault: rehearsal.and_then(|it| it.poll(now.mono_us)),
+            refused_peer: peers.refused_peer(now.mono_us).map(String::from),
             replica: &snapshot.replica,
             traffic: &snapshot.traffic,
             peers: links.collect(),

@@ -47,6 +47,7 @@ impl Status {
         }));
         problems.extend(self.other_shards().filter_map(unspread_voters));
         problems.extend(self.other_shards().filter_map(troubled_standbys));
+        problems.extend(self.shards_without_standbys());
         problems.extend(self.weak_settings());
         problems.extend(self.waiting_shards().into_iter().map(|it| self.waiting(it)));
         problems
@@ -98,6 +99,28 @@ impl Status {
             "Clients there lack its keys and messages. Check the network between the peer ports. On those machines",
             "ss -ti",
         ))
+    }
+
+    /// Names the shards that lack the standbys of the others. Those of older releases report no count.
+    fn shards_without_standbys(&self) -> impl Iterator<Item = Problem> {
+        let own = self.membership().filter(|it| it.standing == Standing::Open);
+        let own = own.and_then(|it| Some((it.number?, self.standby_count())));
+        let others = self.other_shards();
+        let others = others.filter_map(|it| Some((it.number, it.current_vitals()?.standby_count?)));
+        let counts = BTreeMap::from_iter(own.into_iter().chain(others));
+        let has_standbys = counts.values().any(|count| *count > 0);
+        let lacking = counts
+            .into_iter()
+            .filter(move |it| has_standbys && it.1 == 0);
+        lacking.map(|(number, _)| {
+            Severity::Warning.problem(
+                format!(
+                    "shard {number} has no standby, so the loss of its region would lose its keys"
+                ),
+                "A failover needs standbys in every shard. To add them, on a machine of that shard",
+                "quorate invite HOST=ZONE --region REGION",
+            )
+        })
     }
 
     /// Names the settings in which a shard promises less than another.

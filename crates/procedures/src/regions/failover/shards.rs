@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use management::config::Address;
+use management::status::NodeInfo;
 use replica::internal::Failover;
 use serde_json::json;
 use shards::{ShardId, ShardView};
@@ -30,6 +31,8 @@ pub(super) struct Shards {
     /// The shards that any seed lists, and those among them that any knows to be removed.
     listed: BTreeSet<u32>,
     removed: BTreeSet<u32>,
+    /// The client addresses that the seeds know of each shard.
+    addresses: BTreeMap<u32, BTreeSet<Address>>,
     /// The shards that a seed calls closed.
     closed: BTreeSet<u32>,
     /// The seeds whose shard is unknown, each with the reason.
@@ -57,6 +60,10 @@ pub(super) fn find(
     let mut shards = Shards::default();
     for view in &numbered {
         shards.listed.extend(view.numbers());
+        for number in view.numbers() {
+            let known = shards.addresses.entry(number).or_default();
+            known.extend(view.addresses_of(number).iter().cloned());
+        }
         shards.removed.extend(view.removed_numbers());
         shards.closed.extend(view.is_closed().then_some(view.own));
     }
@@ -112,7 +119,7 @@ impl Shards {
         let mut outcomes = self.each(|seeds| take_over(arguments, seeds, console, true))?;
         self.must_hear_no_lost_shard(console)?;
         if arguments.dry_run {
-            self.must_be_whole()?;
+            self.must_be_whole(arguments.region, console)?;
         } else {
             outcomes = self.fork(arguments, console)?;
             self.open(arguments, console, &outcomes.done).map_err(|reason| {
@@ -241,14 +248,39 @@ impl Shards {
         Ok(outcomes)
     }
 
-    fn must_be_whole(&self) -> Result<(), Failure> {
+    fn must_be_whole(&self, region: &str, console: &dyn Console) -> Result<(), Failure> {
         let mut members = self.listed.difference(&self.removed);
-        match members.find(|it| !self.seeds.contains_key(it)) {
-            Some(number) => Err(Failure::running(format!(
-                "--cluster names no running node of shard {number}, so add one, or replace that shard with `quorate add-shard PEER-ADDRESS --replace {number}`"
-            ))),
-            None => Ok(()),
-        }
+        let Some(number) = members.find(|it| !self.seeds.contains_key(it)) else {
+            return Ok(());
+        };
+        let unnamed = format!("--cluster names no running node of shard {number}");
+        let Some(leader) = self.leader_of_unnamed(*number, console) else {
+            return Err(Failure::running(format!(
+                "{unnamed}, so add one, or replace that shard with `quorate add-shard PEER-ADDRESS --replace {number}`"
+            )));
+        };
+        let members = leader.members.iter();
+        let mut members = members
+            .filter(|(id, _)| leader.region_of(**id) == Some(region))
+            .peekable();
+        Err(Failure::running(match members.peek().is_some() {
+            true => match members.find_map(|it| it.1.address.as_ref()) {
+                Some(address) => format!("{unnamed}, so add {address}"),
+                None => format!("{unnamed}, so start one in {region}, and add it"),
+            },
+            false => format!(
+                "shard {number} has no standby in {region}, so a failover would lose its keys: add standbys with \
+                 `quorate invite HOST=ZONE --region {region}` on a machine of that shard"
+            ),
+        }))
+    }
+
+    /// Returns the leader of a shard without a seed, if that shard still runs.
+    fn leader_of_unnamed(&self, number: u32, console: &dyn Console) -> Option<NodeInfo> {
+        let addresses = Vec::from_iter(self.addresses.get(&number)?.iter().cloned());
+        let rows = survey::survey(&addresses, console).into_iter();
+        rows.filter_map(|row| row.node.ok())
+            .find(NodeInfo::is_leader)
     }
 
     fn open(
@@ -257,7 +289,7 @@ impl Shards {
         console: &dyn Console,
         outcomes: &BTreeMap<u32, Failover>,
     ) -> Result<(), Failure> {
-        self.must_be_whole()?;
+        self.must_be_whole(arguments.region, console)?;
         let (mut leaders, mut waiting) =
             (BTreeMap::new(), Waiting::new(console, arguments.timeout));
         for (number, failover) in outcomes {

@@ -323,6 +323,8 @@ impl Deployment<'_> {
             has_bad_users: false,
             has_bad_settings: false,
             has_audit_failed: false,
+            archive_fault: None,
+            refused_peer: None,
         };
         observer.observe(
             node.clock.at(self.cluster.now_us),
