@@ -232,7 +232,9 @@ fn only_the_journal_gets_priorities() {
         output(quorate().args(["cli", "-p", &port.to_string(), "flushall"]));
         assert!(line_with(r#""command":"flushall""#).starts_with('{'));
         // A second node fails beside the first.
-        assert!(!command.status().expect("the program runs").success());
+        let mut second = command.spawn().expect("the program runs");
+        let _input = second.stdin.take();
+        assert!(!second.wait().expect("a child").success());
         for (words, beginning) in ["m means minutes", "started", "quorate: "]
             .iter()
             .zip(beginnings)
