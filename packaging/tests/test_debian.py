@@ -199,8 +199,8 @@ class Debian(Case):
         copy, start = guide("2. Start each machine")
 
         def set_up(machine: Machine) -> None:
-            shutil.copytree(setup / "machines" / machine.name, machine.root / "run/home/quorate-setup", dirs_exist_ok=True)
-            machine.sh(start)
+            shutil.copy(setup / f"{machine.name}.invite", machine.root / "run/home")
+            machine.sh(start.replace("db1", machine.name))
 
         steps = first.sh(*guide("1. Write the setup"))
         for line in (copy.replace("orders-setup/", "") + start).splitlines():
@@ -242,7 +242,7 @@ class Debian(Case):
 
         third.sh("dpkg --no-triggers --purge quorate")
         first.wait_for_status("Serving", "quorate replace-node 3")
-        first.sh(*guide("Replace a machine"))
+        first.sh("cd orders-setup && quorate invite db3")
         third.install("new")
         set_up(third)
         self.assertRegex(first.sh("quorate status --wait caught-up"), r"(?s)4 +db3:6379.*3 of 3 voters answer")
@@ -250,9 +250,6 @@ class Debian(Case):
         replies = attempt(*first.enter, f"REDISCLI_AUTH=$(cat shop.password) {login}", input="get shop:greeting\nget other\n")
         self.assertRegex(replies.stdout, "(?s)hello.*NOPERM")
 
-        allow, announce = guide("Add a machine")
-        for machine in machines:
-            machine.sh(allow)
-        self.assertIn("node-id = 5", first.sh(announce))
+        first.sh("cd orders-setup && quorate invite db4=eu-west-1a")
         set_up(fourth)
         fourth.wait_for_status("4 of 4 voters answer")

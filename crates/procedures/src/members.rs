@@ -105,6 +105,11 @@ pub fn remove(admin: &mut Admin, id: u64, force: bool) -> Result<String, Failure
             return Err(failure);
         }
     }
+    await_removal(admin, id)
+}
+
+/// Waits until a node whose removal has begun is gone.
+pub fn await_removal(admin: &mut Admin, id: u64) -> Result<String, Failure> {
     watch(admin, |members| match members.find(id) {
         None => Progress::Done(format!(
             "node {id} is removed, and its id is not used again; the voters are {}",

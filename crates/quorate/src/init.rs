@@ -2,9 +2,9 @@
 //!
 //! [`plan`] checks the arguments, [`files`] makes all contents in memory, and this module stores them.
 
-mod balancer;
+pub(crate) mod balancer;
 mod files;
-mod plan;
+pub(crate) mod plan;
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -18,7 +18,7 @@ use clap::Args;
 use serde_json::json;
 
 use self::{files::NewFile, plan::Plan};
-use crate::{failure::Failure, outcome::Format};
+use crate::{failure::Failure, invitation, outcome::Format};
 
 /// The arguments of `quorate init`.
 #[derive(Debug, Args)]
@@ -39,6 +39,9 @@ pub(crate) struct InitArguments {
     /// Place for point-in-time recovery. Give s3://BUCKET/PREFIX, or a directory that all machines share.
     #[arg(long, value_name = "ADDRESS")]
     archive: Option<String>,
+    /// Name of the machines' region. Standbys can later join from another one.
+    #[arg(long, value_name = "NAME", default_value = plan::FIRST_REGION)]
+    region: String,
     /// Name of the application's user.
     #[arg(long, value_name = "NAME", default_value = "app")]
     user: String,
@@ -61,13 +64,14 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<ExitCode, Failure> {
     let dir = dir.unwrap_or_else(|| format!("{}-setup", plan.name).into());
     let files = files::all(&plan)?;
     store(&dir, &files)?;
-    for warning in plan.warnings() {
+    for warning in plan::warnings(plan.machines.iter().map(|it| it.zone.as_deref())) {
         eprintln!("quorate: warning: {warning}");
     }
     let path = |name: &str| dir.join(name).to_string_lossy().into_owned();
-    let machines = plan.machines.iter().map(
-        |it| json!({"id": it.id, "host": it.host, "zone": it.zone, "folder": path(&it.folder())}),
-    );
+    let machines = plan.machines.iter().map(|it| {
+        json!({"id": it.id, "host": it.host, "zone": it.zone, "folder": path(&it.folder()),
+            "invitation": path(&invitation::file_name(&it.host))})
+    });
     let json = json!({
         "machines": Vec::from_iter(machines),
         "balancer": path(files::BALANCER),

@@ -1,149 +1,155 @@
-//! `quorate serve --join`: joins an existing cluster.
+//! `quorate join`: installs an invitation on this machine, and starts its node.
 //!
-//! The node stores a random token in its data directory, then uses it to request an id. It stores
-//! the answer before it starts. Repeating an interrupted join therefore gives the same id.
+//! All checks come first. The changes then follow in this order, so that a repetition can continue
+//! after any of them:
+//!
+//! 1. The cluster gives the node an id. It gives the same id again for the same invitation.
+//! 2. The files are installed, and the settings last. These name the invitation.
+//! 3. The data directory gets its identity. From then on, no invitation replaces the settings.
+//! 4. The service starts.
+//!
+//! The installed settings have an id and a list of members, and not `join`. So a node that later
+//! loses its disk asks those members, and stops. It never joins a second time by itself.
+
+mod checks;
+mod machine;
+mod past;
+mod renewal;
+mod service;
+mod update;
+mod waiting;
+
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::Args;
 use procedures::{admin::Admin, join::Newcomer};
-use server::config::{Address, Config, Origin};
+use serde_json::json;
+use server::config::{Address, Config};
 use wal::Charter;
 
+use self::{machine::Machine, past::Past};
 use crate::{
     failure::Failure,
-    login::{Login, LoginArguments},
+    invitation::{Invitation, Kind, settings, stage::Stage},
+    outcome::Format,
 };
 
-/// Arguments of `quorate serve` for a node without data.
-#[derive(Debug, Default, Clone, Args)]
+/// The time limit for one node's answer.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The arguments of `quorate join`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  quorate join db4.invite")]
 pub(crate) struct JoinArguments {
-    /// Join a cluster through the client address of any member. Ignored if this node has data. With
-    /// --cluster: join only if the cluster is running and this node is not a member.
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Joining a cluster")]
-    join: Option<Address>,
-    /// With --join: replace this lost member.
-    #[arg(
-        long,
-        value_name = "ID",
-        requires = "join",
-        help_heading = "Joining a cluster"
-    )]
-    replace: Option<u64>,
-    /// With --join: stay a learner until `quorate promote`.
-    #[arg(
-        long,
-        requires = "join",
-        conflicts_with = "replace",
-        help_heading = "Joining a cluster"
-    )]
-    learner: bool,
-    /// Create a new cluster even if some first members do not answer. Use this only if their data
-    /// is permanently lost. Ignored if this node has data.
-    #[arg(long, conflicts_with = "replace", help_heading = "Joining a cluster")]
-    new_cluster: bool,
-    /// Credentials for the join request.
-    #[command(flatten, next_help_heading = "Joining a cluster")]
-    login: LoginArguments,
+    /// This machine's file from `quorate init`, `quorate invite` or `quorate cert`.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Rename the data of an earlier node instead of refusing it. Nothing is deleted.
+    #[arg(long)]
+    set_data_aside: bool,
+    /// Install the file although its host does not lead to this machine, as behind a NAT.
+    #[arg(long)]
+    any_host: bool,
+    /// Install into this folder, and print the command that starts the node instead of using
+    /// systemd [default: /etc/quorate]
+    #[arg(long, value_name = "DIR")]
+    config_dir: Option<PathBuf>,
+    /// Directory of the node's data [default: `data` in --config-dir, else that of the other nodes]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    format: Format,
 }
 
-/// The next step after a node without data was prepared.
-pub(crate) enum Prepared {
-    /// Start the node.
-    Serve,
-    /// Restore the data from the archive, and then start the node.
-    Restore,
-    /// Restore the state that `restore-from` names, and then start the node.
-    RestorePoint,
-    /// The node was told to stop while it waited for other nodes.
-    Stop,
+/// The end of a successful run.
+struct Done {
+    /// `installed` if the operator must start the node, `waiting` if the node needs other
+    /// machines, or else `ready`.
+    state: &'static str,
+    text: String,
 }
 
-impl JoinArguments {
-    /// True if this node may be missing in the list of first members.
-    pub(crate) fn may_join(&self) -> bool {
-        self.join.is_some()
+pub(crate) fn run(arguments: &JoinArguments) -> Result<ExitCode, Failure> {
+    let invitation = Invitation::read(&arguments.file)?;
+    let machine = Machine::find(arguments.config_dir.as_deref())?;
+    let Done { state, text } = match invitation.kind {
+        Kind::Found | Kind::Join => enter(arguments, &invitation, &machine)?,
+        Kind::Update => update::install(&invitation, &machine)?,
+        Kind::Renew => renewal::install(&invitation, &machine)?,
+    };
+    let json = json!({"host": invitation.host, "state": state, "text": text});
+    arguments.format.print(text, json)
+}
+
+/// Makes this machine a member, unless it is one, and waits for its node.
+fn enter(
+    arguments: &JoinArguments,
+    invitation: &Invitation,
+    machine: &Machine,
+) -> Result<Done, Failure> {
+    let is_installed = machine.has_settings_of(invitation);
+    if !arguments.any_host && !is_installed {
+        checks::host(&invitation.host)?;
     }
-
-    /// Decides whether a node without data founds a cluster, restores one, starts as a member or
-    /// joins. Records the decision in the data directory.
-    pub(crate) fn prepare(&self, config: &Config) -> Result<Prepared, Failure> {
-        let Some(address) = &self.join else {
-            return self.ask_others(config).map(|(prepared, _)| prepared);
-        };
-        if !config.cluster.is_empty() && self.replace.is_none() {
-            let (prepared, joins) = self.ask_others(config)?;
-            if !joins {
-                return Ok(prepared);
+    let data_dir = machine.data_dir(invitation, arguments.data_dir.as_deref())?;
+    let past = Past::of(invitation, machine, &data_dir, arguments.set_data_aside)?;
+    if let Past::Free { aside } = past {
+        let stage = Stage::new(invitation)?;
+        if !is_installed {
+            checks::surroundings(&stage, machine)?;
+        }
+        let charter = match invitation.kind {
+            Kind::Join => {
+                let seeds = checks::cluster(invitation, &stage.config)?;
+                machine.prepare(&data_dir)?;
+                Some(ask_for_id(invitation, &stage.config, seeds)?)
             }
-        }
-        let dir = &config.data_dir;
-        let begun = server::read_charter(dir).map_err(Failure::usage)?;
-        let bind = config.peer_address().to_string();
-        let charter = begun.map_or_else(|| server::begin_charter(dir, &bind), Ok);
-        self.join(config, address, charter.map_err(Failure::running)?)?;
-        Ok(Prepared::Serve)
-    }
-
-    /// Queries the configured nodes. The second result is true if this node must join.
-    fn ask_others(&self, config: &Config) -> Result<(Prepared, bool), Failure> {
-        let options = server::StartOptions {
-            may_join: self.join.is_some(),
-            is_new_cluster: self.new_cluster,
+            _ => {
+                checks::founders(&stage.config)?;
+                machine.prepare(&data_dir)?;
+                None
+            }
         };
-        match server::prepare(config, options) {
-            Ok(server::Start::Join) => Ok((Prepared::Serve, true)),
-            Ok(server::Start::Stop) => Ok((Prepared::Stop, false)),
-            Ok(server::Start::Restore) => Ok((Prepared::Restore, false)),
-            Ok(server::Start::RestorePoint) => Ok((Prepared::RestorePoint, false)),
-            Ok(_) => Ok((Prepared::Serve, false)),
-            Err(error) => Err(Failure::of_node(&error, config)),
+        // A founder that waits or restores has no data yet, and must go on.
+        if !is_installed || charter.is_some() {
+            machine.service.stop()?;
+            aside.iter().try_for_each(|dir| past::set_aside(dir))?;
+            machine.install(invitation, &data_dir, charter.as_ref())?;
+        }
+        if let Some(charter) = &charter {
+            machine.write_charter(&data_dir, charter, stage.dir())?;
         }
     }
+    waiting::start_and_wait(invitation, machine)
+}
 
-    /// Returns the stored peer address, for a configuration that has none.
-    pub(crate) fn peer_bind(&self, config: &Config) -> Result<Option<String>, Failure> {
-        let charter = server::read_charter(&config.data_dir).map_err(Failure::usage)?;
-        let is_silent = config.peer_bind.is_none() && config.cluster.is_empty();
-        Ok(charter
-            .filter(|charter| charter.is_joined() && is_silent)
-            .map(|charter| charter.peer_bind)
-            .filter(|bind| !bind.is_empty()))
-    }
+/// Lists the node in its cluster, and returns its identity.
+fn ask_for_id(
+    invitation: &Invitation,
+    config: &Config,
+    seeds: Vec<Address>,
+) -> Result<Charter, Failure> {
+    let login = settings::login(config)?;
+    let mut admin = Admin::new(seeds, &login);
+    let members = admin.members()?;
+    let old = invitation.replaces.and_then(|id| members.find(id));
+    let node = Newcomer {
+        peer_addr: &config.reached_at().to_string(),
+        region: config.region_name(),
+        // A member that still runs is removed once this node has caught up.
+        replace: old.filter(|it| !it.is_alive).map(|it| it.id),
+        is_learner: false,
+        levels: config.feature_levels(),
+    };
+    let charter = Charter {
+        token: invitation.token(),
+        peer_bind: config.peer_address().to_string(),
+        ..Charter::default()
+    };
+    Ok(procedures::join::run(&mut admin, &node, charter)?)
+}
 
-    fn join(&self, config: &Config, address: &Address, charter: Charter) -> Result<(), Failure> {
-        let peer_addr = config.reached_at().to_string();
-        eprintln!("quorate: asking the cluster at {address} for an id, as {peer_addr}");
-        let node = Newcomer {
-            peer_addr: &peer_addr,
-            region: config.region_name(),
-            replace: self.replace,
-            is_learner: self.learner,
-            levels: config.feature_levels(),
-        };
-        let login = self.login(config)?;
-        let mut admin = Admin::new(vec![address.clone()], &login);
-        let charter = procedures::join::run(&mut admin, &node, charter)?;
-        let charter = Charter {
-            configured_node: match config.origin("node-id") {
-                Origin::Default => 0,
-                _ => config.node_id,
-            },
-            ..charter
-        };
-        server::write_charter(&config.data_dir, &charter).map_err(Failure::running)?;
-        eprintln!(
-            "quorate: this is node {} of cluster {}; it is now catching up",
-            charter.node, charter.cluster_name
-        );
-        Ok(())
-    }
-
-    /// Falls back to this node's client password, which is usually the same on all nodes.
-    fn login(&self, config: &Config) -> Result<Login, Failure> {
-        let mut login = self.login.login(None, config.certs_dir.as_deref())?;
-        if login.password.is_none() {
-            let own = config.requirepass.as_ref();
-            login.password = own.map(|password| password.expose().as_bytes().to_vec());
-        }
-        Ok(login)
-    }
+/// The failure of a check.
+fn refusal(reason: impl std::fmt::Display) -> Failure {
+    Failure::usage(format!("{reason}; nothing was changed"))
 }

@@ -28,6 +28,8 @@ mod health;
 mod help;
 mod import;
 mod init;
+mod invitation;
+mod invite;
 mod join;
 mod largest;
 mod local;
@@ -84,6 +86,10 @@ struct Arguments {
 enum Command {
     /// Write the setup of a production cluster.
     Init(init::InitArguments),
+    /// Write the files with which machines join this cluster, or restore it.
+    Invite(Box<invite::InviteArguments>),
+    /// Install such a file on this machine, and start its node.
+    Join(join::JoinArguments),
     /// Run one node.
     Serve(Box<serve_arguments::ServeArguments>),
     /// Run a whole cluster on this machine. With --demo, watch it survive kill -9.
@@ -171,6 +177,8 @@ fn main() -> ExitCode {
         }
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Init(arguments) => init::run(&arguments),
+        Command::Invite(arguments) => invite::run(&arguments),
+        Command::Join(arguments) => join::run(&arguments),
         Command::Cli(arguments) => cli::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Health(arguments) => health::run(&arguments),

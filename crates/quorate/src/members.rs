@@ -2,6 +2,7 @@
 //! `replace-node`.
 
 mod majority;
+pub(crate) mod name;
 mod start_line;
 
 use std::process::ExitCode;
@@ -11,6 +12,7 @@ use procedures::{admin::Admin, members};
 use serde_json::json;
 use server::config::Address;
 
+use self::name::NodeName;
 use crate::{failure::Failure, login::Login, outcome::Format, target::ClusterArguments};
 
 /// Arguments of `quorate add-node`.
@@ -37,8 +39,9 @@ pub(crate) struct AddArguments {
 /// Arguments of `quorate replace-node`.
 #[derive(Debug, Args)]
 pub(crate) struct ReplaceArguments {
-    /// Id of the lost node.
-    id: u64,
+    /// Host name or id of the lost node.
+    #[arg(value_name = "HOST|ID")]
+    id: NodeName,
     /// Peer address of the new node, if it differs from the old node's.
     #[arg(value_name = "PEER-HOST:PORT")]
     peer_address: Option<Address>,
@@ -54,8 +57,9 @@ pub(crate) struct ReplaceArguments {
 /// Arguments of `quorate remove-node` and `quorate demote`.
 #[derive(Debug, Args)]
 pub(crate) struct TakeArguments {
-    /// The node.
-    id: u64,
+    /// Host name or id of the node.
+    #[arg(value_name = "HOST|ID")]
+    id: NodeName,
     /// Proceed even if one more failure would then stop the cluster. A change that would lose the
     /// quorum at once is always refused.
     #[arg(long)]
@@ -69,8 +73,9 @@ pub(crate) struct TakeArguments {
 /// Arguments of `quorate promote` and `quorate transfer`.
 #[derive(Debug, Args)]
 pub(crate) struct NodeArguments {
-    /// The node.
-    id: u64,
+    /// Host name or id of the node.
+    #[arg(value_name = "HOST|ID")]
+    id: NodeName,
     #[command(flatten)]
     cluster: ClusterArguments,
     #[command(flatten)]
@@ -89,7 +94,8 @@ pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
 
 pub(crate) fn replace(arguments: &ReplaceArguments) -> Result<ExitCode, Failure> {
     change(&arguments.cluster, arguments.format, |admin, login| {
-        let (id, address) = members::replace(admin, arguments.id, arguments.peer_address.as_ref())?;
+        let old = arguments.id.id(admin)?;
+        let (id, address) = members::replace(admin, old, arguments.peer_address.as_ref())?;
         let settings = "the replaced node's command line";
         await_node(admin, login, id, &address, settings, arguments.no_wait)
     })
@@ -116,29 +122,29 @@ fn await_node(
 
 pub(crate) fn remove(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     change(&arguments.cluster, arguments.format, |admin, _| {
-        let line = members::remove(admin, arguments.id, arguments.force)?;
-        Ok((arguments.id, line))
+        let id = arguments.id.id(admin)?;
+        Ok((id, members::remove(admin, id, arguments.force)?))
     })
 }
 
 pub(crate) fn demote(arguments: &TakeArguments) -> Result<ExitCode, Failure> {
     change(&arguments.cluster, arguments.format, |admin, _| {
-        let line = members::demote(admin, arguments.id, arguments.force)?;
-        Ok((arguments.id, line))
+        let id = arguments.id.id(admin)?;
+        Ok((id, members::demote(admin, id, arguments.force)?))
     })
 }
 
 pub(crate) fn promote(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
     change(&arguments.cluster, arguments.format, |admin, _| {
-        let line = members::promote(admin, arguments.id)?;
-        Ok((arguments.id, line))
+        let id = arguments.id.id(admin)?;
+        Ok((id, members::promote(admin, id)?))
     })
 }
 
 pub(crate) fn transfer(arguments: &NodeArguments) -> Result<ExitCode, Failure> {
     change(&arguments.cluster, arguments.format, |admin, _| {
-        let line = members::transfer(admin, arguments.id)?;
-        Ok((arguments.id, line))
+        let id = arguments.id.id(admin)?;
+        Ok((id, members::transfer(admin, id)?))
     })
 }
 

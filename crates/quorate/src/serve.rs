@@ -1,5 +1,7 @@
 //! `quorate serve`: runs one node.
 
+pub(crate) mod joining;
+
 use std::{
     io::{Read, Write},
     os::unix::process::CommandExt as _,
@@ -9,10 +11,10 @@ use std::{
 
 use rustix::process::{Signal, getpid, kill_process};
 
+use self::joining::Prepared;
 use crate::{
     convert_config::advice,
     failure::Failure,
-    join::Prepared,
     restore::at_start,
     serve_arguments::{ServeArguments, explain},
 };
@@ -49,7 +51,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
         let deadline = config.shutdown_timeout + ORPHAN_GRACE;
         std::thread::spawn(move || stop_when_input_ends(deadline));
     }
-    at_start::check_unfinished(&config, arguments.join.may_join())?;
+    at_start::check_unfinished(&config)?;
     at_start::remove_unfinished(&config)?;
     if !server::has_data(&config).map_err(Failure::usage)? {
         match arguments.join.prepare(&config)? {
@@ -116,14 +118,15 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
 /// Returns the faults of the node's files, ports and archive. A node serves while the archive's
 /// store is away, so an outage is only a warning: scripts start the node only if the check passes.
 fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure> {
-    let (config, may_join) = (arguments.load_for_serving()?, arguments.join.may_join());
+    let config = arguments.load_for_serving()?;
+    let may_join = config.join.is_some();
     let mut errors = server::check(&config);
     if may_join {
         // The start finishes an interrupted join.
         errors.retain(|error| !matches!(error, server::ServeError::NotJoined { .. }));
     }
     let mut lines = texts(errors);
-    let unfinished = at_start::check_unfinished(&config, may_join);
+    let unfinished = at_start::check_unfinished(&config);
     lines.extend(unfinished.err().map(Failure::into_line));
     match server::check_archive(&config) {
         Err(error) if arguments.require_archive || error.is_archive_mistake() => {

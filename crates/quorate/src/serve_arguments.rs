@@ -5,7 +5,7 @@ use std::{ffi::OsString, path::PathBuf};
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 use server::config::{Config, ConfigError, Origin, Problem, Setting};
 
-use crate::{container, failure::Failure, join::JoinArguments};
+use crate::{container, failure::Failure, serve::joining::JoinArguments};
 
 /// Arguments of `quorate serve`. Each row of the settings table becomes a flag.
 #[derive(Debug, Default, Clone)]
@@ -65,7 +65,8 @@ impl ServeArguments {
         let variable = |name: &str| std::env::var(name).ok();
         let config = Config::load_any(file.as_deref(), variable, &self.flags);
         let config = config.map_err(|it| Failure::Usage(explain(&it)))?;
-        match self.join.may_join() || server::has_data(&config).is_ok_and(|has_data| has_data) {
+        self.join.check(&config)?;
+        match config.join.is_some() || server::has_data(&config).is_ok_and(|has_data| has_data) {
             true => Ok(config),
             false => self.load_from_environment(),
         }

@@ -2,26 +2,31 @@
 
 mod feeds;
 
-use std::process::ExitCode;
+use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::{Args, value_parser};
-use procedures::sharding::{self, Addition, Control};
+use procedures::{
+    admin::Admin,
+    sharding::{self, Addition, Control},
+};
 use serde_json::json;
 use server::config::Address;
 use shards::ShardId;
 
 use crate::{
-    failure::Failure, outcome::Format, shard_check::refuse_if_unfit, target::ClusterArguments,
+    failure::Failure, init::plan, login::Login, outcome::Format, shard_check::refuse_if_unfit,
+    target::ClusterArguments,
 };
 
 /// Arguments of `quorate add-shard`.
 #[derive(Debug, Args)]
 pub(crate) struct AddArguments {
-    /// Peer address of a node of the new shard. Start its nodes with --shard-of and --direct-bind.
+    /// Host or peer address of a node of the new shard. Its nodes need shard-of and direct-bind.
     ///
+    /// Without a port, the command takes the peer port of the cluster's nodes.
     /// If the node belongs to a leaving shard, the command takes that removal back.
-    #[arg(value_name = "PEER-HOST:PORT")]
-    peer_address: Address,
+    #[arg(value_name = "HOST[:PEER-PORT]", value_parser = host_and_port)]
+    peer_address: (String, Option<u16>),
     /// Put a recovered, restored or empty shard in the place of this lost one.
     #[arg(long, value_name = "SHARD", value_parser = value_parser!(u32).range(1..))]
     replace: Option<u32>,
@@ -64,14 +69,38 @@ pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
         feeds::refuse_if_split(&seeds, &login)?;
         refuse_if_unfit(&seeds, &login)?;
     }
+    let (host, port) = &arguments.peer_address;
+    let port = port.map_or_else(|| peer_port(&seeds, &login), Ok)?;
     let addition = Addition {
-        peer_address: &arguments.peer_address,
+        peer_address: &Address::new(host, port),
         replace: arguments.replace,
         accept_loss: arguments.accept_loss,
         no_wait: arguments.no_wait,
     };
     let (shard, line) = sharding::add(&mut control, &addition)?;
     report(&mut control, shard, &line, arguments.format)
+}
+
+fn host_and_port(text: &str) -> Result<(String, Option<u16>), String> {
+    match text.parse::<Address>() {
+        Ok(address) => Ok((address.host, Some(address.port))),
+        Err(error) => plan::host(text).map(|host| (host, None)).or(Err(error)),
+    }
+}
+
+/// Returns the peer port that all members have.
+fn peer_port(seeds: &[Address], login: &Login) -> Result<u16, Failure> {
+    let members = Admin::new(seeds.to_vec(), login).members()?.members;
+    let addresses = (members.iter()).filter_map(|it| it.peer_addr.parse::<Address>().ok());
+    let mut ports = BTreeSet::from_iter(addresses.map(|it| it.port));
+    ports
+        .pop_first()
+        .filter(|_| ports.is_empty())
+        .ok_or_else(|| {
+            Failure::usage(
+                "the members' peer ports differ, nothing was changed: write HOST:PEER-PORT",
+            )
+        })
 }
 
 pub(crate) fn remove(arguments: &RemoveArguments) -> Result<ExitCode, Failure> {

@@ -254,6 +254,10 @@ fn every_command_that_the_manual_shows_runs() {
     // `tests/apps/run --switch` runs that page.
     const SWITCHING: &str = "docs/starting/switching.md";
     assert!(read(LONG).contains("tests/apps/run --switch"));
+    // That page needs several machines.
+    const MACHINES: &str = "docs/operating/machines.md";
+    assert!(read("crates/quorate/tests/invite/tasks.rs").contains(MACHINES));
+    pages.retain(|page| page != MACHINES);
     pages.retain(|page| page.ends_with(".md") && !ALONE.contains(&&**page) && page != SWITCHING);
     // The pages share data and settings, so their order must not change with their folders.
     pages[1..].sort_by_key(|page| Path::new(page).file_name().map(ToOwned::to_owned));

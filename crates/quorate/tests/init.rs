@@ -152,6 +152,7 @@ fn start(setup: &Path, id: usize, ports: &[u16]) -> Running {
     serve.current_dir(machine);
     serve.args(["serve", "--config", "quorate.toml", "--certs-dir", "."]);
     serve.args(["--requirepass-file", "password", "--acl-file", "users.acl"]);
+    serve.args(["--direct-bind", &format!("127.0.0.{id}:0")]);
     serve.args(["--data-dir", "data", "--wal-segment-size", "18MiB"]);
     serve.args(["--cluster", &format!("1={},2={}", at(1, 1), at(2, 1))]);
     let flags = ["--bind", "--peer-bind", "--admin-bind", "--sentinel-bind"];

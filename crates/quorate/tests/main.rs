@@ -29,6 +29,7 @@ mod frozen;
 mod health;
 mod import;
 mod init;
+mod invite;
 mod io_threads;
 mod json_transfer;
 mod large_writes;

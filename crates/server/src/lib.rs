@@ -86,7 +86,7 @@ pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
 #[doc(hidden)]
-pub use founding::{confirm_restored, foresee};
+pub use founding::{Unanswered, ask_peer, confirm_restored, foresee};
 #[doc(hidden)]
 pub use management::config::journal;
 pub use net::blocking::BlockingStream;

@@ -22,6 +22,7 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
     }
     let checks = [
         check_cluster(config),
+        check_join(config),
         check_addresses(config),
         check_tls(config),
         super::placement::check(config),
@@ -312,6 +313,18 @@ fn check_cluster(config: &Config) -> Result<(), ConfigError> {
         listed: listed.clone(),
     }
     .into())
+}
+
+fn check_join(config: &Config) -> Result<(), ConfigError> {
+    match (config.replace, &config.join) {
+        (Some(_), None) => Err(Problem::Incomplete {
+            key: "replace",
+            origin: config.origin("replace").clone(),
+            missing: "join",
+        }
+        .into()),
+        _ => Ok(()),
+    }
 }
 
 /// Returns true if `listed` may refer to a node bound to `bound`. The ports must match. The hosts

@@ -85,6 +85,14 @@ settings! {
     /// The first members with their peer addresses, the same on every node. Not set: a cluster of one.
     "cluster" cluster: Members, "ID=HOST:PORT,...", "";
 
+    /// Client addresses of members, through which a node without data joins their cluster. With
+    /// `cluster`, it joins only if that cluster runs and this node is no member. Not set: none.
+    "join" join: Option<Vec<Address>>, "HOST:PORT,...", "";
+
+    /// With `join`: id of the lost member that this node replaces. It may stay, because ids are
+    /// never reused. Not set: none.
+    "replace" replace: Option<u64>, "ID", "";
+
     /// Addresses to serve clients on.
     "bind" bind: Vec<Address>, "HOST:PORT,...", "127.0.0.1:6379";
 

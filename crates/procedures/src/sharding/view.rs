@@ -146,6 +146,12 @@ impl View {
         self.shards.iter().find(lists).map(|it| it.number)
     }
 
+    /// Returns the number of each shard, with the peer addresses and the client addresses of its nodes.
+    #[doc(hidden)]
+    pub fn addresses(&self) -> impl Iterator<Item = (u32, &[String], &[Address])> {
+        (self.shards.iter()).map(|it| (it.number, &it.peer_addresses[..], &it.addresses[..]))
+    }
+
     pub fn removed_numbers(&self) -> impl Iterator<Item = u32> {
         self.removed.iter().map(|it| it.number)
     }

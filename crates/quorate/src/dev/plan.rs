@@ -28,6 +28,8 @@ const SEGMENT_SIZE: &str = "17MiB";
 pub(super) const OWN_SETTINGS: &[&str] = &[
     "node-id",
     "cluster",
+    "join",
+    "replace",
     "bind",
     "peer-bind",
     "admin-bind",

@@ -9,7 +9,21 @@
 
 use std::net::IpAddr;
 
-use super::plan::{ADMIN_PORT, CLIENT_PORT, Machine, Plan};
+use server::config::Address;
+
+use super::plan::Machine;
+
+/// Begins every file of this module.
+pub(crate) const HEAD: &str = "\n# HAProxy for the cluster ";
+
+/// A balancer and its machines. The id of a machine is the number of its servers.
+pub(crate) struct Balancer<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) bind: Address,
+    pub(crate) machines: &'a [Machine],
+    pub(crate) client_port: u16,
+    pub(crate) admin_port: u16,
+}
 
 /// The number of a name's addresses in DNS that the balancer tries.
 const DNS_ADDRESSES: usize = 3;
@@ -38,8 +52,8 @@ impl Lookup {
     const ALL: [Lookup; 3] = [Lookup::Preferred, Lookup::System, Lookup::Dns];
 
     /// Returns the line of a machine's servers, or `None` if this way does not apply.
-    fn servers(self, cluster: &str, machine: &Machine) -> Option<String> {
-        let (id, address) = (machine.id, machine.address(CLIENT_PORT));
+    fn servers(self, plan: &Balancer, machine: &Machine) -> Option<String> {
+        let (cluster, id, address) = (plan.name, machine.id, machine.address(plan.client_port));
         let line = match (self, has_name(machine)) {
             (Lookup::Preferred, false) => format!("server node-{id} {address}"),
             (Lookup::Preferred, true) => format!("server node-{id} ipv4@{address}"),
@@ -60,13 +74,12 @@ fn has_name(machine: &Machine) -> bool {
 }
 
 /// Returns the text that the owner appends to the package's haproxy.cfg.
-pub(super) fn configuration(plan: &Plan) -> String {
-    let name = &plan.name;
+pub(crate) fn configuration(plan: &Balancer) -> String {
+    let (name, admin_port) = (plan.name, plan.admin_port);
     let (resolvers, listener) = (resolvers(plan), listener(plan));
-    let backends = String::from_iter(plan.machines.iter().map(|it| readiness(name, it)));
+    let backends = String::from_iter(plan.machines.iter().map(|it| readiness(plan, it)));
     format!(
-        r#"
-# HAProxy for the cluster {name}. TLS passes through it.
+        r#"{HEAD}{name}. TLS passes through it.
 defaults
     mode tcp
     option tcpka
@@ -78,7 +91,7 @@ defaults
     srvtcpka-idle 4s
     srvtcpka-intvl 1s
     srvtcpka-cnt 4
-    default-server check port {ADMIN_PORT} init-addr last,libc,none
+    default-server check port {admin_port} init-addr last,libc,none
 
 # At a reload, the old process tells the new one which node it has chosen.
 peers {name}
@@ -89,7 +102,45 @@ peers {name}
     )
 }
 
-fn resolvers(plan: &Plan) -> String {
+/// Returns a section that spreads connections over the machines. It needs the defaults of
+/// [`configuration`].
+pub(crate) fn spreading(plan: &Balancer) -> String {
+    let (name, bind) = (plan.name, &plan.bind);
+    let servers = String::from_iter(plan.machines.iter().map(|it| {
+        let family = if has_name(it) { "ipv4@" } else { "" };
+        let (id, address) = (it.id, it.address(plan.client_port));
+        format!("    server node-{id} {family}{address} tcp-ut {DEAD_SECONDS}s\n")
+    }));
+    format!(
+        "{HEAD}{name}, over all shards. It must follow the cluster's other text.
+listen {name}-spread
+    bind {bind}
+    balance leastconn
+    # An unready node gets no new connections. A node that is silent for five seconds also loses its open ones.
+    option httpchk GET /readyz?busy=ok
+    http-check expect error-status L7OKC status 200
+    timeout check 1s
+    default-server inter 500ms fastinter 100ms fall 5 rise 2 on-marked-down shutdown-sessions
+{servers}# End of the cluster {name}, over all shards.
+"
+    )
+}
+
+/// Returns the address and the machines in a text of [`configuration`].
+pub(crate) fn parse(text: &str) -> Option<(Address, Vec<Machine>)> {
+    let lines = || text.lines().map(str::trim);
+    let bind = lines().find_map(|it| it.strip_prefix("bind ")?.parse().ok())?;
+    let machines = lines().filter_map(|line| {
+        let mut words = line.strip_prefix("server node-")?.split(' ');
+        let id = words.next()?.parse().ok()?;
+        let address: Address = words.next()?.trim_start_matches("ipv4@").parse().ok()?;
+        let (host, zone) = (address.host, None);
+        Some(Machine { id, host, zone })
+    });
+    Some((bind, machines.collect()))
+}
+
+fn resolvers(plan: &Balancer) -> String {
     if !plan.machines.iter().any(has_name) {
         return String::new();
     }
@@ -109,9 +160,9 @@ resolvers {name}
     )
 }
 
-fn listener(plan: &Plan) -> String {
-    let (name, machines) = (&plan.name, &plan.machines);
-    let bind = plan.bind(&plan.balancer.host, plan.balancer.port);
+fn listener(plan: &Balancer) -> String {
+    let (name, machines) = (plan.name, plan.machines);
+    let bind = &plan.bind;
     let choices = String::from_iter(machines.iter().map(|Machine { id, .. }| {
         format!(
             "    tcp-request content sc-set-gpt0(0) {id} \
@@ -131,7 +182,7 @@ fn listener(plan: &Plan) -> String {
     let route = |ending| format!("    use-server node-%[sc_get_gpt0(0)]{ending} if TRUE\n");
     let routes = String::from_iter(endings.iter().map(route));
     let servers =
-        Lookup::ALL.map(|way| machines.iter().filter_map(move |it| way.servers(name, it)));
+        Lookup::ALL.map(|way| machines.iter().filter_map(move |it| way.servers(plan, it)));
     let servers = String::from_iter(servers.into_iter().flatten());
     format!(
         "
@@ -156,8 +207,9 @@ listen {name}
 }
 
 /// All nodes run a slow script at once, so `busy=ok` keeps the choice of a node meanwhile.
-fn readiness(cluster: &str, machine: &Machine) -> String {
-    let servers = Lookup::ALL.map(|way| way.servers(cluster, machine));
+fn readiness(plan: &Balancer, machine: &Machine) -> String {
+    let cluster = plan.name;
+    let servers = Lookup::ALL.map(|way| way.servers(plan, machine));
     let (id, servers) = (machine.id, String::from_iter(servers.into_iter().flatten()));
     format!(
         "

@@ -1,15 +1,19 @@
 //! The contents of a setup. The paths in them are those of the Debian package.
 
-use std::fmt::Display;
+use std::{fmt::Display, path::Path};
 
 use server::config::value::Value as _;
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    balancer,
-    plan::{ADMIN_PORT, CLIENT_PORT, Machine, PEER_PORT, Plan, SENTINEL_PORT},
+    balancer::{self, Balancer},
+    plan::{ADMIN_PORT, CLIENT_PORT, DIRECT_PORT, Machine, PEER_PORT, Plan, SENTINEL_PORT},
 };
-use crate::{cert::issue, failure::Failure};
+use crate::{
+    cert::issue,
+    failure::Failure,
+    invitation::{self, AUTHORITY, CERT, Invitation, KEY, Kind, SETTINGS},
+};
 
 pub(super) const BALANCER: &str = "balancer/haproxy.cfg";
 pub(super) const APPLICATION: &str = "application/environment";
@@ -59,33 +63,61 @@ pub(super) fn all(plan: &Plan) -> Result<Vec<NewFile>, Failure> {
         NewFile::public("README", readme(plan)),
         NewFile::public("authority/ca.crt", &authority.cert),
         NewFile::secret("authority/ca.key", &authority.key),
-        NewFile::public(BALANCER, balancer::configuration(plan)),
+        NewFile::public(BALANCER, haproxy(plan)),
         NewFile::public("application/ca.crt", &authority.cert),
         NewFile::secret(APPLICATION, application(plan, &user_password)),
     ];
+    let common_name = plan.common_name();
     for machine in &plan.machines {
         let (folder, name) = (machine.folder(), format!("node-{}", machine.id));
-        let hosts = [machine.host.as_str(), plan.balancer.host.as_str()];
+        let hosts = [&machine.host, &plan.balancer.host, &common_name].map(String::as_str);
         let own = issue::node(&issuer, &name, hosts, issue::NODE_DAYS)?;
+        let (password, users) = (format!("{admin_password}\n"), users(plan, &user_password));
+        let mut invitation = Invitation::new(Kind::Found, &machine.host, &plan.name);
+        invitation.add_file(SETTINGS, settings(plan, machine, &common_name));
+        invitation.add_file(AUTHORITY, &authority.cert);
+        invitation.add_file(CERT, &own.cert);
+        invitation.add_file(KEY, &own.key);
+        invitation.add_file("password", &password);
+        invitation.add_file("users.acl", &users);
+        // Scripts that install the folder also edit its list of hosts, so the list stays there.
+        let listing = settings(plan, machine, &list(plan, |it| it.host.clone()));
         files.extend([
-            NewFile::public(format!("{folder}/quorate.toml"), settings(plan, machine)),
+            NewFile::secret(invitation::file_name(&machine.host), invitation.text()),
+            NewFile::public(format!("{folder}/quorate.toml"), listing),
             NewFile::public(format!("{folder}/ca.crt"), &authority.cert),
             NewFile::public(format!("{folder}/{name}.crt"), own.cert),
             NewFile::secret(format!("{folder}/{name}.key"), own.key),
-            NewFile::secret(format!("{folder}/password"), format!("{admin_password}\n")),
-            NewFile::secret(format!("{folder}/users.acl"), users(plan, &user_password)),
+            NewFile::secret(format!("{folder}/password"), password),
+            NewFile::secret(format!("{folder}/users.acl"), users),
         ]);
     }
     Ok(files)
 }
 
-fn settings(plan: &Plan, machine: &Machine) -> String {
+fn haproxy(plan: &Plan) -> String {
+    balancer::configuration(&Balancer {
+        name: &plan.name,
+        bind: plan.bind(&plan.balancer.host, plan.balancer.port),
+        machines: &plan.machines,
+        client_port: CLIENT_PORT,
+        admin_port: ADMIN_PORT,
+    })
+}
+
+fn settings(plan: &Plan, machine: &Machine, allowed_names: &str) -> String {
     let (id, name, members) = (machine.id, &plan.name, members(plan));
     let zone = machine.zone.as_ref();
     let zone = zone.map_or(String::new(), |it| format!("zone = \"{it}\"\n"));
-    let [clients, peers, sentinels, admin] = [CLIENT_PORT, PEER_PORT, SENTINEL_PORT, ADMIN_PORT]
-        .map(|port| plan.bind(&machine.host, port));
-    let (hosts, user) = (list(plan, |it| it.host.clone()), &plan.user);
+    let [clients, peers, sentinels, admin, direct] = [
+        CLIENT_PORT,
+        PEER_PORT,
+        SENTINEL_PORT,
+        ADMIN_PORT,
+        DIRECT_PORT,
+    ]
+    .map(|port| plan.bind(&machine.host, port));
+    let (region, user) = (&plan.region, &plan.user);
     let archive = match plan.archive.as_ref().and_then(|it| it.print()) {
         Some(address) => format!("archive = {address}"),
         None => "# archive = \"s3://BUCKET/PREFIX\"".to_owned(),
@@ -93,13 +125,16 @@ fn settings(plan: &Plan, machine: &Machine) -> String {
     format!(
         r#"# Settings of one node. /usr/share/quorate/quorate.toml lists all settings with their defaults.
 node-id = {id}
-{zone}cluster-name = "{name}"
+{zone}region = "{region}"
+cluster-name = "{name}"
 cluster = "{members}"
 data-dir = "{DATA_DIR}"
 
 bind = "{clients}"
 peer-bind = "{peers}"
 sentinel-bind = "{sentinels}"
+# The port for cluster clients. It matters once the cluster has shards.
+direct-bind = "{direct}"
 # The status page, the metrics, and the balancer's checks. This port has no login.
 admin-bind = "{admin}"
 
@@ -116,7 +151,7 @@ notify-keyspace-events = "Egx"
 
 # TLS for clients and peers. Only a certificate with one of these names can act as a node.
 certs-dir = "/etc/quorate"
-peer-tls-allowed-names = "{hosts}"
+peer-tls-allowed-names = "{allowed_names}"
 # The password of the administrator, whose user is `default`, and the other users.
 requirepass-file = "/etc/quorate/password"
 acl-file = "/etc/quorate/users.acl"
@@ -156,38 +191,34 @@ REDIS_SENTINEL_MASTER=mymaster
 }
 
 fn readme(plan: &Plan) -> String {
-    let (name, steps, balancer) = (&plan.name, steps(plan), &plan.balancer.host);
-    let (members, days) = (members(plan), issue::NODE_DAYS);
+    let (name, steps, days) = (&plan.name, steps(plan), issue::NODE_DAYS);
     format!(
         "\
 The setup of the Quorate cluster {name}. Run the commands in this folder.
 
 {steps}
-The nodes' certificates last {days} days. This command renews them:
-     quorate cert --renew --certs-dir authority --host '{balancer}' --cluster '{members}'
-Then install authority/node-ID.* on each machine, as in step 1. The nodes need no restart.
+To add or replace a machine, bring this folder to a member, and run there:
+     quorate invite HOST=ZONE
+
+The nodes' certificates last {days} days. This command renews them, also at a member:
+     quorate cert --renew --certs-dir authority
+
+The folder machines/ has each machine's files unpacked, for those who install them by other means.
 "
     )
 }
 
 /// Returns the steps from the written folder to a running application.
 pub(super) fn steps(plan: &Plan) -> String {
-    let first = &plan.machines[0];
-    let (host, folder) = (&first.host, first.folder());
-    let target = match host.contains(':') {
-        true => format!("[{host}]"),
-        false => host.clone(),
-    };
+    let machines = plan.machines.iter();
+    let joins =
+        String::from_iter(machines.map(|it| invitation::commands(Path::new(""), &it.host, "")));
     let archive = match plan.archive.as_ref().map(bucket::Address::directory) {
-        Some(None) => {
-            "   Before the restart, put the credentials of the archive into /etc/quorate/environment.\n"
-        }
+        Some(None) => "   Put the credentials of the archive into /etc/quorate/environment.\n",
         Some(Some(path)) if !path.starts_with(ARCHIVE_DIR) => {
-            "   Before the restart, let the service write to the archive: see \"Disks\" in /usr/share/doc/quorate/install.md.\n"
+            "   Let the service write to the archive: see \"Disks\" in /usr/share/doc/quorate/install.md.\n"
         }
-        Some(Some(_)) => {
-            "   Before the restart, mount the archive, and give it to the user quorate.\n"
-        }
+        Some(Some(_)) => "   Mount the archive, and give it to the user quorate.\n",
         None => "",
     };
     let balancer = match plan.balancer.is_loopback() {
@@ -196,16 +227,11 @@ pub(super) fn steps(plan: &Plan) -> String {
     };
     format!(
         "\
-1. Copy each machine's folder to it:
-     scp -rp {folder} root@{target}:quorate-setup
-   There, install the package, and run as root:
-     install -g quorate -m 640 quorate-setup/* /etc/quorate
-     systemctl restart quorate
+1. Install the package on each machine. Open the ports {CLIENT_PORT} and {SENTINEL_PORT} to the clients, {CLIENT_PORT} and {PEER_PORT}
+   to the other nodes, and {ADMIN_PORT} only to the balancer and your monitoring.
 {archive}
-2. Open the ports {CLIENT_PORT} and {SENTINEL_PORT} to the clients, {CLIENT_PORT} and {PEER_PORT} to the other nodes, and {ADMIN_PORT} only to
-   the balancer and your monitoring. The cluster starts when all nodes run. Check it on any machine:
-     quorate status --wait caught-up
-
+2. Copy each machine's invitation to it, and join. The cluster starts with the last machine.
+{joins}
 3. On {balancer}, append {BALANCER} to /etc/haproxy/haproxy.cfg, and reload HAProxy.
 
 4. Give the application the folder application/. It has the URL with the login, and ca.crt.

@@ -8,12 +8,19 @@ use server::config::Address;
 
 use super::InitArguments;
 
-pub(super) const CLIENT_PORT: u16 = 6379;
+pub(crate) const CLIENT_PORT: u16 = 6379;
 pub(super) const PEER_PORT: u16 = 7379;
 pub(super) const ADMIN_PORT: u16 = 8379;
 pub(super) const SENTINEL_PORT: u16 = 26379;
+pub(crate) const DIRECT_PORT: u16 = 9379;
+
+/// The region of a cluster's first machines, unless the operator names it.
+pub(crate) const FIRST_REGION: &str = "main";
 
 const NAME_BYTES_MAX: usize = 64;
+
+/// The longest part of a host name.
+const LABEL_BYTES_MAX: usize = 63;
 
 /// A cluster that can run. Its texts need no quoting in TOML, a shell or a URL, except for the archive.
 #[derive(Debug)]
@@ -23,14 +30,15 @@ pub(super) struct Plan {
     pub(super) machines: Vec<Machine>,
     pub(super) balancer: Address,
     pub(super) archive: Option<bucket::Address>,
+    pub(super) region: String,
     pub(super) user: String,
 }
 
-#[derive(Debug)]
-pub(super) struct Machine {
-    pub(super) id: usize,
-    pub(super) host: String,
-    pub(super) zone: Option<String>,
+#[derive(Debug, Clone)]
+pub(crate) struct Machine {
+    pub(crate) id: usize,
+    pub(crate) host: String,
+    pub(crate) zone: Option<String>,
 }
 
 impl Plan {
@@ -40,7 +48,7 @@ impl Plan {
     /// Returns a line for each bad argument.
     pub(super) fn of(arguments: &InitArguments) -> Result<Plan, Vec<String>> {
         let mut mistakes = Vec::new();
-        let machines = machines(&arguments.machines, &mut mistakes);
+        let machines = machines("init", &arguments.machines, &mut mistakes);
         let mut note = |flag: &str, text: &str, reason: String| {
             mistakes.push(format!("--{flag} {text:?}: {reason}"));
         };
@@ -49,6 +57,9 @@ impl Plan {
         }
         if let Err(reason) = check_user(&arguments.user) {
             note("user", &arguments.user, reason);
+        }
+        if let Err(reason) = check_region(&arguments.region) {
+            note("region", &arguments.region, reason);
         }
         let balancer = balancer(&arguments.balancer, &machines)
             .map_err(|reason| note("balancer", &arguments.balancer, reason));
@@ -61,55 +72,28 @@ impl Plan {
                 machines,
                 balancer,
                 archive,
+                region: arguments.region.clone(),
                 user: arguments.user.clone(),
             }),
             _ => Err(mistakes),
         }
     }
 
-    /// Returns the ways in which the cluster tolerates fewer failures than its size suggests.
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let count = self.machines.len();
-        let mut warnings = Vec::new();
-        if count < 3 {
-            warnings.push("fewer than three machines tolerate no failure".to_owned());
-            return warnings;
-        }
-        if count.is_multiple_of(2) {
-            let odd = count - 1;
-            warnings.push(format!(
-                "{count} machines tolerate no more failures than {odd}"
-            ));
-        }
-        let mut zones = BTreeMap::<&str, usize>::new();
-        for zone in self.machines.iter().filter_map(|it| it.zone.as_deref()) {
-            *zones.entry(zone).or_default() += 1;
-        }
-        let large = zones.into_iter().filter(|(_, size)| 2 * size >= count);
-        warnings.extend(large.map(|(zone, size)| {
-            format!("the zone {zone} has {size} of {count} machines, so the cluster stops if that zone fails")
-        }));
-        warnings
+    /// Returns the name that every node's certificate has. It is no machine's name.
+    pub(super) fn common_name(&self) -> String {
+        let label = self.name.replace(['_', '.'], "-").to_ascii_lowercase();
+        let label = &label[..label.len().min(LABEL_BYTES_MAX)];
+        format!("node.{}.internal", label.trim_end_matches('-'))
     }
 
-    /// Returns the address on which a host of this cluster listens.
-    ///
-    /// A name may resolve to 127.0.1.1 on its own machine, and an address may belong to a NAT. So a host listens on
-    /// all interfaces, unless it is a loopback address.
     pub(super) fn bind(&self, host: &str, port: u16) -> Address {
-        let address = Address::new(host, port);
-        let has_ipv6 = host.contains(':') || self.machines.iter().any(|it| it.host.contains(':'));
-        match (address.is_loopback(), has_ipv6) {
-            (true, _) if host == "localhost" => Address::new("127.0.0.1", port),
-            (true, _) => address,
-            (false, true) => Address::new("::", port),
-            (false, false) => Address::new("0.0.0.0", port),
-        }
+        let has_ipv6 = self.machines.iter().any(|it| it.host.contains(':'));
+        bind(host, port, has_ipv6)
     }
 }
 
 impl Machine {
-    pub(super) fn address(&self, port: u16) -> Address {
+    pub(crate) fn address(&self, port: u16) -> Address {
         Address::new(&self.host, port)
     }
 
@@ -119,7 +103,48 @@ impl Machine {
     }
 }
 
-fn machines(words: &[String], mistakes: &mut Vec<String>) -> Vec<Machine> {
+/// Returns the ways in which voters in these zones tolerate fewer failures than their number suggests.
+pub(crate) fn warnings<'a>(zones: impl Iterator<Item = Option<&'a str>>) -> Vec<String> {
+    let zones = Vec::from_iter(zones);
+    let count = zones.len();
+    let mut warnings = Vec::new();
+    if count < 3 {
+        warnings.push("fewer than three machines tolerate no failure".to_owned());
+        return warnings;
+    }
+    if count.is_multiple_of(2) {
+        let odd = count - 1;
+        warnings.push(format!(
+            "{count} machines tolerate no more failures than {odd}"
+        ));
+    }
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    for zone in zones.into_iter().flatten() {
+        *sizes.entry(zone).or_default() += 1;
+    }
+    let large = sizes.into_iter().filter(|(_, size)| 2 * size >= count);
+    warnings.extend(large.map(|(zone, size)| {
+        format!("the zone {zone} has {size} of {count} machines, so the cluster stops if that zone fails")
+    }));
+    warnings
+}
+
+/// Returns the address on which a host of a cluster listens.
+///
+/// A name may resolve to 127.0.1.1 on its own machine, and an address may belong to a NAT. So a host listens on
+/// all interfaces, unless it is a loopback address.
+pub(crate) fn bind(host: &str, port: u16, has_ipv6: bool) -> Address {
+    let address = Address::new(host, port);
+    match (address.is_loopback(), has_ipv6 || host.contains(':')) {
+        (true, _) if host == "localhost" => Address::new("127.0.0.1", port),
+        (true, _) => address,
+        (false, true) => Address::new("::", port),
+        (false, false) => Address::new("0.0.0.0", port),
+    }
+}
+
+/// Reads the words HOST=ZONE of the subcommand `tool`, and adds a line for each bad one.
+pub(crate) fn machines(tool: &str, words: &[String], mistakes: &mut Vec<String>) -> Vec<Machine> {
     let words = Vec::from_iter(words.iter().map(|it| it.trim()).filter(|it| !it.is_empty()));
     if words.is_empty() {
         mistakes.push("no machine is named: write HOST=ZONE, such as db1=eu-west-1a".to_owned());
@@ -127,7 +152,7 @@ fn machines(words: &[String], mistakes: &mut Vec<String>) -> Vec<Machine> {
     let has_zones = words.iter().any(|it| it.contains('='));
     let mut machines = Vec::new();
     for word in words {
-        match machine(word, has_zones, &machines) {
+        match machine(tool, word, has_zones, &machines) {
             Ok(machine) => machines.push(machine),
             Err(reason) => mistakes.push(format!("machine {word:?}: {reason}")),
         }
@@ -135,15 +160,20 @@ fn machines(words: &[String], mistakes: &mut Vec<String>) -> Vec<Machine> {
     machines
 }
 
-fn machine(word: &str, has_zones: bool, earlier: &[Machine]) -> Result<Machine, String> {
+fn machine(
+    tool: &str,
+    word: &str,
+    has_zones: bool,
+    earlier: &[Machine],
+) -> Result<Machine, String> {
     let (name, zone) = match word.split_once('=') {
         Some((name, zone)) => (name, Some(zone)),
         None => (word, None),
     };
     if name.parse::<u64>().is_ok() {
-        return Err(
-            "init numbers the nodes itself: write HOST=ZONE, such as db1=eu-west-1a".into(),
-        );
+        return Err(format!(
+            "{tool} numbers the nodes itself: write HOST=ZONE, such as db1=eu-west-1a"
+        ));
     }
     if name.parse::<IpAddr>().is_err() && name.parse::<Address>().is_ok() {
         return Err("leave the port out, because all machines use the same ports".into());
@@ -173,7 +203,7 @@ fn machine(word: &str, has_zones: bool, earlier: &[Machine]) -> Result<Machine, 
 }
 
 /// Returns a host as certificates name it.
-fn host(text: &str) -> Result<String, String> {
+pub(crate) fn host(text: &str) -> Result<String, String> {
     let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     match bare.unwrap_or(text).parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => Err(format!("nobody can connect to {ip}")),
@@ -185,7 +215,7 @@ fn host(text: &str) -> Result<String, String> {
     }
 }
 
-fn balancer(text: &str, machines: &[Machine]) -> Result<Address, String> {
+pub(crate) fn balancer(text: &str, machines: &[Machine]) -> Result<Address, String> {
     let (name, port) = match text.parse::<Address>() {
         Ok(address) if address.port == 0 => return Err("write a port above 0".into()),
         Ok(address) => (address.host, address.port),
@@ -194,7 +224,16 @@ fn balancer(text: &str, machines: &[Machine]) -> Result<Address, String> {
     let address = Address::new(&host(&name)?, port);
     let ip = |host: &'_ str| host.replace("localhost", "127.0.0.1");
     let is_on_node = machines.iter().any(|it| ip(&it.host) == ip(&address.host));
-    if is_on_node && [CLIENT_PORT, PEER_PORT, ADMIN_PORT, SENTINEL_PORT].contains(&port) {
+    if is_on_node
+        && [
+            CLIENT_PORT,
+            PEER_PORT,
+            ADMIN_PORT,
+            SENTINEL_PORT,
+            DIRECT_PORT,
+        ]
+        .contains(&port)
+    {
         let free = Address::new(&address.host, CLIENT_PORT + 1);
         return Err(format!(
             "the node on that machine uses port {port}: write --balancer {free}"
@@ -214,6 +253,13 @@ fn archive(text: &str) -> Result<bucket::Address, String> {
             Err("an archive in the data directory would be lost with it: choose another".into())
         }
         _ => Ok(address),
+    }
+}
+
+pub(crate) fn check_region(name: &str) -> Result<(), String> {
+    match Placement::new(name, 0).filter(|_| !name.is_empty()) {
+        Some(_) => Ok(()),
+        None => Err(format!("a region needs a name of {}", Placement::ZONE_RULE)),
     }
 }
 

@@ -40,7 +40,18 @@ pub(crate) fn restore_point(config: &Config) -> Result<(), Failure> {
     let place = source(config).expect("only a node with restore-from restores a point");
     let point = PointArguments::of_settings(config)?;
     restore(config, &place.to_string_lossy(), || {
-        State::read(&place, &point, false).map_err(in_settings)
+        let state = State::read(&place, &point, false).map_err(in_settings);
+        let is_shard = state.as_ref().map(|it| it.shard.is_sharded());
+        // A new shard has no reason to read the source, so a fault of the source would mislead.
+        match config.shard_of.is_some() && !is_shard.unwrap_or(config.restore_shard.is_some()) {
+            true => Err(Failure::usage(format!(
+                "shard-of ({}) makes a new shard, but restore-from ({}) names no state of a shard, so \
+                 nothing was started: remove restore-from and the other restore settings",
+                config.origin("shard-of"),
+                config.origin("restore-from")
+            ))),
+            false => state,
+        }
     })
 }
 
@@ -79,9 +90,10 @@ pub(crate) fn restore_latest(config: &Config) -> Result<(), Failure> {
 }
 
 /// Refuses the directory of a killed restore if the node would found an empty cluster there by mistake.
-pub(crate) fn check_unfinished(config: &Config, may_join: bool) -> Result<(), Failure> {
-    let has_plan =
-        may_join || config.restore_from.is_some() || config.archive_empty_start != EmptyStart::Stop;
+pub(crate) fn check_unfinished(config: &Config) -> Result<(), Failure> {
+    let has_plan = config.join.is_some()
+        || config.restore_from.is_some()
+        || config.archive_empty_start != EmptyStart::Stop;
     if has_plan
         || !directory::is_marked(&config.data_dir)
         || server::has_data(config).map_err(Failure::usage)?

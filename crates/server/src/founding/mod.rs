@@ -9,6 +9,7 @@
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
 mod archived;
+mod inquiry;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -25,6 +26,7 @@ use wal::{Charter, DataDirError};
 
 use self::archived::Archived;
 pub use self::archived::Waiting;
+pub use self::inquiry::{Unanswered, ask_peer};
 use crate::config::value::EmptyStart;
 use crate::config::{Config, logging};
 use crate::data_dir::identity::{draw_token, read_charter, write_charter};

@@ -1,0 +1,227 @@
+//! The files of this machine's node.
+
+use std::{
+    fs,
+    os::unix::fs::{MetadataExt as _, lchown},
+    path::{Path, PathBuf},
+};
+
+use server::config::Config;
+use wal::Charter;
+
+use super::{refusal, service::Service};
+use crate::{
+    failure::Failure,
+    invitation::{
+        CERT, ENVIRONMENT, Invitation, SETTINGS,
+        private::{self, Access},
+        settings::{self, PACKAGE_DIR, Settings},
+    },
+};
+
+/// The file with a data directory's identity.
+pub(super) const CHARTER: &str = "CHARTER";
+
+/// The home of the package's user.
+const PACKAGE_HOME: &str = "/var/lib/quorate";
+
+pub(super) struct Machine {
+    /// The folder of the settings. It is absolute.
+    dir: PathBuf,
+    /// The user and the group of the package's service, unless the node runs as this user.
+    owner: Option<(u32, u32)>,
+    is_package: bool,
+    pub(super) service: Service,
+}
+
+impl Machine {
+    pub(super) fn find(config_dir: Option<&Path>) -> Result<Machine, Failure> {
+        let is_package = config_dir.is_none();
+        if is_package && !rustix::process::geteuid().is_root() {
+            return Err(refusal(format!(
+                "only root may install into {PACKAGE_DIR}: use sudo, or name another folder with --config-dir"
+            )));
+        }
+        let home = fs::metadata(PACKAGE_HOME).ok().filter(|_| is_package);
+        Ok(Machine {
+            dir: absolute(config_dir.unwrap_or(Path::new(PACKAGE_DIR)))?,
+            owner: home.map(|it| (it.uid(), it.gid())),
+            is_package,
+            service: Service::find(is_package),
+        })
+    }
+
+    pub(super) fn settings_file(&self) -> PathBuf {
+        self.dir.join(SETTINGS)
+    }
+
+    /// Returns the installed settings, as far as they can be read.
+    pub(super) fn config(&self) -> Option<Config> {
+        let file = self.settings_file();
+        file.exists()
+            .then(|| settings::load(&file, &self.environment(), &[]).0)
+    }
+
+    /// Returns the settings of the member for which a file was written, and refuses all others.
+    pub(super) fn member(&self, invitation: &Invitation) -> Result<Config, Failure> {
+        let (host, name) = (&invitation.host, &invitation.cluster_name);
+        let config = self.config().filter(|it| {
+            it.cluster_name == *name && it.reached_at().host.eq_ignore_ascii_case(host)
+        });
+        config.ok_or_else(|| {
+            refusal(format!(
+                "this file is for the member {host} of the cluster {name}, and {} is not that member's: copy the file to {host}",
+                self.settings_file().display()
+            ))
+        })
+    }
+
+    pub(super) fn has_settings_of(&self, invitation: &Invitation) -> bool {
+        Settings::read(&self.settings_file()).is_ok_and(|it| it.has_stamp(invitation.token()))
+    }
+
+    /// Returns the directory for the data of the invited node.
+    pub(super) fn data_dir(
+        &self,
+        invitation: &Invitation,
+        given: Option<&Path>,
+    ) -> Result<PathBuf, Failure> {
+        if let Some(config) = self.config().filter(|_| self.has_settings_of(invitation)) {
+            return Ok(config.data_dir);
+        }
+        let home = Path::new(PACKAGE_HOME);
+        let of_others = invitation.settings().map_err(refusal)?.string("data-dir");
+        // The package has founded a cluster of one in its default directory.
+        let of_others = of_others.filter(|it| home.join(it) != home.join("data"));
+        match (given, self.is_package) {
+            (Some(dir), _) => absolute(dir),
+            (None, true) => Ok(home.join(of_others.as_deref().unwrap_or("cluster"))),
+            (None, false) => Ok(self.dir.join("data")),
+        }
+    }
+
+    /// Creates the folders, so that a fault shows before the cluster changes.
+    pub(super) fn prepare(&self, data_dir: &Path) -> Result<(), Failure> {
+        private::create_dir(&self.dir)?;
+        self.create_data_dir(data_dir)
+    }
+
+    /// Writes the files of an invitation, and its settings last. Keeps those of an earlier run,
+    /// which the operator may have corrected.
+    pub(super) fn install(
+        &self,
+        invitation: &Invitation,
+        data_dir: &Path,
+        charter: Option<&Charter>,
+    ) -> Result<(), Failure> {
+        let file = self.settings_file();
+        let mut settings = match self.has_settings_of(invitation) {
+            true => Settings::read(&file).map_err(Failure::running)?,
+            false => {
+                self.install_other_files(invitation)?;
+                let mut settings = invitation.settings().map_err(Failure::running)?;
+                settings.move_files(&self.dir, &invitation.files);
+                settings.set("data-dir", &*data_dir.to_string_lossy());
+                settings.set_stamp(Some(invitation.token()));
+                settings
+            }
+        };
+        if let Some(charter) = charter {
+            let mut members = charter.members.clone();
+            members.retain(|it| Some(it.0) != invitation.replaces);
+            members.sort();
+            members.dedup_by_key(|it| it.0);
+            settings.set_members(charter.node, members);
+        }
+        self.create_data_dir(data_dir)?;
+        private::replace(&file, settings.text(), self.access())
+    }
+
+    /// Gives the data directory its identity. The file is made in `scratch`, and then copied, so
+    /// that it never belongs to the wrong user.
+    pub(super) fn write_charter(
+        &self,
+        data_dir: &Path,
+        charter: &Charter,
+        scratch: &Path,
+    ) -> Result<(), Failure> {
+        server::write_charter(scratch, charter).map_err(Failure::running)?;
+        let path = data_dir.join(CHARTER);
+        let bytes = fs::read(scratch.join(CHARTER));
+        let bytes = bytes.map_err(|error| private::unwritable(&path, &error))?;
+        let (user, group) = self.owner.unzip();
+        private::replace(
+            &path,
+            bytes,
+            Access {
+                user,
+                group,
+                mode: 0o600,
+            },
+        )
+    }
+
+    /// Returns the command that starts the node without systemd.
+    pub(super) fn start_command(&self) -> String {
+        let has_variables = settings::variables(&self.environment()).next().is_some();
+        let environment = has_variables.then(|| self.dir.join(ENVIRONMENT));
+        let owner = self.owner.filter(|it| it.0 != 0);
+        let user = owner
+            .map(|(user, group)| format!("setpriv --reuid {user} --regid {group} --clear-groups "));
+        let file = self.settings_file();
+        settings::start_command(&user.unwrap_or_default(), &file, environment.as_deref())
+    }
+
+    fn install_other_files(&self, invitation: &Invitation) -> Result<(), Failure> {
+        if let Ok(text) = fs::read(self.settings_file()) {
+            let copy = self.dir.join(format!("{SETTINGS}.old"));
+            private::replace(&copy, text, self.access())?;
+        }
+        for (name, text) in invitation.files.iter().filter(|it| it.0 != SETTINGS) {
+            let access = match name.as_str() {
+                ENVIRONMENT => Access::OWNER,
+                _ => self.access(),
+            };
+            private::replace(&self.dir.join(name), text, access)?;
+        }
+        if invitation.file(CERT).is_none() {
+            return Ok(());
+        }
+        // A node prefers node-ID.crt to node.crt.
+        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.starts_with("node-") && (name.ends_with(".crt") || name.ends_with(".key")) {
+                let path = entry.path();
+                fs::remove_file(&path).map_err(|error| private::unwritable(&path, &error))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn create_data_dir(&self, dir: &Path) -> Result<(), Failure> {
+        let missing = Vec::from_iter(dir.ancestors().skip(1).take_while(|it| !it.exists()));
+        private::create_dir(dir)?;
+        let (user, group) = self.owner.unzip();
+        for dir in missing.into_iter().chain([dir]) {
+            lchown(dir, user, group).map_err(|error| private::unwritable(dir, &error))?;
+        }
+        Ok(())
+    }
+
+    /// The service may read its settings, but not change them.
+    fn access(&self) -> Access {
+        self.owner.map_or(Access::OWNER, |(_, group)| Access {
+            user: None,
+            group: Some(group),
+            mode: 0o640,
+        })
+    }
+
+    fn environment(&self) -> String {
+        fs::read_to_string(self.dir.join(ENVIRONMENT)).unwrap_or_default()
+    }
+}
+
+fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+    std::path::absolute(path).map_err(|error| refusal(format!("{}: {error}", path.display())))
+}
