@@ -360,6 +360,27 @@ fn only_the_files_of_the_first_shard_count() {
 }
 
 #[test]
+fn an_edit_of_a_stale_file_reaches_all_shards_without_its_retired_password() {
+    let mut shards = Shards::resting(2, 1);
+    let edit = |shards: &mut Shards, text: &str| {
+        let file = Ok(UsersFile::parse(&COMMANDS, text.as_bytes()).expect("a good file"));
+        let replica = shards.group(1).replica(1);
+        replica.user_news(UserNews::File { file, request: 0 });
+        shards.run_ms(1_000);
+    };
+    edit(&mut shards, "user app on >old");
+    visit(&mut shards, 1, &[("ACL SETUSER app resetpass >new", "OK")]);
+    edit(&mut shards, "user app on >old +ping");
+    let lines = [
+        ("AUTH app old", "-WRONGPASS"),
+        ("AUTH app new", "OK"),
+        ("PING", "PONG"),
+    ];
+    visit(&mut shards, 1, &lines);
+    visit(&mut shards, 2, &lines);
+}
+
+#[test]
 fn a_copy_in_many_pieces_survives_restarts() {
     let small_pieces = |config: &mut Config| config.shard_limits.piece_bytes = 100;
     let mut shards = Shards::new(1, small_pieces);
