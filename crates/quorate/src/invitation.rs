@@ -63,7 +63,7 @@ pub(crate) enum Kind {
     Join,
     /// The machine is a member. [`SETTINGS`] has only settings that it needs in addition.
     Update,
-    /// The machine is a member. The files are [`AUTHORITY`], or [`CERT`] and [`KEY`], or all three.
+    /// The machine is a member. It gets a new certificate, or a step of a change of the authority.
     Renew,
 }
 

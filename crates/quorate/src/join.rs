@@ -14,7 +14,6 @@
 mod checks;
 mod machine;
 mod past;
-mod renewal;
 mod service;
 mod update;
 mod waiting;
@@ -29,6 +28,7 @@ use wal::Charter;
 
 use self::{machine::Machine, past::Past};
 use crate::{
+    cert,
     failure::Failure,
     invitation::{Invitation, Kind, settings, stage::Stage},
     outcome::Format,
@@ -75,10 +75,24 @@ pub(crate) fn run(arguments: &JoinArguments) -> Result<ExitCode, Failure> {
     let Done { state, text } = match invitation.kind {
         Kind::Found | Kind::Join => enter(arguments, &invitation, &machine)?,
         Kind::Update => update::install(&invitation, &machine)?,
-        Kind::Renew => renewal::install(&invitation, &machine)?,
+        Kind::Renew => renew(&invitation, &machine)?,
     };
     let json = json!({"host": invitation.host, "state": state, "text": text});
     arguments.format.print(text, json)
+}
+
+/// Installs a file of `quorate cert`, which makes its own checks.
+fn renew(invitation: &Invitation, machine: &Machine) -> Result<Done, Failure> {
+    let config = machine.config().ok_or_else(|| {
+        refusal(format!(
+            "this file renews the member {}, but {} does not exist: copy the file to that machine",
+            invitation.host,
+            machine.settings_file().display()
+        ))
+    })?;
+    let (is_loaded, text) = cert::install::run(invitation, &config)?;
+    let state = if is_loaded { "ready" } else { "installed" };
+    Ok(Done { state, text })
 }
 
 /// Makes this machine a member, unless it is one, and waits for its node.

@@ -128,7 +128,7 @@ enum Command {
     AddShard(sharding::AddArguments),
     /// Move a shard's slots to the others, and remove it permanently.
     RemoveShard(sharding::RemoveArguments),
-    /// Create a certificate authority and certificates for the nodes.
+    /// Create or renew the certificates of the nodes, or change their authority.
     Cert(cert::CertArguments),
     /// Import keys from Redis or its files, or from a backup or archive.
     Import(Box<import::ImportArguments>),

@@ -66,6 +66,18 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
         "quorate cli acl setuser app",
         Test(MACHINE_TEST, "users.md"),
     ),
+    (
+        "quorate cert --renew --authority",
+        Test(RENEWAL_TEST, "--renew --authority"),
+    ),
+    ("quorate join db1.invite", Test(RENEWAL_TEST, "site.join(")),
+    (
+        "quorate cert --authority",
+        Test(
+            "crates/quorate/tests/certificates/change.rs",
+            "--applications-ready",
+        ),
+    ),
     ("keytool ", Needs("the user's Java application")),
     ("java ", Needs("the user's Java application")),
     ("docker ", Test(LONG, "packaging/tests/run engine")),
@@ -76,6 +88,7 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
 const CI: &str = ".ci/run";
 const LONG: &str = "tests/long";
 const MACHINE_TEST: &str = "crates/quorate/tests/member_machine.rs";
+const RENEWAL_TEST: &str = "crates/quorate/tests/certificates/renewal.rs";
 const EXPORT_TEST: &str = "crates/quorate/tests/export.rs";
 
 /// Runs sections of the manual, by heading, on simulated machines.

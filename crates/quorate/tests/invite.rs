@@ -1,6 +1,7 @@
 //! `quorate invite` and `quorate join`, without systemd. Each machine is a loopback address with a
 //! folder, and its node has the ports of `quorate init`.
 
+mod authority;
 mod refusals;
 mod settings;
 mod tasks;

@@ -63,7 +63,7 @@ impl Authority {
         match self.certificate.signs(&own) {
             true => Ok(own),
             false => Err(Failure::usage(format!(
-                "the cluster does not trust the authority in {}, or not yet or no longer: name the one that has signed this node's certificate; nothing was written",
+                "the cluster does not trust the authority in {} to sign for a node: name the one that has signed this node's certificate, or finish the change of the authority; nothing was written",
                 self.dir.display()
             ))),
         }
@@ -87,31 +87,20 @@ impl Authority {
     }
 }
 
-/// The files with which a node meets its peers, or else its clients.
-pub(crate) struct NodeFiles<'a> {
-    pub(crate) cert: &'a Path,
-    pub(crate) key: &'a Path,
+/// Returns the file of the certificate that a node shows to its peers, or else to its clients.
+pub(super) fn certificate_file(config: &Config) -> Option<&Path> {
+    (config.peer_tls_cert.as_deref()).or(config.tls_cert.as_deref())
 }
 
-impl NodeFiles<'_> {
-    /// Returns `None` for a node without TLS.
-    pub(crate) fn of(config: &Config) -> Option<NodeFiles<'_>> {
-        let for_peers = (config.peer_tls_cert.as_deref()).zip(config.peer_tls_key.as_deref());
-        let for_clients = config.tls_cert.as_deref().zip(config.tls_key.as_deref());
-        let (cert, key) = for_peers.or(for_clients)?;
-        Some(NodeFiles { cert, key })
-    }
-}
-
-/// Reads the certificate of this machine's node. Its field `names.hosts` has its host names.
+/// Reads the certificate of this machine's node.
 pub(crate) fn node_certificate(config: &Config) -> Result<Certificate, Failure> {
-    let files = NodeFiles::of(config).ok_or_else(|| {
+    let path = certificate_file(config).ok_or_else(|| {
         Failure::usage(
             "this machine has no node with a certificate: run this as root on a member, or name its settings with --config; nothing was written",
         )
     })?;
-    Certificate::read(files.cert).map_err(|error| {
-        let fault = fault_of(files.cert)(error);
+    Certificate::read(path).map_err(|error| {
+        let fault = fault_of(path)(error);
         Failure::usage(format!("{fault}; nothing was written"))
     })
 }
