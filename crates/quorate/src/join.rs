@@ -8,8 +8,9 @@
 //! 3. The data directory gets its identity. From then on, no invitation replaces the settings.
 //! 4. The service starts.
 //!
-//! The installed settings have an id and a list of members, and not `join`. So a node that later
-//! loses its disk asks those members, and stops. It never joins a second time by itself.
+//! A node that enters a running cluster gets no setting `join`, and its `cluster` lists only the
+//! other members. If it later loses its disk, it can therefore neither join a second time nor found
+//! an empty cluster. It stops.
 
 mod checks;
 mod machine;

@@ -1,6 +1,6 @@
 //! The node of this machine, so that tools on it need no arguments.
 
-mod environment;
+pub(crate) mod environment;
 mod members;
 mod store;
 

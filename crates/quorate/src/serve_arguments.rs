@@ -1,11 +1,16 @@
 //! The arguments of `quorate serve`, which `restore` and `dev` take too.
 
-use std::{ffi::OsString, path::PathBuf};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 use server::config::{Config, ConfigError, Origin, Problem, Setting};
 
-use crate::{container, failure::Failure, serve::joining::JoinArguments};
+use crate::{
+    container, failure::Failure, invitation::settings::Settings, serve::joining::JoinArguments,
+};
 
 /// Arguments of `quorate serve`. Each row of the settings table becomes a flag.
 #[derive(Debug, Default, Clone)]
@@ -68,6 +73,13 @@ impl ServeArguments {
         self.join.check(&config)?;
         match config.join.is_some() || server::has_data(&config).is_ok_and(|has_data| has_data) {
             true => Ok(config),
+            false if is_invited(&config, file.as_deref()) => Err(Failure::usage(format!(
+                "{} holds no data, but this node has joined a cluster, so nothing was started: mount \
+                 the data, or repeat an interrupted `quorate join`; if the data is lost, run `quorate \
+                 invite {}` on another member",
+                config.data_dir.display(),
+                config.reached_at().host
+            ))),
             false => self.load_from_environment(),
         }
     }
@@ -94,6 +106,13 @@ impl ServeArguments {
         }
         line
     }
+}
+
+/// Returns true if `quorate join` has installed these settings for a running cluster.
+fn is_invited(config: &Config, file: Option<&Path>) -> bool {
+    let is_installed = |file| Settings::read(file).is_ok_and(|it| it.is_installed());
+    let is_listed = config.cluster.is_empty() || config.cluster.get(config.node_id).is_some();
+    !is_listed && file.is_some_and(is_installed)
 }
 
 /// Returns the line for a mistake in the settings. It names the variable for the password to those

@@ -201,7 +201,7 @@ To add or replace a machine, bring this folder to a member, and run there:
      quorate invite HOST=ZONE
 
 The nodes' certificates last {days} days. This command renews them, also at a member:
-     quorate cert --renew --certs-dir authority
+     quorate cert --renew --authority authority
 
 The folder machines/ has each machine's files unpacked, for those who install them by other means.
 "

@@ -6,7 +6,7 @@ use server::config::{Config, TlsClientAuth, text_file::MARK};
 use toml::de::DeTable;
 
 use super::{AUTHORITY, shell_word};
-use crate::{failure::Failure, login::Login};
+use crate::{failure::Failure, local::environment, login::Login};
 
 /// The folder of the Debian package's settings.
 pub(crate) const PACKAGE_DIR: &str = "/etc/quorate";
@@ -51,7 +51,7 @@ impl Settings {
         self.0.insert_str(start, &line);
     }
 
-    /// Sets the node's id, and the members that it asks if it ever starts without data.
+    /// Sets the node's id, and the list `cluster`.
     pub(crate) fn set_members(
         &mut self,
         id: u64,
@@ -101,6 +101,11 @@ impl Settings {
 
     pub(crate) fn has_stamp(&self, token: u64) -> bool {
         self.0.contains(&stamp(token))
+    }
+
+    /// Returns true if `quorate join` has installed these settings.
+    pub(crate) fn is_installed(&self) -> bool {
+        self.0.contains(STAMP)
     }
 
     pub(crate) fn values(&self) -> toml::Table {
@@ -153,10 +158,8 @@ pub(crate) fn load(
     environment: &str,
     flags: &[(&str, String)],
 ) -> (Config, Option<String>) {
-    let variable = |name: &str| {
-        let (_, value) = variables(environment).filter(|it| it.0 == name).last()?;
-        Some(value.to_owned())
-    };
+    let variables = environment::parse(environment);
+    let variable = |name: &str| variables.get(name).cloned();
     let (config, errors) = Config::load_all(Some(file), variable, flags);
     (config, errors.first().map(ToString::to_string))
 }
@@ -174,18 +177,6 @@ pub(crate) fn login(config: &Config) -> Result<Login, Failure> {
         login.load_tls(config.tls_ca.as_deref(), identity)?;
     }
     Ok(login)
-}
-
-/// Returns the names and values in the text of an environment file.
-pub(crate) fn variables(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let lines = text.trim_start_matches(MARK).lines().map(str::trim);
-    let pairs =
-        (lines.filter(|it| !it.starts_with(['#', ';']))).filter_map(|it| it.split_once('='));
-    pairs.map(|(name, value)| {
-        let value = value.trim();
-        let within = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
-        (name.trim(), within('"').or(within('\'')).unwrap_or(value))
-    })
 }
 
 /// Returns the command that starts a node without systemd.

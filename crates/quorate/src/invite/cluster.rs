@@ -23,7 +23,7 @@ use crate::{
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time for finding a leader. It covers an election.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) struct Cluster {
     /// The leader of this machine's shard, and its view of the members.
@@ -190,6 +190,8 @@ fn seeds(config: &Config) -> Vec<Address> {
     let others = listed
         .chain(stored)
         .map(|host| Address::new(&host, own.port));
+    let known = server::KnownMembers::read(&config.data_dir).into_iter();
+    let others = known.flat_map(|it| it.others.into_values()).chain(others);
     let mut seeds = vec![own.clone()];
     for address in others.chain(config.join.iter().flatten().cloned()) {
         if !seeds.contains(&address) {

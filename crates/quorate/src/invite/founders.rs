@@ -175,7 +175,8 @@ pub(super) fn restore(task: &Task) -> Result<Outcome, Failure> {
     )?;
     let restored = Stage::new(&outcome.invitations[0])?.config;
     // The credentials of a bucket may be only on the machines, so their nodes look into it.
-    if (restored.restore_from.as_ref()).is_some_and(|it| it.directory().is_some()) {
+    let is_local = (restored.restore_from.as_ref()).is_some_and(|it| it.directory().is_some());
+    if is_local || task.template.has_store_keys() {
         at_start::check_source(&restored).map_err(|it| refusal(it.into_line()))?;
     }
     if restored.archive.is_none() {

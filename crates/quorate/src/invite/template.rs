@@ -24,7 +24,7 @@ use crate::{
         AUTHORITY, CERT, ENVIRONMENT, Invitation, KEY, Kind, SETTINGS,
         settings::{self, PACKAGE_DIR, Settings},
     },
-    local,
+    local::{self, environment},
 };
 
 /// The settings that no other machine may copy.
@@ -54,6 +54,7 @@ pub(super) struct Template {
 impl Template {
     pub(super) fn read(arguments: &InviteArguments, signs: bool) -> Result<Template, Failure> {
         let file = settings_file(arguments)?;
+        local::use_settings(Some(&file));
         let mut settings = Settings::read(&file).map_err(not_a_member)?;
         let dir = file.parent().unwrap_or(Path::new(""));
         let environment = read_environment(dir)?;
@@ -141,6 +142,13 @@ impl Template {
             invitation.add_file(KEY, pem.key);
         }
         Ok(invitation)
+    }
+
+    /// Returns true if this machine has keys for a bucket.
+    pub(super) fn has_store_keys(&self) -> bool {
+        const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
+        let of_node = self.files.get(ENVIRONMENT).map(|it| environment::parse(it));
+        local::variable(KEY_ID).is_some() || of_node.is_some_and(|it| it.contains_key(KEY_ID))
     }
 
     /// Returns the address on which another host listens in the place of this node's `address`.
@@ -240,8 +248,8 @@ fn key_of(variable: &str) -> Option<&'static str> {
 
 /// Moves those settings from the variables into the file.
 fn take_variables(settings: &mut Settings, environment: &str) {
-    for (name, value) in settings::variables(environment).filter(|it| !it.0.ends_with("_FILE")) {
-        if let Some(key) = key_of(name).filter(|_| !value.is_empty()) {
+    for (name, value) in environment::parse(environment) {
+        if let Some(key) = key_of(&name).filter(|_| !name.ends_with("_FILE")) {
             settings.set(key, value);
         }
     }
@@ -280,10 +288,14 @@ fn read_files(
             text.map_err(|error| refusal(format!("{}: {error}", path.display())))?,
         );
     }
-    let is_shared = |line: &&str| settings::variables(line).all(|it| key_of(it.0).is_none());
+    let is_shared = |line: &&str| {
+        environment::parse(line)
+            .keys()
+            .all(|it| key_of(it).is_none())
+    };
     let shared = String::from_iter(environment.split_inclusive('\n').filter(is_shared));
     // Without variables, a machine keeps its own file.
-    if settings::variables(&shared).next().is_some() {
+    if !environment::parse(&shared).is_empty() {
         files.insert(ENVIRONMENT.to_owned(), shared);
     }
     Ok(files)

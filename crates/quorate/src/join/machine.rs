@@ -1,9 +1,11 @@
 //! The files of this machine's node.
 
 use std::{
+    collections::BTreeMap,
     fs,
-    os::unix::fs::{MetadataExt as _, lchown},
+    os::unix::fs::lchown,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use server::config::Config;
@@ -17,6 +19,7 @@ use crate::{
         private::{self, Access},
         settings::{self, PACKAGE_DIR, Settings},
     },
+    local::environment,
 };
 
 /// The file with a data directory's identity.
@@ -42,10 +45,9 @@ impl Machine {
                 "only root may install into {PACKAGE_DIR}: use sudo, or name another folder with --config-dir"
             )));
         }
-        let home = fs::metadata(PACKAGE_HOME).ok().filter(|_| is_package);
         Ok(Machine {
             dir: absolute(config_dir.unwrap_or(Path::new(PACKAGE_DIR)))?,
-            owner: home.map(|it| (it.uid(), it.gid())),
+            owner: is_package.then(package_user).flatten(),
             is_package,
             service: Service::find(is_package),
         })
@@ -127,11 +129,13 @@ impl Machine {
             }
         };
         if let Some(charter) = charter {
-            let mut members = charter.members.clone();
-            members.retain(|it| Some(it.0) != invitation.replaces);
-            members.sort();
-            members.dedup_by_key(|it| it.0);
-            settings.set_members(charter.node, members);
+            // A lost member and its successor may have one address, which the list takes only once.
+            let mut others = BTreeMap::from_iter(charter.members.iter().map(|(id, at)| (at, *id)));
+            if let Some((_, own)) = charter.members.iter().find(|it| it.0 == charter.node) {
+                others.remove(own);
+                settings.set("advertise-peer", own.as_str());
+            }
+            settings.set_members(charter.node, others.into_iter().map(|(at, id)| (id, at)));
         }
         self.create_data_dir(data_dir)?;
         private::replace(&file, settings.text(), self.access())
@@ -163,10 +167,9 @@ impl Machine {
 
     /// Returns the command that starts the node without systemd.
     pub(super) fn start_command(&self) -> String {
-        let has_variables = settings::variables(&self.environment()).next().is_some();
+        let has_variables = !environment::parse(&self.environment()).is_empty();
         let environment = has_variables.then(|| self.dir.join(ENVIRONMENT));
-        let owner = self.owner.filter(|it| it.0 != 0);
-        let user = owner
+        let user = (self.owner)
             .map(|(user, group)| format!("setpriv --reuid {user} --regid {group} --clear-groups "));
         let file = self.settings_file();
         settings::start_command(&user.unwrap_or_default(), &file, environment.as_deref())
@@ -220,6 +223,15 @@ impl Machine {
     fn environment(&self) -> String {
         fs::read_to_string(self.dir.join(ENVIRONMENT)).unwrap_or_default()
     }
+}
+
+/// Returns the ids of the package's user and group, if they exist.
+fn package_user() -> Option<(u32, u32)> {
+    let id = |flag| {
+        let output = Command::new("id").args([flag, "quorate"]).output().ok()?;
+        String::from_utf8_lossy(&output.stdout).trim().parse().ok()
+    };
+    id("-u").zip(id("-g"))
 }
 
 fn absolute(path: &Path) -> Result<PathBuf, Failure> {

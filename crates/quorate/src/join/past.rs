@@ -54,6 +54,10 @@ impl Past {
         }
         match aside.first() {
             Some(dir) if !sets_aside => Err(refusal(describe(invitation, dir))),
+            Some(_) if platform::is_locked(&data_dir.join("LOCK")) => Err(refusal(format!(
+                "a node runs on {}: stop it first",
+                data_dir.display()
+            ))),
             _ => Ok(Past::Free { aside }),
         }
     }

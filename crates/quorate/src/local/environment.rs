@@ -12,7 +12,7 @@ pub(super) fn beside(settings: Option<&Path>) -> BTreeMap<String, String> {
 }
 
 /// Reads the lines `NAME=VALUE` of systemd's `EnvironmentFile=`. A later line wins, and an empty value counts as not set.
-fn parse(text: &str) -> BTreeMap<String, String> {
+pub(crate) fn parse(text: &str) -> BTreeMap<String, String> {
     let mut variables = BTreeMap::new();
     let mut rest = text.trim_start_matches('\u{feff}').trim_start();
     while !rest.is_empty() {

@@ -67,6 +67,8 @@ fn join_refuses_a_mistake_and_changes_nothing() {
         "has the data of an earlier node",
         "2",
     );
+    let line = format!("{} --data-dir ../1/data --set-data-aside", join(2));
+    site.refuses(&line, "stop it first", "1");
     let taken = TcpListener::bind((site.host(2), 26379)).expect("a free port");
     site.refuses(&join(2), "another program listens on @2:26379", "2");
     drop(taken);

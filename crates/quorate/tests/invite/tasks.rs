@@ -59,7 +59,7 @@ fn a_lost_machine_returns_under_its_name_and_never_by_itself() {
     site.start(3);
     let node = site.nodes.get_mut(&3).expect("a node");
     assert_eq!(node.wait(), 2);
-    node.wait_for("has run before");
+    node.wait_for("holds no data, but this node has joined a cluster");
     site.at(2, "invite @3=z3");
     site.join_all(&[3]);
     assert_eq!(site.members(1, "voter"), [1, 2, 3]);
