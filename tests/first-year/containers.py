@@ -19,12 +19,14 @@ from nodes import Failure, Process, in_namespaces, wait_until
 from suites import TARGET, quiet
 
 HERE = Path(__file__).resolve().parent
+REPOSITORY = HERE.parents[1]
 TOOLS = TARGET / "first-year"
 WORK = Path("/run/first-year")
 CGROUPS = Path("/sys/fs/cgroup")
 BALANCER, OPERATOR, STORE = "db.example.com", "desk", "s3.example.com"
+NAMES = [STORE, BALANCER, OPERATOR, *(f"{kind}{number}" for kind in ("db", "big", "west") for number in range(1, 31))]
 # The test itself has the address of the store.
-ADDRESSES = {STORE: "192.0.2.1", BALANCER: "192.0.2.2", OPERATOR: "192.0.2.3"} | {f"db{it}": f"192.0.2.{10 + it}" for it in range(1, 31)}
+ADDRESSES = {name: f"192.0.2.{number}" for number, name in enumerate(NAMES, 1)}
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # An S3 client without credentials asks a closed port of its own machine, and not the address of a cloud's metadata.
 NO_METADATA = "AWS_METADATA_ENDPOINT=http://127.0.0.1:9"
@@ -51,6 +53,12 @@ def install() -> None:
             for package in TOOLS.glob(f"{name}_*.deb"):
                 quiet("dpkg", "-x", package, "ssh", folder=TOOLS)
                 package.unlink()
+    os.environ["PATH"] = f"{TOOLS}/rclone/bin:{TARGET}/ci/rclone/bin:{os.environ['PATH']}"
+    # Debian's rclone is too old to serve S3.
+    if "--auth-key" not in subprocess.getoutput("rclone serve s3 --help"):
+        quiet("micromamba", "create", "-qy", "-p", TOOLS / "rclone", "-c", "conda-forge", "rclone=1.73", folder=TOOLS)
+    # The machines have no network, so this downloads the crates whose licences the package has.
+    quiet(REPOSITORY / "packaging/notices/build", folder=TOOLS)
 
 
 def is_isolated() -> bool:
@@ -247,12 +255,15 @@ class Machine:
             raise Failure(f"{self}# {script}\nexited with code {result.returncode}:\n{result.stdout}")
         return result.stdout
 
+    def read(self, path: str) -> str:
+        return (self.root / path.lstrip("/")).read_text()
+
     def install(self, package: Path) -> str:
         shutil.copy(package, self.root / "root")
         return self.run(f"dpkg --install {package.name} && rm {package.name}")
 
 
-def build_package(program: Path, repository: Path = HERE.parents[1]) -> Path:
+def build_package(program: Path, repository: Path = REPOSITORY) -> Path:
     """Packs a program with the repository's script. Compression would take longer than all else."""
     built = subprocess.run([repository / "packaging/debian/build", program, tempfile.mkdtemp(dir=WORK)], text=True, stdout=subprocess.PIPE,
                            env=os.environ | {"COMPRESSION": "none", "TMPDIR": str(WORK)})
