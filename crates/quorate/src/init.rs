@@ -7,9 +7,9 @@ mod files;
 pub(crate) mod plan;
 
 use std::{
-    fs::{self, DirBuilder, File},
-    io::{self, ErrorKind, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    fs::{self, DirBuilder, File, Permissions},
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -85,28 +85,44 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<ExitCode, Failure> {
     arguments.format.print(text.trim_end(), json)
 }
 
-/// Creates the folder with all files, or leaves nothing.
+/// Creates the folder with all files. It gets its name last, so a killed run can be repeated.
 fn store(dir: &Path, files: &[NewFile]) -> Result<(), Failure> {
     let shown = dir.display();
-    let parent = dir.parent().unwrap_or(dir);
-    let created =
-        fs::create_dir_all(parent).and_then(|()| DirBuilder::new().mode(0o700).create(dir));
-    created.map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists if dir.symlink_metadata().is_ok() => Failure::usage(format!(
+    if dir.symlink_metadata().is_ok() {
+        return Err(Failure::usage(format!(
             "{shown} exists, and may hold the keys of a running cluster: choose another --dir; nothing was written"
-        )),
-        _ => Failure::running(format!(
+        )));
+    }
+    let cannot_create = |error: io::Error| {
+        Failure::running(format!(
             "cannot create {shown}: {error}; choose another --dir; nothing was written"
-        )),
-    })?;
-    let written = files.iter().try_for_each(|file| write(dir, file));
+        ))
+    };
+    let parent = dir.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = parent.unwrap_or(Path::new("."));
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let prefix = format!(".{name}.unfinished-");
+    fs::create_dir_all(parent).map_err(cannot_create)?;
+    let unfinished = tempfile::Builder::new()
+        .prefix(&prefix)
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(parent)
+        .map_err(cannot_create)?;
+    let written = files.iter().try_for_each(|it| write(unfinished.path(), it));
     written.map_err(|error| {
-        let outcome = match fs::remove_dir_all(dir) {
-            Ok(()) => "nothing was kept",
-            Err(_) => "delete that incomplete folder",
-        };
-        Failure::running(format!("cannot write into {shown}: {error}; {outcome}"))
-    })
+        Failure::running(format!(
+            "cannot write into {shown}: {error}; nothing was kept"
+        ))
+    })?;
+    // This fails if another run has filled the folder meanwhile.
+    fs::rename(unfinished.path(), dir).map_err(cannot_create)?;
+    // The folders of killed runs hold keys that no cluster uses, so one that stays does no harm.
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+            _ = fs::remove_dir_all(entry.path());
+        }
+    }
+    Ok(())
 }
 
 fn write(dir: &Path, file: &NewFile) -> io::Result<()> {

@@ -4,8 +4,9 @@ mod user;
 
 use std::{
     fs,
-    os::unix::fs::PermissionsExt as _,
+    os::unix::{fs::PermissionsExt as _, process::ExitStatusExt as _},
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use harness::{Output, Running, output, quorate, wait_until};
@@ -86,6 +87,24 @@ fn secrets_stay_private_and_nothing_is_overwritten() {
     assert_eq!(again.code, 2);
     assert!(again.stderr.contains("orders-setup exists"), "{again:?}");
     assert_eq!(contents(), before);
+}
+
+#[test]
+fn a_killed_run_can_be_repeated() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let line = "db1=a db2=b db3=c --name orders";
+    // The kernel kills the program at its first write to a file.
+    let script = format!("ulimit -c 0; ulimit -f 0; exec \"$0\" init {line}");
+    let mut shell = Command::new("sh");
+    shell.current_dir(folder.path()).args(["-c", &script]);
+    let killed = shell.arg(quorate().get_program()).output().expect("sh");
+    assert_eq!(killed.status.signal(), Some(Signal::XFSZ.as_raw()));
+    assert!(!files(folder.path()).is_empty());
+
+    let again = init(folder.path(), line);
+    assert_eq!(again.code, 0, "{again:?}");
+    let setup = folder.path().join("orders-setup");
+    assert_eq!(files(folder.path()), files(&setup));
 }
 
 #[test]
