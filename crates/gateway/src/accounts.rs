@@ -150,6 +150,8 @@ impl Node<'_> {
             + gateway.reads.memory()
             + watchers.tracking.memory()
             + watchers.pubsub.reported.memory()
+            + watchers.pubsub.backlog.bytes()
+            + gateway.kept.index_bytes()
             + gateway.sharding.agent.broadcast_bytes();
         bytes as u64 + self.group.store().query_bytes()
     }

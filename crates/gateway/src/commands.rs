@@ -37,6 +37,7 @@ mod node {
     pub(super) mod scripting;
     pub(super) mod server;
     pub(super) mod slowlog;
+    pub(super) mod state;
     pub(super) mod status;
 }
 
@@ -99,6 +100,7 @@ pub use node::config::NodeParameter;
 pub(crate) use node::config::{apply_local_config, check_config};
 pub(crate) use node::info::{begin_counts, needs_counts};
 pub(crate) use node::parameters::parameter_name;
+pub use node::state::NodeState;
 pub use node::status::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };

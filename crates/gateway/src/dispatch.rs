@@ -30,6 +30,7 @@ mod relay;
 mod routing;
 mod search;
 mod settings;
+mod sidecars;
 mod sole;
 mod unblock;
 mod whole;
@@ -270,6 +271,11 @@ impl Node<'_> {
             && !self.session(client).uses_marks()
         {
             *name = unmarked;
+        }
+        if name.first() == Some(&crate::resumption::SIGN)
+            || self.session(client).attachment.is_some()
+        {
+            return self.start_for_sidecar(client, run, &request);
         }
         self.start(client, run, &request)
     }
@@ -608,7 +614,13 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> Taken {
         let is_full = run.target == Target::Log && run.read_count >= LOGGED_READS_MAX;
-        if is_full || !self.may_join(client, run) {
+        if is_full {
+            return Taken::No;
+        }
+        if self.is_numbered(client) && !spec.is_query() {
+            return self.start_numbered_read(client, run, spec, args);
+        }
+        if !self.may_join(client, run) {
             return Taken::No;
         }
         run.read_count += 1;
@@ -639,7 +651,7 @@ impl Node<'_> {
         }
         let db = self.session(client).db();
         self.target_log(run);
-        self.gateway.name_caller(client);
+        self.name_request(client, true);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         // Reserve first, so that an option after a large value does not double the buffer. The

@@ -30,6 +30,7 @@
 //! | `session/` | a connection: its state, its input and its output |
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
 //! | `sharding`, `relaying`, `relayed_replies` | the agent that deals with the other shards; the relay for plain clients; the replies to a relayed batch |
+//! | `resumption/` | the words of sidecars, and the replies and messages that are kept for them |
 //! | `drain` | sending clients to other nodes before a stop or a removal |
 //! | `dismissal` | the times at which a node that cannot serve closes its clients |
 //! | `upgrade` | the limit of the feature level, and the settings that wait for a level |
@@ -72,6 +73,7 @@ mod region_step;
 mod relayed_replies;
 mod relaying;
 mod reply;
+mod resumption;
 mod round;
 mod session;
 mod setting_checks;
@@ -125,5 +127,15 @@ pub mod internal {
     pub use crate::drain::{DrainTimes, Held};
     pub use crate::metrics::AllMetrics;
     pub use crate::region_step::{RegionStep, Rejoin};
+    pub use crate::reply::{Answerer, Keeper};
     pub use crate::spilling::SpillReport;
+
+    /// The words between a sidecar and a node.
+    pub mod resumption {
+        pub use crate::commands::NodeState;
+        pub use crate::resumption::{
+            ATTACH, DETACH, HOLD, NUMBER, Notice, OPEN, Position, REFUSAL, REPLAY, RESUME, SIGN,
+            STATE, VERSIONS,
+        };
+    }
 }

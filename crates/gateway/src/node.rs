@@ -25,8 +25,9 @@ use crate::migration::{MigrateRequest, Migrations};
 use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::region_step::RegionStep;
-use crate::relayed_replies::RelayedReplies;
+use crate::relayed_replies::{Draft, RelayedReplies};
 use crate::relaying::{FOR_AGENT, Relaying};
+use crate::resumption::kept::KeptReplies;
 use crate::session::blocked::{Deferred, Sequel};
 use crate::session::ids::UNNUMBERED;
 use crate::session::output_limits::{OutputLimits, OutputRoom};
@@ -103,6 +104,9 @@ pub struct Gateway {
     /// The replies and events that this replica keeps for the relays of all shards.
     pub(crate) reports: relay::Reports,
     pub(crate) relayed_replies: RelayedReplies,
+    /// The replies that this replica keeps for the sessions of sidecars.
+    pub(crate) kept: KeptReplies,
+    pub(crate) draft: Draft,
     /// The relayed transactions whose session commands have yet to run, each with the reply of its shard.
     pub(crate) relayed_execs: Vec<(ClientId, Box<Multi>, Vec<u8>)>,
     /// The sequels that have yet to begin, each with the reply of the relay.
@@ -231,6 +235,8 @@ impl Gateway {
             relaying: None,
             reports: relay::Reports::new(group.consensus().applied.0),
             relayed_replies: RelayedReplies::default(),
+            kept: KeptReplies::default(),
+            draft: Draft::default(),
             relayed_execs: Vec::new(),
             sequels: Vec::new(),
             room_sequence: 0,

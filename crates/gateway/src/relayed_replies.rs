@@ -1,10 +1,20 @@
-//! The buffer in which a replica collects the replies to a relayed batch.
+//! The buffer in which a replica collects the replies to a relayed batch, or the reply to a
+//! session's request.
 
+use group::entry::batch::Numbered;
 use group::entry::relayed::Style;
 use resp::Encoder;
 
 use crate::client::ClientId;
 use crate::session::account::FREE_BYTES;
+
+/// The reply to the session's request that is being applied. It outlasts a pause.
+#[derive(Debug, Default)]
+pub(crate) struct Draft {
+    /// The request, and the number of its user.
+    pub(crate) request: Option<(Numbered, u64)>,
+    pub(crate) reply: RelayedReplies,
+}
 
 /// The replies to the relayed batch that is being applied. They outlast a pause.
 #[derive(Debug, Default)]
@@ -37,6 +47,25 @@ impl RelayedReplies {
             false => self.bytes_max.max(self.record_start() + FREE_BYTES),
         };
         Encoder::limited(&mut self.out, self.style.protocol, bytes_max)
+    }
+
+    /// Adds bytes to the current command's reply, unless they make it too large.
+    #[inline]
+    pub(crate) fn extend(&mut self, bytes: &[u8]) {
+        self.is_cut |= self.out.len() + bytes.len() > self.bytes_max.max(FREE_BYTES);
+        if !self.is_cut {
+            self.out.extend_from_slice(bytes);
+        }
+    }
+
+    /// Empties a buffer that has held one reply.
+    #[inline]
+    pub(crate) fn clear(&mut self) {
+        self.out.clear();
+        if self.out.capacity() > FREE_BYTES {
+            self.out = Vec::new();
+        }
+        (self.command_start, self.is_cut, self.transaction) = (0, false, None);
     }
 
     /// Replaces the current record's reply.

@@ -6,6 +6,7 @@
 mod access;
 mod cover;
 mod effects;
+mod keeper;
 mod overtaken;
 mod pause;
 mod queries;
@@ -32,6 +33,7 @@ use crate::session::blocked::Blocked;
 use self::pause::PartialReply;
 use self::transaction::Transaction;
 
+pub use self::keeper::{Answerer, Keeper};
 pub use self::pause::PausedPlan;
 pub(crate) use self::reads::run_independent;
 pub use self::reporter::Reporter;
@@ -495,8 +497,10 @@ impl<'a> Runner<'a> {
         }
         let reply = &self.out[length..];
         if command.id == WAIT_NOTE {
-            // CLIENT UNBLOCK is the only note that has a client.
-            if let Some(spec) = COMMANDS.lookup_full_name(b"client|unblock") {
+            // The other notes that have a client are controls of sidecars.
+            if kv::WaitNote::of_args(&command.args).is_some()
+                && let Some(spec) = COMMANDS.lookup_full_name(b"client|unblock")
+            {
                 self.gateway.stats.count_call(spec.id, reply, false);
             }
             return true;

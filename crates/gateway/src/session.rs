@@ -29,6 +29,7 @@ use crate::audit::Unanswered;
 use crate::client::{ClientInfo, ClientPort};
 use crate::errors::Failure;
 use crate::outbox::plan::Plan;
+use crate::resumption::Attachment;
 
 use self::blocked::{Blocked, CopyWait, Deadline};
 use self::capture::Capture;
@@ -110,6 +111,10 @@ pub(crate) struct Session {
     pub(crate) shard_channels: BTreeSet<Bytes>,
     /// The options of CLIENT TRACKING, while it is on.
     pub(crate) tracker: Option<Box<Tracker>>,
+    /// Present once a sidecar has given the connection a replicated session.
+    pub(crate) attachment: Option<Box<Attachment>>,
+    /// The client has asked for the node's state, as a sidecar does on a connection of its own.
+    pub(crate) is_probe: bool,
     /// The client has sent MONITOR.
     pub(crate) is_monitor: bool,
     /// The client has sent SYNC or PSYNC.
@@ -370,6 +375,23 @@ impl Session {
     /// them.
     pub(crate) fn subscription_count(&self) -> usize {
         self.channels.len() + self.patterns.len()
+    }
+
+    /// Returns the attachment if the request that starts next has a number.
+    #[inline]
+    pub(crate) fn numbering(&self) -> Option<&Attachment> {
+        (self.attachment.as_deref()).filter(|it| !it.numbers.is_empty())
+    }
+
+    /// Counts a request that has started.
+    pub(crate) fn use_number(&mut self) {
+        (self.attachment.iter_mut()).for_each(|it| _ = it.numbers.next());
+    }
+
+    /// Returns false if the client is closing, or waits for a replay of its messages.
+    #[inline]
+    pub(crate) fn takes_messages(&self) -> bool {
+        !self.is_closing() && self.attachment.as_ref().is_none_or(|it| !it.is_held)
     }
 
     /// Returns true if the client is a monitor or a subscriber.

@@ -14,6 +14,7 @@ mod sequels;
 mod settings;
 mod shards;
 mod shell;
+mod sidecars;
 mod stalls;
 pub(crate) mod steps;
 mod subscribers;
@@ -221,6 +222,7 @@ impl Node<'_> {
         self.gateway.close_unauthenticated();
         self.dismiss_listeners();
         self.check_relays();
+        self.check_sessions();
     }
 
     /// Moves the notes about waiting clients into batches.
@@ -253,6 +255,7 @@ impl Node<'_> {
             blocking.answer_reads();
             self.gateway.send_invalidations();
             self.wake_held();
+            self.keep_for_sessions();
             if self.gateway.reports.has_open() {
                 self.keep_reports();
             }
@@ -327,6 +330,7 @@ impl Node<'_> {
         self.fail_changes();
         self.gateway.reports = ::relay::Reports::new(self.group.store().applied());
         self.gateway.relayed_replies = Default::default();
+        self.forget_kept();
         let (gateway, contained) = (&mut *self.gateway, self.group.own_sequence().unwrap_or(0));
         gateway.stats.snapshots_installed += 1;
         gateway.stats.entries_by_snapshot += skipped;
@@ -350,6 +354,10 @@ impl Node<'_> {
         self.gateway.blocked.streams.note_changes();
         self.gateway.watchers.tracking.invalidate_all();
         self.skip_published();
+        // They must close first, or they would hear of a position beyond the skipped messages.
+        self.gateway
+            .sessions
+            .close_where(|it| it.is_subscribed() && it.attachment.is_some());
         self.end_entry(true);
         self.gateway.sessions.close_where(Session::is_subscribed);
         self.gateway.drop_attached();

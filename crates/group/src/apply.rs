@@ -11,11 +11,13 @@ mod routing;
 mod sink;
 
 use kv::users::{CHANGE, NodeChange};
-use kv::{CommandSpec, Effects, Estimate, Handler, Store, WAIT_NOTE, WaitNote, WriteOutcome};
+use kv::{
+    CommandSpec, Effects, Estimate, Handler, SessionNote, Store, WAIT_NOTE, WaitNote, WriteOutcome,
+};
 use raft::{Entry, EntryKind, LogIndex, NodeId};
 use resp::Encoder;
 
-use crate::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Record, Watches};
+use crate::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH, Numbered, Record, Watches};
 use crate::entry::bootstrap::Bootstrap;
 use crate::entry::command::{Command, MalformedCommand};
 use crate::entry::parts::Part;
@@ -42,6 +44,18 @@ pub struct Cursor {
     at: usize,
     /// The remaining writes of the open transaction.
     writes_left: Option<u32>,
+    /// True if the command at that offset has begun.
+    has_begun: bool,
+}
+
+impl Cursor {
+    fn before(at: usize, writes_left: Option<u32>) -> Option<Cursor> {
+        Some(Cursor {
+            at,
+            writes_left,
+            has_begun: false,
+        })
+    }
 }
 
 impl Group {
@@ -113,10 +127,14 @@ impl Group {
         sink: &mut impl Sink,
     ) -> Option<Cursor> {
         let (_, batch) = BatchReader::open(payload).ok()?;
-        apply_records(self, batch, paused, sink).unwrap_or_else(|error| {
+        let cursor = apply_records(self, batch, paused, sink).unwrap_or_else(|error| {
             tracing::error!(%error, "cut a malformed batch short, as every replica does");
             None
-        })
+        });
+        if cursor.is_none() {
+            self.machine.store.store_last_request();
+        }
+        cursor
     }
 
     /// Ends an entry that is fully applied.
@@ -224,10 +242,10 @@ fn apply_records(
     paused: Option<Cursor>,
     sink: &mut impl Sink,
 ) -> Result<Option<Cursor>, MalformedCommand> {
-    let mut writes_left = None;
+    let (mut writes_left, mut begun_at) = (None, None);
     if let Some(cursor) = paused {
         batch.go_to(cursor.at);
-        writes_left = cursor.writes_left;
+        (writes_left, begun_at) = (cursor.writes_left, cursor.has_begun.then_some(cursor.at));
     }
     let mut prefetched = 0;
     loop {
@@ -236,12 +254,17 @@ fn apply_records(
             prefetched = prefetch(&group.machine.store, batch.clone());
         }
         if !sink.advance(group) {
-            return Ok(Some(Cursor { at, writes_left }));
+            let has_begun = begun_at == Some(at);
+            return Ok(Some(Cursor {
+                at,
+                writes_left,
+                has_begun,
+            }));
         }
         let command = match writes_left {
             Some(0) => {
                 if end_transaction(group, sink.observer()) == WriteOutcome::Paused {
-                    return Ok(Some(Cursor { at, writes_left }));
+                    return Ok(Cursor::before(at, writes_left));
                 }
                 sink.end_transaction(group);
                 writes_left = None;
@@ -254,7 +277,14 @@ fn apply_records(
                     group.machine.store.begin_chain(0, &[]);
                     return Ok(None);
                 };
+                if let Some(&numbered) = batch.numbered()
+                    && begun_at != Some(at)
+                    && !admit_request(group, &numbered, &record, &mut batch, sink)?
+                {
+                    continue;
+                }
                 let store = &mut group.machine.store;
+                store.set_request(batch.numbered().map(|it| it.id));
                 store.begin_record(batch.caller());
                 sink.begin_record(batch.origin());
                 if buggify::ENABLED && !store.is_paused() {
@@ -284,7 +314,12 @@ fn apply_records(
                 if group.machine.store.awaits_bales() {
                     prefetch(&group.machine.store, batch);
                 }
-                return Ok(Some(Cursor { at, writes_left }));
+                let has_begun = true;
+                return Ok(Some(Cursor {
+                    at,
+                    writes_left,
+                    has_begun,
+                }));
             }
             WriteOutcome::Done => writes_left = writes_left.map(|left| left - 1),
             WriteOutcome::Stopped => {
@@ -297,10 +332,37 @@ fn apply_records(
         }
         let store = &group.machine.store;
         if store.is_turn_over() || (writes_left > Some(SHORT_WRITES_MAX) && store.is_turn_used()) {
-            let at = batch.position();
-            return Ok(Some(Cursor { at, writes_left }));
+            return Ok(Cursor::before(batch.position(), writes_left));
         }
     }
+}
+
+/// Returns true if the record of a session runs. Otherwise skips it.
+#[inline(never)]
+fn admit_request(
+    group: &mut Group,
+    numbered: &Numbered,
+    record: &Record<'_>,
+    batch: &mut BatchReader<'_>,
+    sink: &mut impl Sink,
+) -> Result<bool, MalformedCommand> {
+    let store = &mut group.machine.store;
+    let (spec, writes) = match record {
+        Record::Command(command) => (store.commands().by_id(command.id), 0),
+        Record::Transaction { writes, .. } => (None, *writes),
+    };
+    let is_read = spec.is_some_and(|it| matches!(it.handler, Handler::Read(_)));
+    if let Some(session) = store.begin_request(numbered.id, is_read) {
+        sink.begin_request(numbered, &session);
+        return Ok(true);
+    }
+    for _ in 0..writes {
+        batch.next_command()?;
+    }
+    if !is_read {
+        sink.refuse_request(group);
+    }
+    Ok(false)
 }
 
 /// Prefetches the keys of the next writes. Returns the offset at which to do so again.
@@ -368,7 +430,7 @@ fn begin_transaction(
     Ok(Start::Runs)
 }
 
-/// Begins or continues one write, or a read of a relayed batch.
+/// Begins or continues one write, or a read of a relayed batch or of a session.
 fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> WriteOutcome {
     let store = &group.machine.store;
     let spec = store.commands().by_id(command.id);
@@ -434,13 +496,19 @@ fn end_transaction(group: &mut Group, observer: &mut impl Observer) -> WriteOutc
     store.end_transaction(&mut effects)
 }
 
-/// Applies a node's note about its waiting clients.
+/// Applies a node's note about its waiting clients, or about sessions.
 fn apply_wait_note(
     group: &mut Group,
     observer: &mut impl Observer,
     command: &Command<'_>,
     out: &mut Encoder<'_>,
 ) {
+    if group.machine.feature_level() >= levels::SESSIONS
+        && let Some(note) = SessionNote::of_args(&command.args)
+    {
+        let (store, mut effects) = with_effects(group, observer);
+        return store.apply_session_note(note, &mut effects, out);
+    }
     let Some(note) = WaitNote::of_args(&command.args) else {
         return out.error("ERR the log holds a note that this version does not know");
     };

@@ -124,6 +124,8 @@ pub use store::{
 };
 #[allow(deprecated)]
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
+#[doc(hidden)]
+pub use store::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX};
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
@@ -137,6 +139,8 @@ pub use system::{
     SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
+#[doc(hidden)]
+pub use system::{ClientSession, RequestId, SessionNote};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 
 /// Writes the data as an RDB file. See [`export::Export`].

@@ -332,3 +332,7 @@ pub const LARGE_WRITES: u32 = 10;
 /// The log merges an edit of one node's `acl-file` into the users.
 #[doc(hidden)]
 pub const FILE_EDITS: u32 = 10;
+
+/// Client sessions, with which a sidecar repeats writes at another node.
+#[doc(hidden)]
+pub const SESSIONS: u32 = 10;

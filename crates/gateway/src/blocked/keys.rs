@@ -46,6 +46,9 @@ pub(crate) struct KeyWaits {
     began: Option<(WaitId, u64)>,
     /// The pop that the last command made without waiting, and its record.
     popped: Option<(PopId, Vec<u8>)>,
+    /// The record of such a pop if it belongs to a session. It stays out of the receipt, because
+    /// another node may hand out its reply.
+    popped_for_session: Option<Vec<u8>>,
     pub(crate) pops: Pops,
     /// Replies that are due.
     answers: Vec<(KeyWait, Vec<u8>)>,
@@ -134,6 +137,10 @@ impl KeyWaits {
     pub(crate) fn popped(&mut self, pop: &Pop<'_>) {
         match pop.wait {
             _ if pop.gateway != self.gateway => {}
+            None if pop.is_of_session() && self.is_current => {
+                self.popped_for_session = Some(pop.record());
+            }
+            _ if pop.is_of_session() => {}
             _ if !self.is_current => self.pops.replay(pop.id, || pop.record()),
             None => self.popped = Some((pop.id, pop.record())),
             Some(wait) => {
@@ -203,6 +210,11 @@ impl BlockedClients {
                 Some(client) => self.keys.pops.hold(client, is_silent, pop, record),
                 None => self.keys.pops.give_back(pop, record),
             }
+        }
+        if let Some(record) = self.keys.popped_for_session.take()
+            && client.is_none()
+        {
+            self.keys.notes.push(WaitNote::Return(None, record));
         }
         let Some((wait, until_ms)) = self.keys.began.take() else {
             return;

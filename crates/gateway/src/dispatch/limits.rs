@@ -57,7 +57,9 @@ impl Node<'_> {
         }
         let size = announced_size(parser, self.session(client).queued_bytes());
         // A smaller request is read whole even if `max-entry-size` is less: reads need no entry.
-        if !size.is_large() {
+        // A repeated request may have taken effect, so it must not be refused.
+        let attachment = self.session(client).numbering();
+        if !size.is_large() || attachment.is_some_and(|it| it.repeated_number().is_some()) {
             return Partial::Incomplete;
         }
         let error = match size.bytes > self.write_bytes_max().max(LARGE_WRITE_BYTES) {
@@ -76,6 +78,7 @@ impl Node<'_> {
             return Partial::Stalled;
         }
         self.session(client).drop_transaction();
+        self.session(client).use_number();
         self.gateway.stats.count_error(&text);
         Partial::Skip(parser.begin_discarding())
     }

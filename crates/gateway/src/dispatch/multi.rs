@@ -132,7 +132,8 @@ impl Node<'_> {
             let taken = self.reply_error(client, run, transaction::ABORTED.as_bytes());
             return self.discard_if(taken, client, b"exec");
         }
-        let (has_write, solo) = (multi.write_count > 0, multi.solo);
+        let (has_write, is_portable, solo) =
+            (multi.write_count > 0, multi.is_portable(), multi.solo);
         if let Some(error) = self.group.refusal() {
             let taken = self.reply_error(client, run, error.as_bytes());
             return self.discard_if(taken, client, b"exec");
@@ -140,7 +141,7 @@ impl Node<'_> {
         if solo && !self.is_alone(client, run) {
             return Taken::No;
         }
-        let taken = match has_write {
+        let taken = match has_write || (is_portable && self.is_numbered(client)) {
             true => self.start_logged_exec(client, run),
             false => self.start_read_exec(client, run),
         };
@@ -184,11 +185,15 @@ impl Node<'_> {
             return Taken::Yes;
         }
         self.target_log(run);
-        self.gateway.name_caller(client);
+        let is_kept = multi.is_portable() && self.is_numbered(client);
+        self.name_request(client, is_kept);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.logged_exec(client, multi.count);
         transaction::push_steps(&mut gathering.plan, client, &multi);
-        transaction::push_writes(gathering.records(), &multi, &watches);
+        match is_kept {
+            true => transaction::push_all(gathering.records(), &multi, &watches),
+            false => transaction::push_writes(gathering.records(), &multi, &watches),
+        }
         Taken::Yes
     }
 }

@@ -6,7 +6,8 @@ use group::entry::command::Command;
 use group::entry::relayed::{Relayed, is_relay};
 use group::{Applied, Group, Observer, Sink};
 use kv::{
-    Effects, KeyEvent, Notifications, Pop, PopId, WaitEvent, WaitId, WaitingClient, WriteOutcome,
+    Effects, KeyEvent, Notifications, Pop, PopId, RequestId, WaitEvent, WaitId, WaitingClient,
+    WriteOutcome,
 };
 use raft::{LogIndex, NodeId};
 use resp::{Encoder, Protocol};
@@ -16,6 +17,8 @@ use crate::all_shards::FarSubscribers;
 use crate::blocked::BlockedClients;
 use crate::client::ClientId;
 use crate::node::{Gateway, Node};
+use crate::resumption::Position;
+use crate::resumption::kept::KeptReplies;
 use crate::session::Sessions;
 use crate::watch::Watchers;
 
@@ -29,6 +32,7 @@ struct Delivery<'a> {
     sessions: &'a mut Sessions,
     blocked: &'a mut BlockedClients,
     reports: &'a mut relay::Reports,
+    kept: &'a mut KeptReplies,
     applied: &'a mut Vec<Applied>,
 }
 
@@ -47,6 +51,7 @@ impl Observer for Gateway {
             sessions: &mut self.sessions,
             blocked: &mut self.blocked,
             reports: &mut self.reports,
+            kept: &mut self.kept,
             applied: &mut self.applied,
         }
     }
@@ -76,6 +81,7 @@ impl Observer for Gateway {
         }
         node.users_changed();
         self.access.has_changed = true;
+        self.watchers.pubsub.backlog.forget();
         // Every replica finds these effects, and finds them again at each start. Only the batch's sender records them.
         let changes = group.store().take_user_changes();
         if self.audit.is_own_batch {
@@ -138,6 +144,14 @@ impl Gateway {
 }
 
 impl Delivery<'_> {
+    fn deliver(&mut self, sharded: bool, message: (&[u8], &[u8]), at: Option<Position>) -> i64 {
+        let pubsub = &mut self.watchers.pubsub;
+        if let Some(published) = &mut pubsub.published[usize::from(sharded)] {
+            published.push(message.0, message.1);
+        }
+        pubsub.publish_at(self.sessions, sharded, message, at)
+    }
+
     fn is_relay(&self, gateway: u64) -> bool {
         is_relay(NodeId(gateway)) && !self.blocked.keys.is_own(gateway)
     }
@@ -145,11 +159,8 @@ impl Delivery<'_> {
 
 impl Effects for Delivery<'_> {
     fn publish(&mut self, sharded: bool, channel: &[u8], message: &[u8]) -> i64 {
-        let pubsub = &mut self.watchers.pubsub;
-        if let Some(published) = &mut pubsub.published[usize::from(sharded)] {
-            published.push(channel, message);
-        }
-        pubsub.publish(self.sessions, sharded, channel, message)
+        let position = (self.watchers.pubsub.backlog).push_message(sharded, channel, message);
+        self.deliver(sharded, (channel, message), position)
     }
 
     fn receivers(&self, sharded: bool, channel: &[u8]) -> i64 {
@@ -185,9 +196,15 @@ impl Effects for Delivery<'_> {
             tracking.note_event(event, key, may_learn);
             tracking.limit_queues(self.sessions.account.short_bytes());
         }
-        if self.watchers.pubsub.needs_events() && self.notifications.selects(event) {
-            for (channel, message) in self.notifications.messages(event, database, key) {
-                self.publish(false, &channel, &message);
+        let pubsub = &mut self.watchers.pubsub;
+        if (pubsub.needs_events() || pubsub.backlog.next().is_some())
+            && self.notifications.selects(event)
+        {
+            let position = (pubsub.backlog).push_event(self.notifications, (event, database, key));
+            if pubsub.needs_events() {
+                for (channel, message) in self.notifications.messages(event, database, key) {
+                    self.deliver(false, (&channel, &message), position);
+                }
             }
         }
     }
@@ -216,6 +233,10 @@ impl Effects for Delivery<'_> {
             true => self.reports.popped(pop),
             false => self.blocked.keys.popped(pop),
         }
+    }
+
+    fn request_answered(&mut self, id: RequestId, user: u64, reply: &[u8]) {
+        self.kept.keep(id, user, Some(reply));
     }
 
     fn key_left(&mut self, key: &[u8]) {

@@ -10,6 +10,7 @@ use crate::commands::kinds::{Kind, is_push, kind};
 use crate::commands::{COMMANDS, Schedule, answers_for_cluster, run_session_command};
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
+use crate::resumption::Notice;
 use crate::session::Sessions;
 use crate::session::account::FREE_BYTES;
 use crate::stats::timing::session_steps;
@@ -417,6 +418,11 @@ impl<'a> Runner<'a> {
     pub(super) fn begin_read_wait(&mut self, wait: ReadWait) {
         if let Some(client) = self.client {
             self.out.truncate(self.begun.length);
+            if self.session().is_some_and(|it| it.attachment.is_some()) {
+                let ids = wait.args[wait.key_places.end..].iter();
+                let ids = ids.map(|it| String::from_utf8_lossy(it).into_owned());
+                Notice::Ids(ids.collect()).write(&mut self.out);
+            }
             let now_us = self.gateway.now.mono_us;
             self.gateway.blocked.begin_read_wait(
                 &mut self.gateway.sessions,

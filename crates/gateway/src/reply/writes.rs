@@ -10,6 +10,7 @@ use crate::commands::apply_local_config;
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
+use crate::resumption::Notice;
 use crate::settings::QUORATE_SET;
 
 use super::{PausedPlan, Point, Runner};
@@ -61,6 +62,19 @@ impl Sink for Runner<'_> {
     #[inline]
     fn advance(&mut self, group: &Group) -> bool {
         self.run_local_steps(group)
+    }
+
+    #[cold]
+    fn refuse_request(&mut self, group: &Group) {
+        let client = self.client;
+        self.leave();
+        if let Some(client) = client {
+            self.gateway.sessions.close_with(client, &Notice::Lost);
+        }
+        if self.plan.steps[self.step] == Step::Write {
+            return self.end_logged_command(group);
+        }
+        self.begin_exec(Start::Overtaken, None);
     }
 
     fn begin_transaction(&mut self, start: Start) {

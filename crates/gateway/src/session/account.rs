@@ -36,6 +36,8 @@ pub(crate) struct Account {
     pub(crate) channel_bytes: usize,
     /// The bytes of the reports that this node keeps for relays.
     pub(crate) report_bytes: usize,
+    /// The bytes of the replies that this node keeps for sidecars.
+    pub(crate) kept_bytes: usize,
     pub(crate) bytes_max: usize,
     /// The requests that the shell has read ahead for all clients.
     pub(super) read_ahead_bytes: usize,
@@ -57,6 +59,7 @@ impl Default for Account {
             shared_bytes: Arc::default(),
             channel_bytes: 0,
             report_bytes: 0,
+            kept_bytes: 0,
             bytes_max: usize::MAX,
             read_ahead_bytes: 0,
             session_bytes: 0,
@@ -111,6 +114,7 @@ impl Account {
         self.own_bytes
             + self.channel_bytes
             + self.report_bytes
+            + self.kept_bytes
             + self.shared_bytes.load(Ordering::Relaxed)
     }
 

@@ -209,6 +209,15 @@ impl Sessions {
         }
     }
 
+    /// Disconnects a sidecar's client, and says why.
+    pub(crate) fn close_with(&mut self, client: ClientId, notice: &crate::resumption::Notice) {
+        if let Some(session) = self.find_mut(client).filter(|it| !it.is_closing()) {
+            notice.write(&mut session.output.buffer);
+            self.flush(client);
+        }
+        self.close(client);
+    }
+
     /// Lets the shell write a client's held output up to a position, or all of it.
     pub(crate) fn release_output(&mut self, client: ClientId, end: Option<u64>) {
         if let Some(session) = self.find_mut(client)

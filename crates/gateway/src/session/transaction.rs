@@ -27,6 +27,8 @@ pub(crate) struct Multi {
     /// A queued command subscribes or changes the protocol. It must run in its place, so no relay can take the
     /// transaction.
     pub(crate) changes_connection: bool,
+    /// A queued command is UNWATCH, which has no effect there.
+    has_unwatch: bool,
     /// A queued command runs a script.
     pub(crate) has_script: bool,
     /// A queued command reads a search index or a cursor.
@@ -35,6 +37,13 @@ pub(crate) struct Multi {
     pub(crate) has_audited: bool,
     /// The database of the last queued SELECT, if any.
     db: Option<u8>,
+}
+
+impl Multi {
+    /// Returns true if every replica can make the transaction's reply.
+    pub(crate) fn is_portable(&self) -> bool {
+        !self.has_session && !self.has_search && !self.has_unwatch
+    }
 }
 
 impl Session {
@@ -77,6 +86,7 @@ impl Session {
                 "hello" => args.get(1) == Some(&other_version),
                 _ => false,
             };
+        multi.has_unwatch |= spec.name == "unwatch";
         multi.has_search |= spec.is_query();
         multi.has_script |= matches!(spec.bound, Bound::Script);
         if spec.name == "select" {

@@ -248,12 +248,13 @@ impl Node<'_> {
     }
 }
 
-/// Returns false for Sentinel clients, Redis replicas and operators, such as the one who has sent SHUTDOWN.
+/// Returns false for Sentinel clients, Redis replicas, probes and operators, such as the one who has sent SHUTDOWN.
 pub(super) fn is_application(session: &Session) -> bool {
     let is_of_operator =
         |spec: &CommandSpec| spec.flags.contains(CommandFlags::ADMIN) && !is_preamble(spec);
     !session.is_sentinel_client()
         && !session.is_attached
+        && !session.is_probe
         && !session.last_command.is_some_and(is_of_operator)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! PUBLISH is a log entry, and each replica delivers it to its own subscribers when it applies it.
 //! All subscribers therefore see each message once and in the same order. As in Redis, a
-//! disconnected client misses messages.
+//! disconnected client misses messages, unless its sidecar has them replayed from the backlog.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,8 @@ use resp::{Encoder, Protocol};
 use shards::{Published, SlotSet};
 
 use crate::client::ClientId;
+use crate::resumption::backlog::Backlog;
+use crate::resumption::{Notice, Position};
 use crate::session::account::Message;
 use crate::session::holdings::name_bytes;
 use crate::session::{Session, Sessions};
@@ -31,6 +33,7 @@ pub(crate) struct PubSub {
     shard_channels: Listeners,
     pub(crate) reported: Reported,
     pub(crate) subscribing: Subscribing,
+    pub(crate) backlog: Backlog,
     /// The subscriptions to shard channels on the ordinary port. They follow all shards.
     ordinary_shard_count: usize,
     /// The subscribed channels and patterns that a keyspace event could match.
@@ -138,7 +141,72 @@ impl PubSub {
         channel: &[u8],
         message: &[u8],
     ) -> i64 {
-        self.publish_to(sessions, sharded, (channel, message), true)
+        self.publish_at(sessions, sharded, (channel, message), None)
+    }
+
+    /// Like [`PubSub::publish`], for a message that may have a position in the backlog.
+    pub(crate) fn publish_at(
+        &self,
+        sessions: &mut Sessions,
+        sharded: bool,
+        message: (&[u8], &[u8]),
+        position: Option<Position>,
+    ) -> i64 {
+        self.publish_to(sessions, sharded, message, (true, position))
+    }
+
+    /// Encodes a subscriber's messages from a position on, as [`PubSub::publish`] would have sent
+    /// them, without the first `skipped` at that position. Returns false if the backlog lacks any.
+    pub(crate) fn replay(
+        &self,
+        session: &Session,
+        from: Position,
+        mut skipped: u64,
+        out: &mut Encoder<'_>,
+    ) -> bool {
+        let hears_events = (session.channels.iter()).any(|it| may_match_events(Topic::Channel, it))
+            || (session.patterns.iter()).any(|it| may_match_events(Topic::Pattern, it));
+        let Some(items) = self.backlog.since(from, hears_events) else {
+            return false;
+        };
+        for item in items {
+            let mut send = |parts: &[&[u8]]| {
+                if item.position == from && skipped > 0 {
+                    skipped -= 1;
+                    return;
+                }
+                out.raw(&Notice::Message(item.position).to_bytes());
+                out.push(parts.len());
+                parts.iter().for_each(|it| out.bulk(it));
+            };
+            item.for_each_message(|sharded, channel, message| {
+                let is_hidden = event_database(channel).is_some_and(|it| !session.may_learn_of(it));
+                if is_hidden || channel == super::sentinel::SWITCH_MASTER.as_bytes() {
+                    return;
+                }
+                let (names, kind) = match sharded {
+                    true => (&session.shard_channels, b"smessage".as_slice()),
+                    false => (&session.channels, b"message".as_slice()),
+                };
+                if names.contains(channel) {
+                    send(&[kind, channel, message]);
+                }
+                let patterns = session.patterns.iter().filter(|_| !sharded);
+                for pattern in patterns.filter(|it| glob::matches(it, channel)) {
+                    send(&[b"pmessage", pattern, channel, message]);
+                }
+            });
+        }
+        true
+    }
+
+    /// Tells a sidecar the position at which the subscriptions of its client change.
+    pub(crate) fn mark_change(&self, session: &Session, out: &mut Encoder<'_>) {
+        if session.attachment.as_ref().is_some_and(|it| !it.is_held)
+            && let Some(position) = self.backlog.next()
+        {
+            out.raw(&Notice::Reached(position).to_bytes());
+        }
     }
 
     /// Delivers a message of another shard. A cluster client subscribes to keyspace events and shard channels
@@ -151,7 +219,13 @@ impl PubSub {
         message: &[u8],
     ) {
         let is_event = after_event_prefix(channel).is_some();
-        self.publish_to(sessions, sharded, (channel, message), !sharded && !is_event);
+        let reaches_direct = !sharded && !is_event;
+        self.publish_to(
+            sessions,
+            sharded,
+            (channel, message),
+            (reaches_direct, None),
+        );
     }
 
     fn publish_to(
@@ -159,7 +233,7 @@ impl PubSub {
         sessions: &mut Sessions,
         sharded: bool,
         (channel, message): (&[u8], &[u8]),
-        reaches_direct: bool,
+        (reaches_direct, position): (bool, Option<Position>),
     ) -> i64 {
         // No user may send the clients of a Sentinel, with their passwords, to another address.
         if channel == super::sentinel::SWITCH_MASTER.as_bytes() {
@@ -182,7 +256,7 @@ impl PubSub {
                 Encoder::new(&mut bytes, Protocol::Resp2).bulk(message);
                 Message::new(bytes)
             });
-            deliver(sessions, clients, head, body, receives)
+            deliver(sessions, clients, (position, head), body, receives)
         };
         let mut delivered = 0;
         if let Some(clients) = listeners.get(channel) {
@@ -340,18 +414,22 @@ pub(crate) fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, c
 fn deliver(
     sessions: &mut Sessions,
     clients: &BTreeSet<ClientId>,
-    head: &[&[u8]],
+    (position, head): (Option<Position>, &[&[u8]]),
     body: &mut Message,
     receives: impl Fn(&Session) -> bool,
 ) -> i64 {
-    let (mut resp2, mut resp3) = (None, None);
+    let (mut resp2, mut resp3, mut notice) = (None, None, None);
     let mut delivered = 0;
     for &client in clients {
         let Some(session) = sessions.find_mut(client) else {
             continue;
         };
-        if session.is_closing() || !receives(session) {
+        if !session.takes_messages() || !receives(session) {
             continue;
+        }
+        if let Some(position) = position.filter(|_| session.attachment.is_some()) {
+            let notice = notice.get_or_insert_with(|| Notice::Message(position).to_bytes());
+            session.output.push(notice);
         }
         let encoded = match session.protocol {
             Protocol::Resp2 => &mut resp2,

@@ -1,11 +1,11 @@
 //! The receivers of an entry's effects and replies. A gateway implements both traits.
 
 use kv::users::Denial;
-use kv::{CommandSpec, Effects, KeyEvent, Notifications, PopId, WriteOutcome};
+use kv::{ClientSession, CommandSpec, Effects, KeyEvent, Notifications, PopId, WriteOutcome};
 use raft::LogIndex;
 use resp::Encoder;
 
-use crate::entry::batch::BatchHeader;
+use crate::entry::batch::{BatchHeader, Numbered};
 use crate::entry::command::Command;
 use crate::entry::relayed::Relayed;
 use crate::group::Group;
@@ -52,6 +52,14 @@ pub trait Sink {
     #[doc(hidden)]
     #[inline]
     fn begin_record(&mut self, _origin: &[u8]) {}
+
+    /// Notes the start of a session's record, with the state that the session had before it.
+    #[doc(hidden)]
+    fn begin_request(&mut self, _numbered: &Numbered, _session: &ClientSession) {}
+
+    /// Takes the place of a write or a transaction whose session has ended or moved on.
+    #[doc(hidden)]
+    fn refuse_request(&mut self, _group: &Group) {}
 
     /// Notes the start of a transaction, or the refusal of any whole record.
     fn begin_transaction(&mut self, _start: Start) {}

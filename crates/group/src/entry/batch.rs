@@ -12,12 +12,16 @@
 //! Behind a chain, `u16 0xFFF9 | u32 length | patterns and keys` may name the patterns whose keys the relay has gathered, and those keys.
 //! From feature level 7, the [draws](kv::routing::Draws) of its scripts may follow within that length.
 //!
+//! From feature level 10, a record of a client session begins with its [`Numbered`]:
+//! `u16 0xFFF8 | request id | u32 distance to the acknowledged number | u8 1 if the reply is kept`.
+//!
 //! A member's batch contains only writes. The reads between them run only at the gateway (see
 //! the gateway's plans), so they cost the other replicas nothing. A [relayed](super::relayed) batch has both.
+//! So have the records of sessions, because every replica keeps their replies.
 
 use bytes::Bytes;
 use kv::users::Caller;
-use kv::{CommandFlags, CommandId, WAIT_NOTE, WaitId, WaitNote};
+use kv::{CommandFlags, CommandId, RequestId, WAIT_NOTE, WaitId, WaitNote};
 use raft::NodeId;
 
 use crate::entry::command::{Command, MalformedCommand, Reader, push_command};
@@ -35,6 +39,9 @@ const CHAIN: u16 = 0xFFFA;
 
 /// The id that marks the listed patterns of the next record.
 const LISTED: u16 = 0xFFF9;
+
+/// The id that marks the next record as a request of a session.
+const NUMBERED: u16 = 0xFFF8;
 
 pub const HEADER_LENGTH: usize = 25;
 
@@ -56,6 +63,42 @@ impl BatchHeader {
         batch[1..9].copy_from_slice(&self.gateway.0.to_le_bytes());
         batch[9..17].copy_from_slice(&self.incarnation.to_le_bytes());
         batch[17..25].copy_from_slice(&self.sequence.to_le_bytes());
+    }
+}
+
+/// The place of a record in a client session.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Numbered {
+    pub id: RequestId,
+    /// The client has all replies up to this number. Invariant: below the number of `id`.
+    pub acknowledged: u64,
+    /// False for a transaction whose reply only its gateway can make.
+    pub is_kept: bool,
+}
+
+impl Numbered {
+    pub const LENGTH: usize = 2 + RequestId::LENGTH + 5;
+
+    /// Appends the mark of the next record. It comes before the caller.
+    #[inline]
+    pub fn push(&self, out: &mut Vec<u8>) {
+        let distance = u32::try_from(self.id.number - self.acknowledged).unwrap_or(u32::MAX);
+        out.extend_from_slice(&NUMBERED.to_le_bytes());
+        self.id.encode(out);
+        out.extend_from_slice(&distance.to_le_bytes());
+        out.push(self.is_kept.into());
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Numbered, MalformedCommand> {
+        let at = reader.position();
+        let id = RequestId::decode(reader.take(RequestId::LENGTH)?);
+        let id = id.ok_or(MalformedCommand { at })?;
+        Ok(Numbered {
+            id,
+            acknowledged: id.number.saturating_sub(reader.u32()?.max(1).into()),
+            is_kept: reader.u8()? == 1,
+        })
     }
 }
 
@@ -84,6 +127,7 @@ pub struct BatchReader<'a> {
     origin: &'a [u8],
     chain: u64,
     listed: &'a [u8],
+    numbered: Option<Numbered>,
 }
 
 impl<'a> BatchReader<'a> {
@@ -106,6 +150,7 @@ impl<'a> BatchReader<'a> {
                 origin: &[],
                 chain: 0,
                 listed: &[],
+                numbered: None,
             },
         ))
     }
@@ -118,6 +163,7 @@ impl<'a> BatchReader<'a> {
             origin: &[],
             chain: 0,
             listed: &[],
+            numbered: None,
         }
     }
 
@@ -205,10 +251,22 @@ impl<'a> BatchReader<'a> {
         self.listed
     }
 
+    /// The place of the record that was read last in its session, if it has one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn numbered(&self) -> Option<&Numbered> {
+        self.numbered.as_ref()
+    }
+
     fn read_caller(&mut self) -> Result<(), MalformedCommand> {
         let mut peek = self.reader.clone();
         let mut id = peek.u16()?;
-        self.chain = 0;
+        (self.chain, self.numbered) = (0, None);
+        if id == NUMBERED {
+            self.numbered = Some(Numbered::read(&mut peek)?);
+            self.reader = peek.clone();
+            id = peek.u16()?;
+        }
         if id == CHAIN {
             (self.chain, self.listed) = (peek.u64()?, &[]);
             self.reader = peek.clone();
@@ -278,7 +336,7 @@ pub fn push_transaction(out: &mut Vec<u8>, watches: &[Watch], writes: u32) {
 }
 
 /// Returns a copy of a batch without the blocking writes that nobody awaits, or `None` if it has none.
-/// `is_abandoned` has one flag for each record.
+/// `is_abandoned` has one flag for each record, except for the reads of sessions.
 ///
 /// A note without effect takes each one's place. So the other records keep their replies, whichever copy the log
 /// applies. No request follows a blocking one before its reply, so no pipeline gets a gap.
@@ -289,7 +347,8 @@ pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec
     let mut reader = BatchReader::at_record(batch);
     reader.go_to(HEADER_LENGTH);
     let (mut copy, mut copied) = (Vec::new(), 0);
-    for is_abandoned in &is_abandoned[..=last] {
+    let mut flags = is_abandoned[..=last].iter().peekable();
+    while flags.peek().is_some() {
         let start = reader.position();
         let spec = match reader.next_record().ok()?? {
             Record::Command(command) => kv::DATA_COMMANDS.by_id(command.id),
@@ -300,6 +359,10 @@ pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec
                 None
             }
         };
+        if spec.is_some_and(|it| matches!(it.handler, kv::Handler::Read(_))) {
+            continue;
+        }
+        let is_abandoned = flags.next()?;
         let is_pop =
             spec.is_some_and(|it| it.is_write() && it.flags.contains(CommandFlags::BLOCKING));
         // The batch must not outgrow its limit. Only BLPOP and BRPOP can be shorter, and their elements go back.

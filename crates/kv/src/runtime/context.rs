@@ -25,7 +25,7 @@ use crate::data::{
     Clock, DataType, Database, Entry, EntryRef, Expiry, Garbage, KeyEvent, NewValue, Updated, Value,
 };
 use crate::syntax::{errors, parse_cursor, parse_integer};
-use crate::system::{NOTIFY_KEYSPACE_EVENTS, Notifications, Parcel, WaitId};
+use crate::system::{NOTIFY_KEYSPACE_EVENTS, Notifications, Parcel, RequestId, WaitId};
 use crate::work::{Task, Work, meter, steps};
 
 /// The steps of finding a key.
@@ -70,6 +70,10 @@ pub trait Effects {
     fn popped(&mut self, pop: &Pop<'_>) {
         let _ = pop;
     }
+
+    /// Reports the reply that ends the wait of a user's session. Every replica gets it.
+    #[doc(hidden)]
+    fn request_answered(&mut self, _id: RequestId, _user: u64, _reply: &[u8]) {}
 
     /// Reports that the shard refuses requests that it has served so far, such as all for these slots.
     fn slots_lost(&mut self, slots: &shards::SlotSet) {
@@ -681,7 +685,8 @@ impl<'a> WriteContext<'a> {
             true => self.state.waits.parcel = Some(parcel),
             false => {
                 parcel.reply(out);
-                if let Some(pop) = self.state.pop_of(self.database, None, &parcel) {
+                let owner = (None, self.state.waits.request_id);
+                if let Some(pop) = self.state.pop_of(self.database, owner, &parcel) {
                     self.effects.popped(&pop);
                 }
             }

@@ -191,6 +191,12 @@ impl Store {
         self.state.work().take_stop_error()
     }
 
+    /// Returns that error, and leaves it for [`Store::take_stop_error`].
+    #[doc(hidden)]
+    pub fn stop_error(&self) -> String {
+        self.state.work().stop_error()
+    }
+
     /// Returns the steps of all writes since this store was created or loaded.
     pub fn applied_steps(&self) -> u64 {
         self.state.work().applied_steps()

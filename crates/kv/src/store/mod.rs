@@ -24,6 +24,7 @@ mod repacking;
 mod routing;
 mod scripts;
 mod search;
+mod sessions;
 mod shards;
 mod snapshot;
 mod spilling;
@@ -42,6 +43,7 @@ use buggify::Point;
 use siphasher::sip::SipHasher13;
 
 use self::read::PausedRead;
+use self::sessions::SessionIndex;
 use self::shards::Transit;
 use self::spilling::Sweeper;
 use self::unit::Ending;
@@ -67,6 +69,7 @@ pub use self::old_keys::OldKeys;
 pub use self::parts::PARTS_KEPT_MS;
 pub use self::prefetch::Prefetch;
 pub use self::read::{Read, ReadResult, Sequel};
+pub use self::sessions::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX};
 pub use self::shards::{LoanFigures, LoanView, RangeCopy};
 pub use self::snapshot::{
     BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
@@ -94,6 +97,7 @@ pub struct Store {
     steps_at_reset: u64,
     paused_read: RefCell<Option<Box<PausedRead>>>,
     waits: WaitIndex,
+    sessions: SessionIndex,
     transit: Transit,
     spill: Arc<Spill>,
     sweeper: Sweeper,
@@ -137,6 +141,7 @@ impl Store {
             steps_at_reset: 0,
             paused_read: RefCell::default(),
             waits: WaitIndex::default(),
+            sessions: SessionIndex::default(),
             transit: Transit::default(),
             spill,
             sweeper: Sweeper::default(),
@@ -146,6 +151,7 @@ impl Store {
             has_transaction_write: false,
         };
         store.index_waits();
+        store.index_sessions();
         store
     }
 

@@ -53,6 +53,8 @@ fn index_bytes(key: &[u8], record: &StringValue) -> usize {
         let bytes_of = |key: &&[u8]| 256 + key.len();
         let of_keys = |wait: Record<'_>| wait.keys().iter().map(bytes_of).sum();
         record.with_bytes(|record| Record::decode(record).map_or(0, of_keys))
+    } else if tables::SESSIONS.owns(key) {
+        160
     } else if tables::USERS.owns(key) {
         // An id of eight bytes comes first. Then each selector is a line, and each rule a word.
         let bytes_of = |byte: &u8| match byte {

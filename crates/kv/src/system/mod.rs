@@ -14,6 +14,7 @@ mod policy;
 mod relief;
 mod room;
 pub(crate) mod scripts;
+mod session;
 mod settings;
 mod sources;
 mod subscribers;
@@ -36,6 +37,7 @@ pub(crate) use self::scripts::{
     digest_of_source, encode_library, parse_first_line, read_first_line, refusal, set_level,
     source_of,
 };
+pub use self::session::{ClientSession, RequestId, SessionNote};
 pub(crate) use self::settings::SettingValues;
 pub use self::settings::{
     CLOCK_LAG_MAX, COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS,

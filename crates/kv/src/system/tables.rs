@@ -147,6 +147,8 @@ pub(crate) const WAITS: Table<Slot, WaitId, [u8]> = Table::new("wait:");
 pub(crate) const DROPPED_WAITS: Table<Gateway, WaitId, [u8]> = Table::new("dropped:");
 /// The number of each node's [subscribers](super::subscribers) to each channel and pattern.
 pub(crate) const SUBSCRIBERS: Table<Gateway, [u8], u64> = Table::new("subscribers:");
+/// The state of each [client session](super::ClientSession), by its id.
+pub(crate) const SESSIONS: Table<Gateway, u64, [u8]> = Table::new("session:");
 /// The parts of each node's unfinished bulk write.
 pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
 

@@ -1,7 +1,7 @@
 //! The encoding of a wait, in the system database and in notes.
 //!
-//! `u64 gateway | u64 until_ms | u8 flags | u64 retry_ms | u8 database | u16 command | u32 first key, u32 count | u32 count of arguments, (u32 length, bytes)* |
-//! parcel`, little-endian. The parcel is missing while the client waits, and `retry_ms` unless its flag is set.
+//! `u64 gateway | u64 until_ms | u8 flags | u64 retry_ms | request id | u8 database | u16 command | u32 first key, u32 count | u32 count of arguments, (u32 length, bytes)* |
+//! parcel`, little-endian. The parcel is missing while the client waits, and `retry_ms` and the [`RequestId`] unless their flags are set.
 
 use std::ops::Range;
 
@@ -10,15 +10,17 @@ use smallvec::SmallVec;
 
 use super::fields::{Fields, push_bytes};
 use super::parcel::Parcel;
+use super::session::RequestId;
 
 /// The initial capacity for encoding. It holds a command with a small element.
 const USUAL_BYTES: usize = 256;
 
-/// The flags of a record. The second needs feature level 5, and the others level 6.
+/// The flags of a record. The second needs feature level 5, the next two level 6, and the last level 10.
 const HEARS_OF_LOSS: u8 = 1;
 const HAS_RETRY: u8 = 2;
 const IS_RELAYED: u8 = 4;
 const IS_RESP3: u8 = 8;
+const HAS_REQUEST_ID: u8 = 16;
 
 /// The log position at which a wait began. Lower ids are served first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -31,6 +33,8 @@ pub(crate) struct Record<'a> {
     pub(crate) gateway: u64,
     /// The client's protocol, if its node is a relay. Every replica then makes the reply.
     pub(crate) relayed: Option<Protocol>,
+    /// Present if the client has a session. Every replica then makes the reply too.
+    pub(crate) request_id: Option<RequestId>,
     /// The log time at which the wait ends; 0 for never.
     pub(crate) until_ms: u64,
     /// The log time at which the command runs again although no key has changed.
@@ -60,8 +64,10 @@ impl<'a> Record<'a> {
             Protocol::Resp3 => IS_RELAYED | IS_RESP3,
         });
         let retry = self.retry_ms.map_or(0, |_| HAS_RETRY);
-        out.push((u8::from(self.hears_of_loss) * HEARS_OF_LOSS) | retry | relayed);
+        let has_id = self.request_id.map_or(0, |_| HAS_REQUEST_ID);
+        out.push((u8::from(self.hears_of_loss) * HEARS_OF_LOSS) | retry | relayed | has_id);
         out.extend(self.retry_ms.iter().flat_map(|time| time.to_le_bytes()));
+        self.request_id.iter().for_each(|id| id.encode(&mut out));
         out.push(self.database);
         out.extend_from_slice(&self.command_id.to_le_bytes());
         for number in [self.keys.start, self.keys.len(), self.args.len()] {
@@ -86,6 +92,10 @@ impl<'a> Record<'a> {
             0 => None,
             _ => Some(fields.u64()?),
         };
+        let request_id = match flags & HAS_REQUEST_ID {
+            0 => None,
+            _ => Some(RequestId::decode(fields.take(RequestId::LENGTH as u32)?)?),
+        };
         let database = fields.u8()?;
         let command_id = fields.u16()?;
         let first = fields.u32()? as usize;
@@ -105,6 +115,7 @@ impl<'a> Record<'a> {
                 0 => Protocol::Resp2,
                 _ => Protocol::Resp3,
             }),
+            request_id,
             until_ms,
             retry_ms,
             hears_of_loss: flags & HEARS_OF_LOSS != 0,

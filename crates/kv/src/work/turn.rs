@@ -146,6 +146,12 @@ impl Work {
         self.is_stopped.take()
     }
 
+    pub(crate) fn stop_error(&self) -> String {
+        let error = self.stop_error.take();
+        self.stop_error.replace(error.clone());
+        error
+    }
+
     pub(crate) fn take_stop_error(&self) -> String {
         self.stop_error.take()
     }

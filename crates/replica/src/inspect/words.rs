@@ -6,7 +6,7 @@ use std::fmt;
 
 use gateway::COMMANDS;
 use kv::users::CHANGE;
-use kv::{CommandId, SHARD_COMMON, SHARD_LOAN, WAIT_NOTE, WaitNote};
+use kv::{CommandId, SHARD_COMMON, SHARD_LOAN, SessionNote, WAIT_NOTE, WaitNote};
 use shards::common::Entry;
 use shards::loans::{AnyEntry, Credit, Directive, Entry as LoanEntry};
 
@@ -47,7 +47,12 @@ impl<'a> LoggedCommand<'a> {
         let name = self.name();
         let words = self.args.iter().map(|arg| Cow::Borrowed(*arg));
         if self.id == WAIT_NOTE {
-            let text = WaitNote::of_args(&self.args).map_or("unknown".to_owned(), note_text);
+            let text = match SessionNote::of_args(&self.args) {
+                Some(SessionNote::Open { .. }) => "open a session".to_owned(),
+                Some(SessionNote::Resume { session, .. }) => format!("resume session {session}"),
+                Some(SessionNote::Renew(ids)) => format!("renew {} sessions", ids.len()),
+                None => WaitNote::of_args(&self.args).map_or("unknown".to_owned(), note_text),
+            };
             return Vec::from_iter(text.split(' ').map(|word| Cow::Owned(word.into())));
         }
         if self.id == SHARD_COMMON.id {

@@ -3,6 +3,7 @@
 //! Requests come in, batches go to the leader, committed entries are applied, and replies go out.
 //! Every replica makes the same changes. The client's node also produces the replies.
 
+use gateway::internal::Keeper;
 use gateway::{ClientId, GroupRequest, MarkRequest, PausedPlan, Plan, Reporter, Runner};
 use group::{Admission, Cursor, Now};
 use raft::{Entry, EntryKind, LogIndex};
@@ -299,10 +300,10 @@ impl Replica {
                 reporter.pause();
                 (Some(cursor), None)
             }
-            None => (group.apply_batch(&entry.payload, cursor, gateway), None),
+            None => (Keeper::apply(group, &entry.payload, cursor, gateway), None),
             Some((plan, paused)) => {
                 let mut runner = Runner::for_batch(gateway, &plan, paused);
-                let Some(cursor) = group.apply_batch(&entry.payload, cursor, &mut runner) else {
+                let Some(cursor) = Keeper::apply(group, &entry.payload, cursor, &mut runner) else {
                     return runner.finish(group);
                 };
                 let paused = runner.pause();

@@ -9,6 +9,7 @@ use group::entry::command::Reader;
 
 use crate::client::NOBODY;
 use crate::commands::prelude::*;
+use crate::resumption::Notice;
 use crate::session::blocked::Inquiry;
 use crate::session::ids::IdRange;
 
@@ -37,8 +38,10 @@ fn select(node: &Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(ClientId, 
 fn disconnect(node: &mut Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(ClientId, u64)> {
     let fitting = select(node, filter, caller);
     for &(client, _) in &fitting {
+        let has_sidecar = node.session(client).attachment.is_some();
         match client == caller {
             true => node.gateway.sessions.quit(client),
+            false if has_sidecar => node.gateway.sessions.close_with(client, &Notice::Killed),
             false => node.gateway.sessions.close(client),
         }
     }

@@ -9,6 +9,7 @@ use kv::row::{access, keys};
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::prelude::*;
 use crate::outbox::plan::{Plan, Step};
+use crate::resumption::Notice;
 use crate::session::Multi;
 
 /// Begins the row of a command of this file.
@@ -86,12 +87,21 @@ pub(crate) fn watch(
     out: &mut Encoder<'_>,
 ) {
     let store = node.group.store();
-    node.session(client)
-        .watch(command.args[1..].iter().map(|key| Watch {
-            db: command.db,
-            key: Bytes::copy_from_slice(key),
-            version: store.watched_version(command.db, key),
-        }));
+    let (session, keys) = (node.session(client), &command.args[1..]);
+    // A sidecar brings the versions that the keys had when its client watched them at another node.
+    let brought = (session.attachment.as_mut()).map(|it| std::mem::take(&mut it.versions));
+    let versions = match brought.filter(|it| it.len() == keys.len()) {
+        Some(versions) => versions,
+        None => Vec::from_iter(keys.iter().map(|it| store.watched_version(command.db, it))),
+    };
+    session.watch(keys.iter().zip(&versions).map(|(key, version)| Watch {
+        db: command.db,
+        key: Bytes::copy_from_slice(key),
+        version: *version,
+    }));
+    if session.attachment.is_some() {
+        out.raw(&Notice::Versions(versions).to_bytes());
+    }
     out.ok();
 }
 
@@ -121,6 +131,12 @@ pub(crate) fn push_writes(batch: &mut Vec<u8>, multi: &Multi, watches: &[Watch])
             batch.extend_from_slice(bytes);
         }
     });
+}
+
+/// Like [`push_writes`], with the reads, so that every replica can make the reply.
+pub(crate) fn push_all(batch: &mut Vec<u8>, multi: &Multi, watches: &[Watch]) {
+    push_transaction(batch, watches, multi.count);
+    batch.extend_from_slice(&multi.commands);
 }
 
 fn for_each(multi: &Multi, mut visit: impl FnMut(Kind, &[u8])) {

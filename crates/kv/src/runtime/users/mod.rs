@@ -55,6 +55,11 @@ pub struct UserId(u64);
 impl UserId {
     /// The id of the default user.
     pub const DEFAULT: UserId = UserId(0);
+
+    #[doc(hidden)]
+    pub fn number(self) -> u64 {
+        self.0
+    }
 }
 
 /// The users at one position of the log.

@@ -11,7 +11,7 @@ use resp::Protocol;
 
 use super::command::Group;
 use crate::data::Key;
-use crate::system::{Parcel, Record, WaitId};
+use crate::system::{Parcel, Record, RequestId, WaitId};
 use crate::work::meter;
 
 pub use self::pop::{Pop, PopId, WAIT_NOTE};
@@ -87,6 +87,8 @@ pub(crate) struct Waits {
     pub(crate) gateway: u64,
     /// The protocol of that batch's clients, if the node is a relay.
     pub(crate) relayed: Option<Protocol>,
+    /// The id of the record that is being applied, if its client has a session.
+    pub(crate) request_id: Option<RequestId>,
     /// True while a waiting command runs again.
     pub(crate) is_serving: bool,
     /// The command being executed wants to wait.

@@ -5,7 +5,7 @@
 use smallvec::SmallVec;
 
 use crate::runtime::{CommandId, State, VERSION_OPERATION_BITS};
-use crate::system::{Parcel, Record, WaitId};
+use crate::system::{Parcel, Record, RequestId, WaitId};
 
 /// The command id of a note in a batch. No client can send it.
 pub const WAIT_NOTE: CommandId = CommandId(0xFFFE);
@@ -32,16 +32,24 @@ pub struct Pop<'a> {
     pub gateway: u64,
     /// The claimed wait, or `None` if the command did not wait.
     pub wait: Option<WaitId>,
+    request_id: Option<RequestId>,
     database: u8,
     parcel: &'a Parcel,
 }
 
 impl Pop<'_> {
+    /// Returns true if every replica keeps the reply for a session.
+    #[doc(hidden)]
+    pub fn is_of_session(&self) -> bool {
+        self.request_id.is_some()
+    }
+
     /// Encodes the elements for [`WaitNote::Return`](crate::WaitNote). The record names no command.
     pub fn record(&self) -> Vec<u8> {
         let head = Record {
             gateway: self.gateway,
             relayed: None,
+            request_id: self.request_id,
             until_ms: 0,
             retry_ms: None,
             hears_of_loss: false,
@@ -65,7 +73,7 @@ impl State {
     pub(crate) fn pop_of<'a>(
         &self,
         database: u8,
-        wait: Option<WaitId>,
+        (wait, request_id): (Option<WaitId>, Option<RequestId>),
         parcel: &'a Parcel,
     ) -> Option<Pop<'a>> {
         let id = PopId(self.current_version());
@@ -75,6 +83,7 @@ impl State {
             id,
             gateway: self.waits.gateway,
             wait,
+            request_id,
             database,
             parcel,
         })

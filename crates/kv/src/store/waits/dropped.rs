@@ -86,6 +86,9 @@ impl Store {
             && record.parcel.is_none();
         if is_new && is_valid {
             self.discard(record.gateway, wait);
+            if self.ends_stale_wait(wait, &record, effects) {
+                return;
+            }
             self.put_record(wait, &record);
             if let Some(error) = self.wait_refusal(&record) {
                 return self.end_wait(wait, effects, |out| out.error(error));

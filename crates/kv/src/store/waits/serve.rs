@@ -61,8 +61,9 @@ impl Store {
         crate::runtime::loans::set_growth_cap(&mut self.state);
     }
 
-    /// Times out due waits, ordered by (time, id). Call it after [`Store::begin_entry`].
+    /// Ends due sessions, and times out due waits, ordered by (time, id). Call it after [`Store::begin_entry`].
     pub fn end_due_waits(&mut self, effects: &mut dyn Effects) {
+        self.end_due_sessions();
         for _ in 0..ENDED_PER_ENTRY_MAX {
             match self.waits.deadlines.first() {
                 Some(&(until_ms, wait)) if until_ms <= self.time_ms() => {
@@ -111,6 +112,7 @@ impl Store {
             .into_iter()
             .flatten()
             .map(|(time_ms, _)| *time_ms)
+            .chain(self.next_session_end())
             .min()
     }
 
@@ -162,7 +164,11 @@ impl Store {
                 }
                 out.integer(i64::from(is_ended));
             }
-            WaitNote::Return(_, record) => self.return_parcel(&record, effects),
+            WaitNote::Return(_, record) => {
+                if self.takes_pop_back(&record) {
+                    self.return_parcel(&record, effects);
+                }
+            }
             WaitNote::Renew(wait, record) => self.renew(wait, &record, effects),
             WaitNote::Gone(gateway, _) => self.drop_gateway(gateway, effects),
             WaitNote::Discard(wait) => self.discard(self.state.waits.gateway, wait),
@@ -195,6 +201,7 @@ impl Store {
         let record = Record {
             gateway: self.state.waits.gateway,
             relayed: self.state.waits.relayed,
+            request_id: self.state.waits.request_id,
             until_ms: request.until_ms,
             retry_ms: request.retry_ms,
             hears_of_loss: request.hears_of_loss,
@@ -210,6 +217,9 @@ impl Store {
             wait.0 += 1;
         }
         self.put_record(wait, &record);
+        if let Some(id) = record.request_id {
+            self.begin_session_wait(id, wait);
+        }
         effects.wait_event(record.gateway, wait, WaitEvent::Began(record.until_ms));
     }
 
@@ -264,7 +274,7 @@ impl Store {
             let cursor = self.state.waits.next_cursor()?;
             if cursor.lane.hears_of_loss || self.holds_elements(cursor.database, &cursor.key) {
                 let wait = cursor.wait;
-                let client = self.with_record(wait, |record| client_of(record, wait, effects));
+                let client = self.with_record(wait, |record| reader_of(record, wait, effects));
                 return Some(Attempt {
                     cursor,
                     client: client.unwrap_or(WaitingClient::Elsewhere),
@@ -330,8 +340,10 @@ impl Store {
             return Tried::FoundNothing;
         }
         record.parcel = self.state.waits.parcel.take();
-        // No replica knows whether a relay's client is still there.
-        let needs_claim = record.relayed.is_some() || self.setting(&CONFIRM_BLOCKING_POPS) != 0;
+        // No replica knows whether the client of a relay or of a session is still there.
+        let needs_claim = record.relayed.is_some()
+            || record.request_id.is_some()
+            || self.setting(&CONFIRM_BLOCKING_POPS) != 0;
         if record.parcel.is_some() && needs_claim {
             self.dequeue(wait, &record);
             self.state
@@ -340,6 +352,9 @@ impl Store {
             return Tried::Ended;
         }
         self.remove_record(wait, &record);
+        if let Some(id) = record.request_id {
+            self.answer_session_wait((id, wait), &attempt.reply, effects);
+        }
         // The client may have left during a pause.
         let client = client_of(&record, wait, effects);
         let reply = WaitEvent::Answered(std::mem::take(&mut attempt.reply));
@@ -355,14 +370,35 @@ impl Store {
         effects: &mut dyn Effects,
         reply_with: impl FnOnce(&mut Encoder<'_>),
     ) {
-        let found = self.with_record(wait, |it| (it.gateway, client_of(it, wait, effects)));
+        let found = self.with_record(wait, |it| {
+            (it.gateway, it.request_id, reader_of(it, wait, effects))
+        });
         self.take_record(wait);
-        let Some((gateway, client)) = found else {
+        let Some((gateway, request_id, client)) = found else {
             return;
         };
         let mut reply = Vec::new();
         reply_with(&mut encoder(client, &mut reply));
+        if let Some(id) = request_id {
+            self.answer_session_wait((id, wait), &reply, effects);
+        }
         effects.wait_event(gateway, wait, WaitEvent::Answered(reply));
+    }
+
+    /// Removes a wait as if it had never begun, and gives its node the `event`.
+    pub(in crate::store) fn cancel_wait(
+        &mut self,
+        wait: WaitId,
+        event: WaitEvent,
+        effects: &mut dyn Effects,
+    ) {
+        if let Some(gateway) = self.with_record(wait, |it| it.gateway)
+            && let Some(record) = self.take_record(wait)
+        {
+            effects.wait_event(gateway, wait, event);
+            self.return_parcel(&record, effects);
+            self.serve_waits(effects);
+        }
     }
 
     /// Hands out the elements that are set aside.
@@ -377,7 +413,13 @@ impl Store {
         };
         self.remove_record(wait, &record);
         let parcel = record.parcel.as_ref();
-        let pop = parcel.and_then(|parcel| self.state.pop_of(record.database, Some(wait), parcel));
+        if let Some((id, parcel)) = record.request_id.zip(parcel) {
+            let mut reply = Vec::new();
+            parcel.reply(&mut Encoder::new(&mut reply, id.protocol));
+            self.answer_session_wait((id, wait), &reply, effects);
+        }
+        let owner = (Some(wait), record.request_id);
+        let pop = parcel.and_then(|parcel| self.state.pop_of(record.database, owner, parcel));
         if let Some(pop) = &pop {
             effects.popped(pop);
         }
@@ -425,6 +467,14 @@ fn client_of(record: &Record<'_>, wait: WaitId, effects: &dyn Effects) -> Waitin
     match (effects.waiting_client(record.gateway, wait), record.relayed) {
         (WaitingClient::Here(_), Some(protocol)) => WaitingClient::Here(protocol),
         (client, _) => client,
+    }
+}
+
+/// Like [`client_of`], to decide whether this replica encodes the reply. All do for a session.
+fn reader_of(record: &Record<'_>, wait: WaitId, effects: &dyn Effects) -> WaitingClient {
+    match record.request_id {
+        Some(id) => WaitingClient::Here(id.protocol),
+        None => client_of(record, wait, effects),
     }
 }
 

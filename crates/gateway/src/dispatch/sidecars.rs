@@ -1,0 +1,347 @@
+//! Starts the [controls](crate::resumption) of sidecars, and answers their repeated requests.
+
+use group::entry::batch::Numbered;
+use group::entry::command::{Reader, encoded_length, push_command};
+use kv::{CommandSpec, RequestId, SessionNote, Store, WAIT_NOTE};
+use resp::{Encoder, Protocol};
+
+use super::multi::leaves_queue;
+use super::{Run, Size, Taken, find_command};
+use crate::client::{ClientId, ClientPort};
+use crate::commands::kinds::{Kind, kind};
+use crate::commands::{COMMANDS, NodeState};
+use crate::node::Node;
+use crate::report::written;
+use crate::resumption::kept::Fate;
+use crate::resumption::{self as words, Attachment, Notice, Position, REFUSAL};
+
+const REPLY_LOST: &str = "UNCERTAIN the node that had the command has failed, and this node does not \
+    have its reply; the command may or may not have taken effect";
+const RIGHTS_LOST: &str = "UNCERTAIN the node that had the command has failed, and the user may no \
+    longer run it; the command may or may not have taken effect";
+const NEVER_RAN: &str = "NOQUORUM the node that had the command refused it and then failed, nothing \
+    was done";
+
+impl Node<'_> {
+    /// Starts a request that may be a control, or that comes from an attached connection.
+    #[inline(never)]
+    pub(super) fn start_for_sidecar(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        args: &[&[u8]],
+    ) -> Taken {
+        if args[0].first() == Some(&words::SIGN)
+            && let Some(taken) = self.start_control(client, run, args)
+        {
+            return taken;
+        }
+        let session = self.session(client);
+        let Some(attachment) = session.numbering() else {
+            return self.start(client, run, args);
+        };
+        if !session.is_authenticated() || session.login.user() != attachment.user {
+            return self.lose_session(client, run);
+        }
+        let repeated = attachment
+            .repeated_number()
+            .map(|it| (attachment.session, it));
+        let taken = repeated
+            .and_then(|it| self.answer_again(client, run, args, it))
+            .unwrap_or_else(|| self.start(client, run, args));
+        if taken == Taken::Yes {
+            self.session(client).use_number();
+        }
+        taken
+    }
+
+    /// Returns true if the request that starts now must be logged with its number.
+    #[inline]
+    pub(super) fn is_numbered(&self, client: ClientId) -> bool {
+        let session = self.gateway.sessions.find(client);
+        session.is_some_and(|it| it.numbering().is_some())
+            && !self.group.store().shards().is_sharded()
+    }
+
+    /// Names the request, and then the caller, of the next record of the batch.
+    #[inline]
+    pub(super) fn name_request(&mut self, client: ClientId, is_kept: bool) {
+        if let Some(session) = self.gateway.sessions.find(client)
+            && let Some(attachment) = session.numbering()
+            && !self.group.store().shards().is_sharded()
+        {
+            let numbered = Numbered {
+                id: RequestId {
+                    session: attachment.session,
+                    generation: attachment.generation,
+                    number: attachment.numbers.start,
+                    protocol: session.protocol,
+                },
+                acknowledged: attachment.acknowledged,
+                is_kept,
+            };
+            numbered.push(self.gateway.outbox.gathering().records());
+        }
+        self.gateway.name_caller(client);
+    }
+
+    /// Starts a read whose reply every replica keeps. Repeated after a failure, it would see the
+    /// writes that follow it. This node still answers from its plan.
+    pub(super) fn start_numbered_read(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Taken {
+        let size = Size {
+            bytes: encoded_length(args.iter().copied()),
+            count: args.len(),
+        };
+        if let Some(taken) = self.refuse_write(client, run, Some(spec), size) {
+            return taken;
+        }
+        run.read_count += 1;
+        let db = self.session(client).db();
+        self.target_log(run);
+        self.name_request(client, true);
+        let gathering = self.gateway.outbox.gathering();
+        gathering.plan.read(client, spec.id, db, args);
+        push_command(gathering.records(), spec.id, db, args.iter().copied());
+        Taken::Yes
+    }
+
+    /// Returns `None` if the request is no valid control, and so an unknown command.
+    fn start_control(&mut self, client: ClientId, run: &mut Run, args: &[&[u8]]) -> Option<Taken> {
+        let now_us = self.gateway.now.mono_us;
+        let session = self.session(client);
+        if session.info.port != ClientPort::Data {
+            return None;
+        }
+        session.active_us = now_us;
+        if args == [words::STATE] {
+            return Some(self.tell_state(client, run));
+        }
+        let number = |it: &&[u8]| str::from_utf8(it).ok()?.parse::<u64>().ok();
+        let numbers: Option<smallvec::SmallVec<[u64; 3]>> = args[1..].iter().map(number).collect();
+        let numbers = numbers?;
+        if let Some(attachment) = &mut session.attachment {
+            match (args[0], &numbers[..]) {
+                (words::NUMBER, &[first, acknowledged, count]) if acknowledged < first => {
+                    attachment.numbers = first..first.checked_add(count)?;
+                    attachment.acknowledged = acknowledged;
+                    return Some(Taken::Yes);
+                }
+                (words::VERSIONS | words::HOLD | words::DETACH | words::REPLAY, _) => {
+                    return self.start_attached_control(client, run, args[0], &numbers);
+                }
+                _ => {}
+            }
+        }
+        let user = session.login.user().number();
+        let note = match (args[0], &numbers[..]) {
+            _ if !session.is_authenticated() => return None,
+            (words::OPEN, &[secret]) => SessionNote::Open { user, secret },
+            (words::RESUME, &[session, secret, generation]) => SessionNote::Resume {
+                session,
+                user,
+                secret,
+                generation: generation.try_into().ok()?,
+            },
+            (words::ATTACH, &[session, secret, generation]) => {
+                return Some(self.attach(client, run, [session, secret, generation]));
+            }
+            _ => return None,
+        };
+        Some(self.start_session_note(client, run, &note))
+    }
+
+    fn start_attached_control(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        name: &[u8],
+        numbers: &[u64],
+    ) -> Option<Taken> {
+        if !self.is_alone(client, run) {
+            return Some(Taken::No);
+        }
+        let session = self.session(client);
+        let attachment = session.attachment.as_mut()?;
+        match (name, numbers) {
+            (words::VERSIONS, versions) => attachment.versions = versions.to_vec(),
+            (words::HOLD, []) => attachment.is_held = true,
+            (words::DETACH, []) if !attachment.is_held => {
+                session.attachment = None;
+                return Some(self.reply_literal(client, run, b"+OK\r\n"));
+            }
+            (words::REPLAY, &[index, ordinal, skipped]) if attachment.is_held => {
+                let is_own = index > Store::opening_index(attachment.session);
+                let from = Some(Position { index, ordinal }).filter(|_| is_own);
+                self.replay_messages(client, from, skipped);
+            }
+            _ => return None,
+        }
+        Some(Taken::Yes)
+    }
+
+    fn tell_state(&mut self, client: ClientId, run: &mut Run) -> Taken {
+        self.session(client).is_probe = true;
+        let fields = written(&NodeState::of(self, client));
+        let lines = fields.iter().map(|(name, it)| format!("{name}:{it}\r\n"));
+        let mut reply = Vec::new();
+        Encoder::new(&mut reply, Protocol::Resp2).bulk(String::from_iter(lines).as_bytes());
+        self.reply_literal(client, run, &reply)
+    }
+
+    fn start_session_note(&mut self, client: ClientId, run: &mut Run, note: &SessionNote) -> Taken {
+        if !self.is_alone(client, run) {
+            return Taken::No;
+        }
+        if let Some(error) = self.group.refusal() {
+            return self.reply_error(client, run, error.as_bytes());
+        }
+        // A node that lags may not have applied the rise of the level yet.
+        if let Some(obstacle) = self.session_obstacle() {
+            return match self.is_catching_up() {
+                true => self.wait_for_room(client, run),
+                false => self.reply_error(client, run, format!("{REFUSAL} {obstacle}").as_bytes()),
+            };
+        }
+        let args = note.to_args();
+        let args = args.iter().map(Vec::as_slice);
+        let size = Size {
+            bytes: encoded_length(args.clone()),
+            count: args.len(),
+        };
+        // A client needs its session to free memory or disk space, so the note passes like a DEL.
+        if let Some(taken) = self.refuse_write(client, run, COMMANDS.lookup(b"del"), size) {
+            return taken;
+        }
+        self.target_log(run);
+        let gathering = self.gateway.outbox.gathering();
+        gathering.plan.write(client);
+        push_command(gathering.records(), WAIT_NOTE, 0, args);
+        self.session(client).run_alone();
+        Taken::Yes
+    }
+
+    fn attach(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        [id, secret, generation]: [u64; 3],
+    ) -> Taken {
+        if !self.is_alone(client, run) {
+            return Taken::No;
+        }
+        let user = self.session(client).login.user();
+        let state = self.group.store().session(id).copied().filter(|it| {
+            (it.user, it.secret, it.generation.into()) == (user.number(), secret, generation)
+        });
+        let Some(state) = state else {
+            return self.lose_session(client, run);
+        };
+        self.session(client).attachment = Some(Box::new(Attachment {
+            session: id,
+            generation: state.generation,
+            user,
+            last: state.last,
+            numbers: 0..0,
+            acknowledged: 0,
+            versions: Vec::new(),
+            is_held: false,
+            reached: Position::default(),
+            renewed_us: 0,
+        }));
+        self.reply_literal(client, run, b"+OK\r\n")
+    }
+
+    fn lose_session(&mut self, client: ClientId, run: &Run) -> Taken {
+        if !self.is_alone(client, run) {
+            return Taken::No;
+        }
+        self.gateway.sessions.close_with(client, &Notice::Lost);
+        Taken::Yes
+    }
+
+    /// Answers a request that its session's last write has passed. Returns `None` if it has no
+    /// effect on data, and so simply runs again.
+    fn answer_again(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        args: &[&[u8]],
+        (id, number): (u64, u64),
+    ) -> Option<Taken> {
+        let spec = find_command(args).ok()?;
+        let (kind, multi) = (kind(spec.id), self.gateway.sessions.find(client)?.multi());
+        let is_queued = multi.is_some() && !leaves_queue(spec, kind);
+        if is_queued || !matches!(kind, Kind::Read | Kind::Write | Kind::Exec) {
+            return None;
+        }
+        let is_exec = matches!(kind, Kind::Exec);
+        let is_refused = match is_exec {
+            true => multi.is_none_or(|it| it.aborted),
+            false => false,
+        } || self.lacks_rights(client, spec, args);
+        let taken = match (self.gateway.kept.fate(id, number), is_refused) {
+            (Fate::Refused, true) => return None,
+            (Fate::Refused, false) => self.reply_error(client, run, NEVER_RAN.as_bytes()),
+            (Fate::Unknown, _) => self.reply_error(client, run, REPLY_LOST.as_bytes()),
+            (Fate::Answered(reply), true) if !reply.starts_with(b"-NOPERM") => {
+                self.reply_error(client, run, RIGHTS_LOST.as_bytes())
+            }
+            (Fate::Answered(reply), _) => {
+                let reply = reply.to_vec();
+                self.reply_literal(client, run, &reply)
+            }
+        };
+        if is_exec && taken == Taken::Yes {
+            self.session(client).end_transaction();
+        }
+        Some(taken)
+    }
+
+    /// Returns true if the user may not run a request, or a command of its transaction.
+    fn lacks_rights(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        let (store, session) = (self.group.store(), self.gateway.sessions.find(client));
+        let user = session.and_then(|it| store.users().by_id(it.login.user()));
+        let Some((session, user)) = session.zip(user) else {
+            return false;
+        };
+        let mut queue = Reader::new(session.multi().map_or(&[], |it| &it.commands));
+        let is_denied =
+            |spec, db, args: &[&[u8]]| store.check_user_in(user, spec, db, args).is_err();
+        is_denied(spec, session.db(), args)
+            || std::iter::from_fn(|| queue.command().ok()).any(|it| {
+                (COMMANDS.by_id(it.id)).is_some_and(|spec| is_denied(spec, it.db, &it.args))
+            })
+    }
+
+    /// Ends `@hold` with the messages that the client has missed, or refuses for good.
+    fn replay_messages(&mut self, client: ClientId, from: Option<Position>, skipped: u64) {
+        let (bytes_max, is_sharded) = (
+            self.gateway.reply_bytes_max(),
+            self.group.store().shards().is_sharded(),
+        );
+        self.reply_now(client, None, |node, out| {
+            let gateway = &mut *node.gateway;
+            let Some(session) = gateway.sessions.find_mut(client) else {
+                return;
+            };
+            let mut bytes = Vec::new();
+            let messages = &mut Encoder::limited(&mut bytes, session.protocol, bytes_max);
+            let pubsub = &gateway.watchers.pubsub;
+            let is_whole = from.is_some_and(|it| pubsub.replay(session, it, skipped, messages));
+            if !is_whole || messages.is_cut() || is_sharded {
+                return out.error(format!("{REFUSAL} this node lacks the missed messages"));
+            }
+            out.ok();
+            out.raw(&bytes);
+            if let Some(attachment) = &mut session.attachment {
+                attachment.is_held = false;
+            }
+        });
+    }
+}

@@ -1,0 +1,179 @@
+//! The words between a sidecar and a node, and a node's memory of its sidecars' replies and messages.
+//!
+//! A sidecar is an ordinary client with a few further requests, the *controls*. Their names begin
+//! with `@`. They are no commands, so they work for every user, within a transaction, and in a
+//! subscriber's mode. None of them grants a right. Their numbers are decimal.
+//!
+//! | control | effect | reply |
+//! |---|---|---|
+//! | `@state` | none; it needs no login | a `NodeState` |
+//! | `@open SECRET` | opens a session of the connection's user, through the log | its id |
+//! | `@resume ID SECRET GENERATION` | fences all earlier generations, through the log | `OK` |
+//! | `@attach ID SECRET GENERATION` | makes it the connection's session | `OK` |
+//! | `@number FIRST ACKNOWLEDGED COUNT` | numbers the next requests | none |
+//! | `@versions VERSION…` | gives the next `WATCH` these versions | none |
+//! | `@hold` | delivers no messages until `@replay` | none |
+//! | `@replay INDEX ORDINAL SKIPPED` | sends the messages from a [`Position`] on | `OK` |
+//! | `@detach` | ends the attachment | `OK` |
+//!
+//! Every replica keeps the reply to a numbered request. If that request arrives again after
+//! `@resume`, it gets the kept reply instead of running.
+//!
+//! An attached connection also gets [`Notice`]s between its replies. A script can forge any reply,
+//! but no notice.
+
+pub(crate) mod backlog;
+pub(crate) mod kept;
+
+use std::fmt::{Display, Write as _};
+
+use kv::users::UserId;
+
+pub const STATE: &[u8] = b"@state";
+pub const OPEN: &[u8] = b"@open";
+pub const RESUME: &[u8] = b"@resume";
+pub const ATTACH: &[u8] = b"@attach";
+pub const NUMBER: &[u8] = b"@number";
+pub const VERSIONS: &[u8] = b"@versions";
+pub const HOLD: &[u8] = b"@hold";
+pub const REPLAY: &[u8] = b"@replay";
+pub const DETACH: &[u8] = b"@detach";
+
+/// The first byte of a control's name, and of a notice.
+pub const SIGN: u8 = b'@';
+
+/// The code of the errors after which a session or a replay cannot be had at any node.
+pub const REFUSAL: &str = "NOSESSION";
+
+/// The place of a message in the log: its entry, and its number among that entry's messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    pub index: u64,
+    pub ordinal: u64,
+}
+
+/// A line for the sidecar, such as `@m 812 0`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// The next message has this position. A client with several matching subscriptions gets
+    /// several messages at one position.
+    Message(Position),
+    /// The client has all its messages before this position.
+    Reached(Position),
+    /// The versions of the keys of the `WATCH` that is answered next.
+    Versions(Vec<u64>),
+    /// The ids after which the waiting `XREAD` reads.
+    Ids(Vec<String>),
+    /// The session is gone, and the connection closes. No unanswered request of it has run.
+    Lost,
+    /// `CLIENT KILL` closes the connection.
+    Killed,
+}
+
+impl Notice {
+    pub fn write(&self, out: &mut Vec<u8>) {
+        fn line<T: Display>(word: &str, values: &[T]) -> String {
+            values.iter().fold(format!("@{word}"), |mut line, it| {
+                _ = write!(line, " {it}");
+                line
+            })
+        }
+        let line = match self {
+            Notice::Message(it) => line("m", &[it.index, it.ordinal]),
+            Notice::Reached(it) => line("p", &[it.index, it.ordinal]),
+            Notice::Versions(versions) => line("versions", versions),
+            Notice::Ids(ids) => line("ids", ids),
+            Notice::Lost => "@lost".to_owned(),
+            Notice::Killed => "@killed".to_owned(),
+        };
+        out.extend_from_slice(line.as_bytes());
+        out.extend_from_slice(b"\r\n");
+    }
+
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.write(&mut bytes);
+        bytes
+    }
+
+    /// Returns `None` for a line that this release does not know.
+    pub fn parse(line: &[u8]) -> Option<Notice> {
+        let mut words = str::from_utf8(line).ok()?.split_ascii_whitespace();
+        let word = words.next()?;
+        let mut numbers = words.clone().map(|it| it.parse::<u64>().ok());
+        let mut position = || {
+            let (index, ordinal) = (numbers.next()??, numbers.next()??);
+            Some(Position { index, ordinal })
+        };
+        Some(match word {
+            "@m" => Notice::Message(position()?),
+            "@p" => Notice::Reached(position()?),
+            "@versions" => Notice::Versions(numbers.collect::<Option<_>>()?),
+            "@ids" => Notice::Ids(words.map(str::to_owned).collect()),
+            "@lost" => Notice::Lost,
+            "@killed" => Notice::Killed,
+            _ => return None,
+        })
+    }
+}
+
+/// The session of a connection.
+#[derive(Debug)]
+pub(crate) struct Attachment {
+    pub(crate) session: u64,
+    pub(crate) generation: u32,
+    pub(crate) user: UserId,
+    /// The number of the last write that had run before. Requests up to it are repetitions.
+    pub(crate) last: u64,
+    /// The numbers of the next requests.
+    pub(crate) numbers: std::ops::Range<u64>,
+    pub(crate) acknowledged: u64,
+    /// The versions for the next `WATCH`.
+    pub(crate) versions: Vec<u64>,
+    /// True from `@hold` until `@replay`.
+    pub(crate) is_held: bool,
+    /// The last position that the client was told to have reached.
+    pub(crate) reached: Position,
+    /// The time of the last note that renews the session.
+    pub(crate) renewed_us: u64,
+}
+
+impl Attachment {
+    /// Returns the number of the request that starts next, if it has one.
+    #[inline]
+    pub(crate) fn number(&self) -> Option<u64> {
+        self.numbers.clone().next()
+    }
+
+    /// Returns that number if the request may have run before.
+    #[inline]
+    pub(crate) fn repeated_number(&self) -> Option<u64> {
+        self.number().filter(|it| *it <= self.last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_notice_reads_back_as_it_was_written() {
+        let position = Position {
+            index: u64::MAX,
+            ordinal: 2,
+        };
+        for notice in [
+            Notice::Message(position),
+            Notice::Reached(position),
+            Notice::Versions(vec![0, u64::MAX]),
+            Notice::Ids(vec!["1-0".into(), "5-2".into()]),
+            Notice::Lost,
+            Notice::Killed,
+        ] {
+            assert_eq!(Notice::parse(&notice.to_bytes()), Some(notice));
+        }
+        for line in ["@m 1\r\n", "@m 1 x\r\n", "@later 1\r\n", "@\r\n"] {
+            assert_eq!(Notice::parse(line.as_bytes()), None, "{line}");
+        }
+    }
+}

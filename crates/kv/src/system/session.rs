@@ -1,0 +1,199 @@
+//! The records of client sessions, and the ids of their requests. All numbers are little-endian.
+
+use resp::Protocol;
+
+use super::fields::Fields;
+use super::wait::WaitId;
+
+/// The name of one request of a session, with the protocol of its reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestId {
+    /// The log position at which the session was opened.
+    pub session: u64,
+    /// The session's generation when the request was sent.
+    pub generation: u32,
+    /// Rises within the session. A repeated request keeps its number.
+    pub number: u64,
+    pub protocol: Protocol,
+}
+
+impl RequestId {
+    pub const LENGTH: usize = 21;
+
+    /// `u64 session | u32 generation | u64 number | u8 version of RESP`
+    #[inline]
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.session.to_le_bytes());
+        out.extend_from_slice(&self.generation.to_le_bytes());
+        out.extend_from_slice(&self.number.to_le_bytes());
+        out.push(match self.protocol {
+            Protocol::Resp2 => 2,
+            Protocol::Resp3 => 3,
+        });
+    }
+
+    /// Returns `None` if the bytes are malformed.
+    #[inline]
+    pub fn decode(bytes: &[u8]) -> Option<RequestId> {
+        let mut fields = Fields(bytes);
+        Some(RequestId {
+            session: fields.u64()?,
+            generation: fields.u32()?,
+            number: fields.u64().filter(|it| *it > 0)?,
+            protocol: match fields.u8()? {
+                2 => Protocol::Resp2,
+                3 => Protocol::Resp3,
+                _ => return None,
+            },
+        })
+    }
+}
+
+/// The replicated state of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientSession {
+    /// The number of the user that has opened it.
+    pub user: u64,
+    /// The number that its client must know to use it.
+    pub secret: u64,
+    /// Only requests of this generation run.
+    pub generation: u32,
+    /// The number of the last write that has run.
+    pub last: u64,
+    /// The log time at which the session ends, unless it is renewed.
+    pub until_ms: u64,
+    /// The wait that the last write has begun, until it is answered.
+    pub wait: Option<WaitId>,
+}
+
+impl ClientSession {
+    /// `u64 user | u64 secret | u64 generation | u64 last | u64 until_ms | u64 wait or 0`
+    pub(crate) fn encode(&self) -> [[u8; 8]; 6] {
+        let wait = self.wait.map_or(0, |it| it.0);
+        let generation = self.generation.into();
+        [
+            self.user,
+            self.secret,
+            generation,
+            self.last,
+            self.until_ms,
+            wait,
+        ]
+        .map(u64::to_le_bytes)
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<ClientSession> {
+        let mut fields = Fields(bytes);
+        Some(ClientSession {
+            user: fields.u64()?,
+            secret: fields.u64()?,
+            generation: fields.u64()?.try_into().ok()?,
+            last: fields.u64()?,
+            until_ms: fields.u64()?,
+            wait: Some(WaitId(fields.u64()?)).filter(|it| it.0 > 0),
+        })
+    }
+}
+
+/// A node's statement about sessions. In a batch, it has the id and the form of a
+/// [`WaitNote`](crate::WaitNote), with kinds of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SessionNote {
+    /// Opens a session. The reply is its id.
+    Open { user: u64, secret: u64 },
+    /// Raises the generation, so that no request that is still under way runs. Also ends the wait.
+    Resume {
+        session: u64,
+        user: u64,
+        secret: u64,
+        generation: u32,
+    },
+    /// Keeps sessions that have a connection from expiring.
+    Renew(Vec<u64>),
+}
+
+impl SessionNote {
+    /// Encodes the note as the arguments of a command.
+    pub fn to_args(&self) -> [Vec<u8>; 2] {
+        let (kind, numbers) = match *self {
+            SessionNote::Open { user, secret } => (10, &[user, secret][..]),
+            SessionNote::Resume {
+                session,
+                user,
+                secret,
+                generation,
+            } => (11, &[session, user, secret, generation.into()][..]),
+            SessionNote::Renew(ref sessions) => (12, &sessions[..]),
+        };
+        let bytes = numbers.iter().flat_map(|it| it.to_le_bytes());
+        [vec![kind], bytes.collect()]
+    }
+
+    /// Returns `None` for any other note.
+    pub fn of_args(args: &[&[u8]]) -> Option<SessionNote> {
+        let [[kind], bytes] = *args else {
+            return None;
+        };
+        let (words, []) = bytes.as_chunks() else {
+            return None;
+        };
+        let numbers = Vec::from_iter(words.iter().copied().map(u64::from_le_bytes));
+        Some(match (kind, &numbers[..]) {
+            (10, &[user, secret]) => SessionNote::Open { user, secret },
+            (11, &[session, user, secret, generation]) => SessionNote::Resume {
+                session,
+                user,
+                secret,
+                generation: generation.try_into().ok()?,
+            },
+            (12, _) => SessionNote::Renew(numbers),
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_records_have_the_bytes_of_feature_level_10() {
+        let id = RequestId {
+            session: 1,
+            generation: 2,
+            number: 3,
+            protocol: Protocol::Resp3,
+        };
+        let mut bytes = Vec::new();
+        id.encode(&mut bytes);
+        assert_eq!(bytes, b"\x01\0\0\0\0\0\0\0\x02\0\0\0\x03\0\0\0\0\0\0\0\x03");
+        assert_eq!(bytes.len(), RequestId::LENGTH);
+        assert_eq!(RequestId::decode(&bytes), Some(id));
+        assert_eq!(RequestId::decode(&bytes[..20]), None);
+
+        let bytes = [1_u64, 2, 3, 4, 5, 6].map(u64::to_le_bytes);
+        let session = ClientSession::decode(bytes.as_flattened()).expect("whole");
+        assert_eq!((session.user, session.secret, session.last), (1, 2, 4));
+        assert_eq!(session.encode(), bytes);
+    }
+
+    #[test]
+    fn a_note_reads_back_as_it_was_written() {
+        let (session, user, secret, generation) = (1, 2, u64::MAX, u32::MAX);
+        for note in [
+            SessionNote::Open { user, secret },
+            SessionNote::Resume {
+                session,
+                user,
+                secret,
+                generation,
+            },
+            SessionNote::Renew(vec![7, 8]),
+        ] {
+            let [kind, bytes] = note.to_args();
+            assert_eq!(SessionNote::of_args(&[&kind, &bytes]), Some(note));
+            assert_eq!(SessionNote::of_args(&[&kind, &bytes[1..]]), None);
+            assert_eq!(crate::WaitNote::of_args(&[&kind, &bytes]), None);
+        }
+    }
+}
