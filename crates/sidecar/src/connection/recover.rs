@@ -1,0 +1,326 @@
+//! Decides what becomes of a connection whose link ends, or whose node is no longer the chosen one.
+
+use resp::Encoder;
+
+use super::{Connection, Stage};
+use crate::context::Context;
+use crate::nodes::Health;
+use crate::request::{Class, Effect, Request};
+use crate::sockets::Action;
+
+/// The time after which a request without a working node gets an error. Common clients give up
+/// after five seconds, and then repeat a write by themselves.
+const REQUEST_US_MAX: u64 = 4_000_000;
+
+/// An older request still gets this long from the start of its trouble.
+const TROUBLE_US_MIN: u64 = 2_500_000;
+
+/// The time for which a link to the former node may bring its replies.
+const LEAVING_US: u64 = 250_000;
+
+/// The time in which a link must connect, and after which an open one counts as working.
+const CONNECTING_US: u64 = 1_500_000;
+
+/// The time for which a closing client may leave its last output unread.
+const CLOSING_US: u64 = 10_000_000;
+
+impl Connection {
+    /// Follows the choice of a node, and ends the requests that have waited too long.
+    pub(crate) fn tick(&mut self, context: &mut Context) {
+        let now_us = context.now_us;
+        match self.stage {
+            Stage::Closing(until_us) if now_us >= until_us => return self.close(context),
+            Stage::Closing(_) | Stage::Closed => return,
+            Stage::Open | Stage::Opaque => self.follow_choice(context),
+        }
+        if let Some(link) = &self.link
+            && !link.is_connected
+            && now_us >= link.opened_us + CONNECTING_US
+        {
+            context.nodes.doubt(link.run);
+            self.lose_link(context);
+        }
+        let Some(first) = self.requests.front().filter(|_| self.stage == Stage::Open) else {
+            return self.troubled_us = None;
+        };
+        let works = |it: &&super::Link| it.is_restored && it.controls.is_empty();
+        let link = self.link.as_ref().filter(works);
+        if let Some(link) = link.filter(|_| context.nodes.outage_us.is_none()) {
+            self.troubled_us
+                .take_if(|_| now_us >= link.opened_us + CONNECTING_US);
+            return;
+        }
+        // A long script delays a session's entry like any other, and is no trouble.
+        let is_busy = |it: &super::Link| it.is_restored && now_us >= it.opened_us + CONNECTING_US;
+        if context.nodes.outage_us.is_none() && self.link.as_ref().is_some_and(is_busy) {
+            return self.troubled_us = None;
+        }
+        let troubled_us = *self.troubled_us.get_or_insert(now_us);
+        let deadline_us = match first.blocks {
+            true => troubled_us + REQUEST_US_MAX,
+            false => (first.arrived_us + REQUEST_US_MAX).max(troubled_us + TROUBLE_US_MIN),
+        };
+        if now_us >= deadline_us {
+            let problem = context.nodes.problem(now_us);
+            self.give_up(&format!("no node has served in time ({problem})"), context);
+        }
+    }
+
+    /// Follows the end of the link. `is_orderly` is true if the node has closed it.
+    pub(crate) fn link_closed(&mut self, is_orderly: bool, context: &mut Context) {
+        let Some(link) = &self.link else { return };
+        context.nodes.doubt(link.run);
+        if link.has_finished && self.has_finished {
+            return self.begin_closing(context);
+        }
+        // A node answers a pop before it closes, or else puts the elements back.
+        if is_orderly && link.has_finished && link.sent.count == 1 {
+            self.requests[0].is_repeated = true;
+            self.end_link(context);
+            return self.carry_on(context);
+        }
+        self.lose_link(context);
+    }
+
+    /// Drops the link of a client whose invalidations went to one of these aliases.
+    pub(crate) fn check_redirect(
+        &mut self,
+        aliases: &std::collections::BTreeSet<u64>,
+        context: &mut Context,
+    ) {
+        let is_restored = self.link.as_ref().is_some_and(|it| it.is_restored);
+        if is_restored
+            && self
+                .state
+                .redirect()
+                .is_some_and(|it| aliases.contains(&it))
+        {
+            self.lose_link(context);
+        }
+    }
+
+    /// Ends the link, so that the next one takes the unanswered requests. Returns true.
+    pub(super) fn lose_link(&mut self, context: &mut Context) -> bool {
+        if self.stage == Stage::Opaque {
+            self.give_up(
+                "its node has failed, and its commands do not carry over",
+                context,
+            );
+        } else if self.doubtful_request().is_some() {
+            self.give_up(
+                "the node has failed, and no session covers the command",
+                context,
+            );
+        } else {
+            let count = self.sent_requests().count();
+            (self.requests.iter_mut().take(count)).for_each(|it| it.is_repeated = true);
+            self.end_link(context);
+            self.carry_on(context);
+        }
+        true
+    }
+
+    /// Follows a node's word that the session is gone, and that no request in flight has run there.
+    pub(super) fn lose_session(&mut self, context: &mut Context) {
+        self.end_link(context);
+        self.session = None;
+        let is_doubtful =
+            |it: &Request| it.is_repeated && it.number > 0 && it.class == Class::Write;
+        if self.requests.iter().any(is_doubtful) {
+            return self.give_up("the node has failed, and the session has ended", context);
+        }
+        self.requests.iter_mut().for_each(|it| it.number = 0);
+        self.carry_on(context);
+    }
+
+    /// Answers all requests with errors that say whether they may have run, and disconnects.
+    pub(crate) fn give_up(&mut self, reason: &str, context: &mut Context) {
+        if matches!(self.stage, Stage::Closing(_) | Stage::Closed) {
+            return;
+        }
+        context.counts.clients_given_up += 1;
+        if context.counts.clients_given_up.is_power_of_two() {
+            let count = context.counts.clients_given_up;
+            tracing::warn!(count, "disconnected a client: {reason}");
+        }
+        let sent_count = self.sent_requests().count();
+        for (place, request) in self.requests.iter().enumerate() {
+            let may_have_run =
+                request.class >= Class::Write && (request.is_repeated || place < sent_count);
+            let (code, outcome, count) = match may_have_run {
+                true => (
+                    "UNCERTAIN",
+                    "the command may or may not take effect",
+                    &mut context.counts.requests_uncertain,
+                ),
+                false => (
+                    "NOQUORUM",
+                    "nothing was done",
+                    &mut context.counts.requests_refused,
+                ),
+            };
+            *count += 1;
+            if !request.is_silent && request.effect != Effect::Local(b"") {
+                let error =
+                    format!("{code} the sidecar closes this connection: {reason}; {outcome}");
+                let write = |out: &mut _| Encoder::new(out, self.state.protocol).error(error);
+                context.sockets.write(self.client, write);
+            }
+        }
+        self.begin_closing(context);
+    }
+
+    /// Closes a connection that takes too much memory, without its output.
+    pub(crate) fn evict(&mut self, context: &mut Context) {
+        context.counts.clients_evicted += 1;
+        if context.counts.clients_evicted.is_power_of_two() {
+            tracing::warn!(
+                count = context.counts.clients_evicted,
+                bytes = self.charged_bytes,
+                "disconnected the client with the most unread replies and unanswered requests; \
+                 let it read sooner, or raise --maxmemory"
+            );
+        }
+        self.close(context);
+    }
+
+    /// Ends a connection whose client has finished, or whose sidecar stops, once nothing is in flight.
+    pub(super) fn wind_down(&mut self, context: &mut Context) {
+        let is_blocked = self.blocked_request().is_some() || self.stage == Stage::Opaque;
+        if let Some(link) = self.link.as_mut().filter(|_| is_blocked) {
+            // The node ends the wait, and puts back the elements that it has not sent.
+            if !link.has_finished && context.sockets.output(link.socket).is_empty() {
+                (link.has_finished, self.has_finished) = (true, true);
+                context
+                    .sockets
+                    .actions
+                    .push_back(Action::Finish(link.socket));
+            }
+            return;
+        }
+        let is_answered = self
+            .requests
+            .front()
+            .is_none_or(|it| it.blocks && it.is_repeated);
+        let is_between_requests = self.input.is_empty() && self.state.transaction.is_none();
+        if (self.has_finished && is_answered) || is_between_requests {
+            self.begin_closing(context);
+        }
+    }
+
+    /// Takes no more requests, and closes when the client has its output.
+    pub(super) fn begin_closing(&mut self, context: &mut Context) {
+        if matches!(self.stage, Stage::Closing(_) | Stage::Closed) {
+            return;
+        }
+        self.stage = Stage::Closing(context.now_us + CLOSING_US);
+        let is_clean =
+            !self.has_numbered_requests() && self.link.as_ref().is_some_and(|it| it.is_attached);
+        self.end_link(context);
+        // Resuming would keep the node from putting back the elements of an abandoned pop.
+        let has_pop = self.requests.iter().any(|it| it.blocks && it.number > 0);
+        if let Some(mut session) = self.session.take().filter(|_| !has_pop) {
+            session.needs_resume = !is_clean;
+            context.pool.put(&self.state.login, session);
+        }
+        for alias in self.aliases.drain(..) {
+            context.aliases.remove(&alias);
+        }
+        (self.input, self.parsed_bytes, self.state) = Default::default();
+        self.requests.clear();
+    }
+
+    pub(super) fn close(&mut self, context: &mut Context) {
+        self.begin_closing(context);
+        context.sockets.close(self.client);
+        self.stage = Stage::Closed;
+    }
+
+    /// Returns true if the client would lose something at another node, apart from requests in flight.
+    pub(super) fn is_tied(&self) -> bool {
+        let has_session = self.session.is_some();
+        self.stage == Stage::Opaque
+            || (self.state.is_subscribed() && !(has_session && self.state.position.is_some()))
+            || !(self.state.watches.is_empty()
+                || (has_session && self.state.knows_watched_versions()))
+    }
+
+    /// Returns a request in flight that another link must not send.
+    pub(super) fn doubtful_request(&self) -> Option<&Request> {
+        let has_session = self.link.as_ref().is_some_and(|it| it.is_attached);
+        let keeps_watches = self.session.is_some() && self.state.knows_watched_versions();
+        let loses_watch = !self.state.watches.is_empty() && !keeps_watches;
+        let mut is_queued = self.state.transaction.is_some();
+        self.sent_requests().find(|it| {
+            is_queued &= !matches!(it.effect, Effect::Exec | Effect::Discard | Effect::Reset);
+            match it.effect {
+                _ if is_queued => false,
+                // The node has got DISCARD instead.
+                Effect::Exec if self.state.has_lost_watch => false,
+                Effect::Exec if loses_watch => it.class >= Class::Write,
+                Effect::ReadNewEntries => !has_session && self.stream_ids.is_none(),
+                _ => it.class >= Class::Write && it.number == 0,
+            }
+        })
+    }
+
+    fn follow_choice(&mut self, context: &mut Context) {
+        let (now_us, chosen) = (context.now_us, context.nodes.chosen().map(|it| it.run));
+        let Some(link) = &mut self.link else { return };
+        if chosen == Some(link.run) {
+            return link.leaving_us = None;
+        }
+        let health = context.nodes.health(link.run, now_us);
+        let has_waited = now_us >= *link.leaving_us.get_or_insert(now_us) + LEAVING_US;
+        let is_idle = link.sent.count == 0 && link.controls.is_empty();
+        let blocked = self.blocked_request().map(|it| it.effect);
+        let may_move = !self.is_tied() && self.doubtful_request().is_none();
+        if health == Health::Gone || (may_move && (is_idle || has_waited || blocked.is_some())) {
+            self.lose_link(context);
+        } else if let Some(link) = &mut self.link
+            && health == Health::Leaves
+            && blocked == Some(Effect::Pop)
+            && context.sockets.output(link.socket).is_empty()
+            && !std::mem::replace(&mut link.has_finished, true)
+        {
+            context
+                .sockets
+                .actions
+                .push_back(Action::Finish(link.socket));
+        }
+    }
+
+    fn end_link(&mut self, context: &mut Context) {
+        let Some(link) = self.link.take() else { return };
+        context.sockets.close(link.socket);
+        context.connecting_count -= usize::from(!link.is_connected);
+        if let Some(session) = &mut self.session {
+            session.needs_resume = true;
+            if link.is_attached {
+                session.linked_us = context.now_us;
+            }
+        }
+        for id in &self.aliases {
+            if let Some(alias) = context.aliases.get_mut(id)
+                && alias.present.take().is_some()
+            {
+                context.broken_aliases.insert(*id);
+            }
+        }
+    }
+
+    /// Prepares for the next link, or gives up if the client has lost messages.
+    fn carry_on(&mut self, context: &mut Context) {
+        if self.state.is_subscribed() && (self.session.is_none() || self.state.position.is_none()) {
+            return self.give_up(
+                "the node has failed, and no session covers the subscriptions",
+                context,
+            );
+        }
+        if self.session.is_none() || !self.state.knows_watched_versions() {
+            self.state.lose_watches();
+        }
+        context.counts.links_lost += 1;
+        self.invalidate(context);
+    }
+}

@@ -1,0 +1,302 @@
+//! Opens a link, gives it the client's state, and gets it a session.
+
+use std::collections::VecDeque;
+
+use gateway::internal::resumption::{ATTACH, HOLD, OPEN, REFUSAL, REPLAY, RESUME, VERSIONS};
+use resp::{Protocol, encode_request};
+
+use super::send::UNKNOWN;
+use super::{Connection, Control, Link};
+use crate::context::Context;
+use crate::frames;
+use crate::request::{encoded, push_control};
+use crate::sessions::Session;
+use crate::sockets::Owner;
+use crate::state::{State, TOPICS, words_of};
+
+/// The time after which a link asks for a session again, if the node has refused one.
+const SESSIONLESS_US: u64 = 1_000_000;
+
+/// The most names in one request that restores subscriptions.
+const NAMES_PER_REQUEST: usize = 1_024;
+
+/// The requests of the sidecar itself, and the replies that they get.
+#[derive(Default)]
+struct Script {
+    bytes: Vec<u8>,
+    controls: VecDeque<Control>,
+}
+
+impl Connection {
+    /// Opens a link if the client needs one. An idle client gets its link with its next request.
+    pub(super) fn connect(&mut self, context: &mut Context) {
+        let listens = self.state.is_subscribed() || !self.state.tracking.is_empty();
+        if self.is_waiting || (self.requests.is_empty() && !listens && self.aliases.is_empty()) {
+            return;
+        }
+        if !self.requests.is_empty() {
+            self.troubled_us.get_or_insert(context.now_us);
+        }
+        let chosen = context.nodes.chosen().filter(|_| context.may_connect());
+        let Some(chosen) = chosen else {
+            self.is_waiting = true;
+            return context.waiting.push_back(self.slot);
+        };
+        context.connecting_count += 1;
+        self.link = Some(Link {
+            socket: context
+                .sockets
+                .connect(Owner::Link(self.slot), &chosen.address),
+            run: chosen.run,
+            opened_us: context.now_us,
+            is_connected: false,
+            is_restored: false,
+            controls: VecDeque::new(),
+            sent: Default::default(),
+            is_attached: false,
+            has_had_session: false,
+            sessionless_until_us: 0,
+            has_logged: false,
+            leaving_us: None,
+            has_finished: false,
+            input: Default::default(),
+            scanner: Default::default(),
+            position: None,
+            versions: None,
+            confirmations: Default::default(),
+        });
+    }
+
+    pub(crate) fn link_connected(&mut self, context: &mut Context) {
+        if let Some(link) = self.link.as_mut().filter(|it| !it.is_connected) {
+            link.is_connected = true;
+            context.connecting_count -= 1;
+        }
+    }
+
+    /// Sends the requests that bring a new link to the client's state. The client's own requests
+    /// wait for their replies, or a write could run as the wrong user or in the wrong database.
+    pub(super) fn restore(&mut self, context: &mut Context) -> bool {
+        let tracking = self.state.tracking.iter();
+        let tracking = tracking.map(|it| self.translated(it.clone(), context));
+        let Some(tracking) = tracking.collect::<Option<Vec<_>>>() else {
+            return false;
+        };
+        if !self.state.is_subscribed() && !self.has_numbered_requests() {
+            self.session.take_if(|it| it.is_stale(context.now_us));
+        }
+        if self.session.is_none() {
+            self.state.lose_watches();
+        }
+        let needs_session = self.state.is_subscribed()
+            || !self.state.watches.is_empty()
+            || self.has_numbered_requests();
+        let (state, mut script) = (&self.state, Script::default());
+        if !state.login.is_empty() {
+            script.restore(&state.login);
+        }
+        if let Some(session) = self.session.as_mut().filter(|_| needs_session) {
+            script.attach(session);
+        }
+        if state.protocol == Protocol::Resp3 {
+            script.restore(&encoded(&["HELLO", "3"]));
+        }
+        if !self.aliases.is_empty() {
+            encode_request(&mut script.bytes, &["CLIENT", "ID"]);
+            script.controls.push_back(Control::ClientId);
+        }
+        state.settings.values().for_each(|it| script.restore(it));
+        tracking.iter().for_each(|it| script.restore(&encoded(it)));
+        script.watch(state);
+        script.subscribe(state);
+        state.caching.iter().for_each(|it| script.restore(it));
+        script.queue(state);
+        (self.link.iter_mut()).for_each(|it| it.is_restored = true);
+        self.run(script, context);
+        true
+    }
+
+    /// Asks for a session, or finds that the link can have none. No request may be in flight.
+    pub(super) fn get_session(&mut self, context: &mut Context) -> bool {
+        let (now_us, mut script) = (context.now_us, Script::default());
+        self.session.take_if(|it| it.is_stale(now_us));
+        if context.nodes.obstacle.is_some() {
+            self.go_without_session(now_us);
+            return true;
+        }
+        if self.session.is_none() {
+            self.session = context.pool.take(&self.state.login, now_us);
+        }
+        match &mut self.session {
+            Some(session) => script.attach(session),
+            None => {
+                let secret = context.pool.new_secret();
+                push_control(&mut script.bytes, OPEN, &[secret]);
+                script.controls.push_back(Control::Open { secret });
+            }
+        }
+        self.run(script, context);
+        true
+    }
+
+    /// Takes the reply to the first of the sidecar's own requests.
+    pub(super) fn take_control_reply(&mut self, frame: &[u8], context: &mut Context) {
+        let Some(link) = &mut self.link else { return };
+        let Some(control) = link.controls.pop_front() else {
+            return;
+        };
+        let rest = match control {
+            Control::Restore(count @ 2..) => Some(Control::Restore(count - 1)),
+            Control::Confirmations(count @ 2..) => Some(Control::Confirmations(count - 1)),
+            Control::Queued(count @ 2..) => Some(Control::Queued(count - 1)),
+            _ => None,
+        };
+        rest.into_iter().for_each(|it| link.controls.push_front(it));
+        match (control, frames::error_code(frame)) {
+            (Control::Queued(_), _) => {}
+            (_, Some(_)) if is_passing(frame) => {
+                context.nodes.doubt(link.run);
+                self.lose_link(context);
+            }
+            (Control::Open { .. }, Some(_)) => self.go_without_session(context.now_us),
+            (Control::Resume | Control::Attach, Some(_)) => self.lose_session(context),
+            (_, Some(code)) if code == REFUSAL.as_bytes() => {
+                self.give_up(
+                    "no node has the messages that the subscriber has missed",
+                    context,
+                );
+            }
+            (_, Some(_)) => {
+                let error = frames::error_text(frame);
+                self.give_up(
+                    &format!("another node refuses the connection's state: {error}"),
+                    context,
+                );
+            }
+            (Control::Open { secret }, None) => {
+                link.has_logged = true;
+                context.counts.sessions_opened += 1;
+                self.attach_new(frames::integer(frame).unwrap_or(0), secret, context);
+            }
+            (Control::Resume, None) => {
+                link.has_logged = true;
+                context.counts.sessions_resumed += 1;
+                (self.session.iter_mut()).for_each(|it| it.needs_resume = false);
+            }
+            (Control::Attach, None) => (link.is_attached, link.has_had_session) = (true, true),
+            (Control::ClientId, None) => self.note_client_id(frame, false, context),
+            (Control::Restore(_) | Control::Confirmations(_), None) => {}
+        }
+    }
+
+    pub(super) fn has_numbered_requests(&self) -> bool {
+        self.requests.iter().any(|it| it.number > 0)
+    }
+
+    fn attach_new(&mut self, id: u64, secret: u64, context: &mut Context) {
+        let mut script = Script::default();
+        script.attach(self.session.insert(Session {
+            id,
+            secret,
+            generation: 0,
+            next_number: 1,
+            needs_resume: false,
+            linked_us: context.now_us,
+        }));
+        self.run(script, context);
+    }
+
+    fn go_without_session(&mut self, now_us: u64) {
+        (self.link.iter_mut()).for_each(|it| it.sessionless_until_us = now_us + SESSIONLESS_US);
+    }
+
+    fn run(&mut self, mut script: Script, context: &mut Context) {
+        if let Some(link) = &mut self.link {
+            context.sockets.send(link.socket, &script.bytes);
+            link.controls.append(&mut script.controls);
+        }
+    }
+}
+
+impl Script {
+    fn restore(&mut self, request: &[u8]) {
+        self.bytes.extend_from_slice(request);
+        match self.controls.back_mut() {
+            Some(Control::Restore(count)) => *count += 1,
+            _ => self.controls.push_back(Control::Restore(1)),
+        }
+    }
+
+    fn attach(&mut self, session: &mut Session) {
+        session.generation += u32::from(session.needs_resume);
+        let numbers = [session.id, session.secret, session.generation.into()];
+        if session.needs_resume {
+            push_control(&mut self.bytes, RESUME, &numbers);
+            self.controls.push_back(Control::Resume);
+        }
+        push_control(&mut self.bytes, ATTACH, &numbers);
+        self.controls.push_back(Control::Attach);
+    }
+
+    /// Restores the watched keys, each in its database, and then selects the client's.
+    fn watch(&mut self, state: &State) {
+        let mut selected = 0;
+        let mut select = |script: &mut Script, database: u8| {
+            if std::mem::replace(&mut selected, database) != database {
+                script.restore(&encoded(&["SELECT", &database.to_string()]));
+            }
+        };
+        for watch in &state.watches {
+            select(self, watch.database);
+            push_control(
+                &mut self.bytes,
+                VERSIONS,
+                watch.versions.as_deref().unwrap_or_default(),
+            );
+            self.restore(&watch.request);
+        }
+        select(self, state.database);
+    }
+
+    fn subscribe(&mut self, state: &State) {
+        let Some((position, count)) = state.position.filter(|_| state.is_subscribed()) else {
+            return;
+        };
+        push_control(&mut self.bytes, HOLD, &[]);
+        for topic in TOPICS {
+            let names = Vec::from_iter(state.names(topic).iter().map(Vec::as_slice));
+            for part in names.chunks(NAMES_PER_REQUEST) {
+                encode_request(&mut self.bytes, &[&[words_of(topic).0], part].concat());
+                self.controls.push_back(Control::Confirmations(part.len()));
+            }
+        }
+        let mut replay = Vec::new();
+        push_control(
+            &mut replay,
+            REPLAY,
+            &[position.index, position.ordinal, count],
+        );
+        self.restore(&replay);
+    }
+
+    fn queue(&mut self, state: &State) {
+        let Some(transaction) = &state.transaction else {
+            return;
+        };
+        self.restore(&encoded(&["MULTI"]));
+        let (requests, count) = match transaction.is_aborted {
+            true => (UNKNOWN, 1),
+            false => (&transaction.requests[..], transaction.count),
+        };
+        self.bytes.extend_from_slice(requests);
+        self.controls
+            .extend((count > 0).then_some(Control::Queued(count)));
+    }
+}
+
+/// Returns true for an error that another attempt may not get.
+pub(super) fn is_passing(frame: &[u8]) -> bool {
+    let codes: [&[u8]; 5] = [b"NOQUORUM", b"UNCERTAIN", b"LOADING", b"TRYAGAIN", b"BUSY"];
+    frames::error_code(frame).is_some_and(|it| codes.contains(&it))
+        || frame.starts_with(b"-ERR max number of clients")
+}

@@ -1,0 +1,253 @@
+//! Sends requests to the node, and numbers those whose replies the nodes must keep.
+//!
+//! One rule makes a repetition safe: **a write never overtakes a reply that could be lost.** So the
+//! reads beside a write are numbered too, and a write waits for the reads that have no number.
+
+use std::ops::Range;
+
+use gateway::internal::resumption::{DETACH, NUMBER};
+
+use super::{Connection, Control, QUEUED_BYTES_MAX, Stage};
+use crate::context::Context;
+use crate::request::{Class, Effect, Request, arguments, push_control, timeout_place};
+use crate::state::redirect_of;
+
+/// A command that no node knows. Like any such command, it aborts a transaction.
+pub(super) const UNKNOWN: &[u8] = b"*1\r\n$1\r\n@\r\n";
+
+const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
+
+const WAIT_AFTER_MOVE: &[u8] = b"-UNCERTAIN the connection has moved to another node since its last \
+    write, so the copies of that write were not counted; write again, and then repeat this command\r\n";
+
+impl Connection {
+    /// Takes one step towards sending the next requests. Returns false if they must wait.
+    #[inline]
+    pub(super) fn send(&mut self, context: &mut Context) -> bool {
+        let Some(link) = &self.link else {
+            self.connect(context);
+            return false;
+        };
+        if !link.is_connected || !link.controls.is_empty() || link.has_finished {
+            return false;
+        }
+        if link.leaving_us.is_some() && !self.is_tied() {
+            return link.sent.count == 0 && self.lose_link(context);
+        }
+        if !link.is_restored {
+            return self.restore(context);
+        }
+        let (sent, is_attached) = (link.sent, link.is_attached);
+        let may_open = context.now_us >= link.sessionless_until_us;
+        let places = self.next_places();
+        if places.is_empty() || context.sockets.output(link.socket).len() >= QUEUED_BYTES_MAX {
+            return false;
+        }
+        let requests = || self.requests.range(places.clone());
+        let first = self.requests[places.start];
+        if !is_attached
+            && may_open
+            && first.effect != Effect::Opaque
+            && requests().any(Request::needs_session)
+        {
+            return sent.count == 0 && self.get_session(context);
+        }
+        let has_write = requests().any(|it| it.class == Class::Write);
+        if is_attached && has_write && sent.read_count > 0 {
+            return false;
+        }
+        match first.effect {
+            Effect::Opaque => self.become_opaque(context),
+            Effect::Wait if self.state.has_written && !link.has_logged => {
+                self.end_request(WAIT_AFTER_MOVE, context);
+            }
+            _ => {
+                let may_keep =
+                    is_attached && first.class != Class::LocalRead && !first.runs_alone();
+                let is_kept = has_write || (sent.write_count > 0 && sent.read_count == 0);
+                if first.number > 0 || (may_keep && is_kept && !self.has_number_after(places.end)) {
+                    self.number(places.clone(), context);
+                }
+                return self.write_requests(places, context);
+            }
+        }
+        true
+    }
+
+    /// Returns the requests that can go together: all or none of them get a number.
+    #[inline]
+    fn next_places(&self) -> Range<usize> {
+        let start = self.link.as_ref().map_or(0, |it| it.sent.count);
+        let holds_rest =
+            |it: &Request| it.blocks || it.runs_alone() || it.effect == Effect::Tracking;
+        let last = start.checked_sub(1).map(|at| &self.requests[at]);
+        let first = self
+            .requests
+            .get(start)
+            .filter(|_| !last.is_some_and(holds_rest));
+        let Some(first) = first.filter(|it| start == 0 || !it.runs_alone()) else {
+            return start..start;
+        };
+        let (mut end, mut bytes) = (start + 1, first.length);
+        while let Some(next) = self.requests.get(end)
+            && !holds_rest(&self.requests[end - 1])
+            && !(first.is_local() || next.is_local() || next.runs_alone())
+            && (next.class == Class::LocalRead) == (first.class == Class::LocalRead)
+            && (next.number > 0) == (first.number > 0)
+            && bytes < QUEUED_BYTES_MAX
+        {
+            (end, bytes) = (end + 1, bytes + next.length);
+        }
+        start..end
+    }
+
+    /// Returns true if a later request has its number from an earlier link. Numbers must rise.
+    fn has_number_after(&self, place: usize) -> bool {
+        let mut repeated = self.requests.range(place..).take_while(|it| it.is_repeated);
+        repeated.any(|it| it.number > 0)
+    }
+
+    /// Gives requests their numbers, unless they have them, and tells the node.
+    #[inline]
+    fn number(&mut self, places: Range<usize>, context: &mut Context) {
+        let (Some(link), Some(session)) = (&self.link, &mut self.session) else {
+            return;
+        };
+        if self.requests[places.start].is_local() {
+            return;
+        }
+        for request in self
+            .requests
+            .range_mut(places.clone())
+            .filter(|it| it.number == 0)
+        {
+            request.number = session.next_number;
+            session.next_number += 1;
+        }
+        let first = self.requests[places.start].number;
+        let oldest = self.requests.iter().map(|it| it.number).find(|it| *it > 0);
+        let numbers = [first, oldest.unwrap_or(first) - 1, places.len() as u64];
+        (context.sockets).write(link.socket, |out| push_control(out, NUMBER, &numbers));
+    }
+
+    /// Returns false if a request must wait for another connection.
+    #[inline]
+    fn write_requests(&mut self, places: Range<usize>, context: &mut Context) -> bool {
+        for place in places {
+            let request = self.requests[place];
+            let Some(link) = &self.link else { break };
+            let (socket, bytes) = (
+                link.socket,
+                &self.input[link.sent.bytes..][..request.length],
+            );
+            match request.effect {
+                _ if request.is_local() => {}
+                Effect::Forbidden => context.sockets.send(socket, UNKNOWN),
+                // The flag belongs to the answered requests, so those before this one must end first.
+                Effect::Exec if self.state.has_lost_watch && place > 0 => return false,
+                Effect::Exec if self.state.has_lost_watch => context.sockets.send(socket, DISCARD),
+                Effect::Tracking => match self.translated(arguments(bytes), context) {
+                    Some(args) => context
+                        .sockets
+                        .write(socket, |out| resp::encode_request(out, &args)),
+                    None => return false,
+                },
+                _ if request.blocks && request.is_repeated => {
+                    let waited_us = context.now_us - request.arrived_us;
+                    let ids = self.stream_ids.as_deref().filter(|_| place == 0);
+                    let args = continued(arguments(bytes), waited_us, ids.unwrap_or_default());
+                    (context.sockets).write(socket, |out| resp::encode_request(out, &args));
+                }
+                _ => context.sockets.send(socket, bytes),
+            }
+            context.counts.requests_repeated += u64::from(request.is_repeated);
+            (self.link.iter_mut()).for_each(|it| it.sent.add(&request));
+        }
+        true
+    }
+
+    /// Gives a `CLIENT TRACKING` the present id of its receiver. Returns `None` until that receiver
+    /// has a link to the same node.
+    pub(super) fn translated(
+        &self,
+        mut args: Vec<Vec<u8>>,
+        context: &Context,
+    ) -> Option<Vec<Vec<u8>>> {
+        if let Some((place, id)) = redirect_of(&args)
+            && let Some(alias) = context.aliases.get(&id).filter(|it| it.slot != self.slot)
+        {
+            let run = self.link.as_ref()?.run;
+            args[place] = alias.present.filter(|it| it.1 == run)?.0.to_string().into();
+        }
+        Some(args)
+    }
+
+    fn become_opaque(&mut self, context: &mut Context) {
+        let Some(link) = &mut self.link else { return };
+        if self.requests.front().is_some_and(|it| it.is_silent) {
+            return self.give_up(
+                "the sidecar cannot pass this command on after CLIENT REPLY",
+                context,
+            );
+        }
+        if self.state.has_lost_watch {
+            return self.give_up("a watch has ended with its node", context);
+        }
+        // A node keeps the attachment of a session that the sidecar has dropped.
+        if link.has_had_session {
+            (context.sockets).write(link.socket, |out| push_control(out, DETACH, &[]));
+            // Notices can come until the reply.
+            link.controls.push_back(Control::Restore(1));
+            (link.has_had_session, link.is_attached) = (false, false);
+            return (self.session, self.state.position) = (None, None);
+        }
+        context.sockets.send(link.socket, &self.input);
+        (self.input, self.parsed_bytes, self.stage) = (Default::default(), 0, Stage::Opaque);
+        self.requests.clear();
+    }
+}
+
+/// Returns a blocking request that goes on where the wait at a failed node has ended.
+fn continued(mut args: Vec<Vec<u8>>, waited_us: u64, stream_ids: &[String]) -> Vec<Vec<u8>> {
+    let place = timeout_place(&Vec::from_iter(args.iter().map(Vec::as_slice)));
+    if let Some((place, unit_us)) = place
+        && let Some(timeout) = str::from_utf8(&args[place])
+            .ok()
+            .and_then(|it| it.parse::<f64>().ok())
+        && (0.001..1e9).contains(&timeout)
+    {
+        let left_ms = ((timeout * unit_us - waited_us as f64) / 1e3)
+            .max(1.0)
+            .ceil();
+        args[place] = (left_ms * 1e3 / unit_us).to_string().into();
+    }
+    for (arg, id) in args.iter_mut().rev().zip(stream_ids.iter().rev()) {
+        id.as_bytes().clone_into(arg);
+    }
+    args
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_wait_ends_when_the_first_would_have() {
+        for (request, ids, expected) in [
+            ("BLPOP a b 5", &[][..], "BLPOP a b 3.5"),
+            ("BLPOP a 1", &[], "BLPOP a 0.001"),
+            ("BLPOP a 0", &[], "BLPOP a 0"),
+            ("BLPOP a x", &[], "BLPOP a x"),
+            ("BLMPOP 2.5 1 a LEFT", &[], "BLMPOP 1 1 a LEFT"),
+            (
+                "XREAD BLOCK 2000 STREAMS a b $ 0",
+                &["7-1", "0-0"],
+                "XREAD BLOCK 500 STREAMS a b 7-1 0-0",
+            ),
+        ] {
+            let words = |text: &str| Vec::from_iter(text.split(' ').map(Vec::from));
+            let ids = Vec::from_iter(ids.iter().map(|it| it.to_string()));
+            assert_eq!(continued(words(request), 1_500_000, &ids), words(expected));
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Finds the ends of the frames that a node sends, without decoding them.
+
+use gateway::internal::resumption::SIGN;
+
+/// The node's bytes are no RESP.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Malformed;
+
+/// An incremental scanner. It takes linear time however the input is split.
+#[derive(Debug, Default)]
+pub(crate) struct Scanner {
+    /// The offset of the next value in the current frame.
+    at: usize,
+    /// The values that the frame still lacks, or 0 before its start.
+    values_left: usize,
+    /// The bytes of the next value's line that are known to have no end.
+    searched: usize,
+}
+
+impl Scanner {
+    /// Returns the length of the frame at the start of `input`, once it is whole.
+    #[inline]
+    pub(crate) fn scan(&mut self, input: &[u8]) -> Result<Option<usize>, Malformed> {
+        self.values_left = self.values_left.max(usize::from(self.at == 0));
+        while self.values_left > 0 {
+            let rest = input.get(self.at..).unwrap_or_default();
+            let Some(found) = memchr::memchr(b'\n', &rest[self.searched..]) else {
+                self.searched = rest.len();
+                return Ok(None);
+            };
+            let line = &rest[..=std::mem::take(&mut self.searched) + found];
+            let (bytes, values) = contents(line, self.at == 0).ok_or(Malformed)?;
+            self.at = (self.at + line.len()).checked_add(bytes).ok_or(Malformed)?;
+            self.values_left = (self.values_left - 1)
+                .checked_add(values)
+                .ok_or(Malformed)?;
+        }
+        Ok((self.at <= input.len()).then(|| std::mem::take(&mut self.at)))
+    }
+}
+
+/// Returns the bytes and the values that follow a value's first line.
+#[inline]
+fn contents(line: &[u8], is_outermost: bool) -> Option<(usize, usize)> {
+    let (kind, text) = line.strip_suffix(b"\r\n")?.split_first()?;
+    let count = || usize::try_from(resp::parse_i64(text)?).ok();
+    Some(match *kind {
+        b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => (0, 0),
+        SIGN if is_outermost => (0, 0),
+        b'$' | b'*' if text == b"-1" => (0, 0),
+        b'$' | b'=' | b'!' => (count()? + 2, 0),
+        b'*' | b'~' | b'>' => (0, count()?),
+        b'%' => (0, count()?.checked_mul(2)?),
+        _ => return None,
+    })
+}
+
+/// Returns the bulk strings with which an array or a push begins.
+pub(crate) fn words(frame: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let is_list = matches!(frame.first(), Some(b'*' | b'>'));
+    let mut rest = split_line(frame).filter(|_| is_list).map(|it| it.1);
+    std::iter::from_fn(move || {
+        let (word, after) = split_bulk(rest?)?;
+        rest = Some(after);
+        Some(word)
+    })
+}
+
+/// Returns the contents of the bulk string at the start of `bytes`, and the bytes after it.
+pub(crate) fn split_bulk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (line, rest) = split_line(bytes)?;
+    let length = usize::try_from(resp::parse_i64(line.strip_prefix(b"$")?)?).ok()?;
+    Some((rest.get(..length)?, rest.get(length + 2..)?))
+}
+
+pub(crate) fn integer(frame: &[u8]) -> Option<u64> {
+    let digits = split_line(frame)?.0.strip_prefix(b":")?;
+    resp::parse_i64(digits)?.try_into().ok()
+}
+
+/// Returns the first word of an error.
+#[inline]
+pub(crate) fn error_code(frame: &[u8]) -> Option<&[u8]> {
+    let text = frame.strip_prefix(b"-")?;
+    text.split(u8::is_ascii_whitespace).next()
+}
+
+/// Returns an error's text for the log.
+pub(crate) fn error_text(frame: &[u8]) -> String {
+    let text = frame.strip_prefix(b"-").unwrap_or(frame).trim_ascii_end();
+    text[..text.len().min(300)].escape_ascii().to_string()
+}
+
+fn split_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let end = memchr::memchr(b'\r', bytes)?;
+    Some((&bytes[..end], bytes.get(end + 2..)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frame_ends_at_the_same_byte_however_it_arrives() {
+        let frames: [&[u8]; 9] = [
+            b"+OK\r\n",
+            b"@m 1 2\r\n",
+            b"$-1\r\n",
+            b"$0\r\n\r\n",
+            b"$4\r\n\r\n@\n\r\n",
+            b"*0\r\n",
+            b"*2\r\n*-1\r\n*2\r\n$1\r\n*\r\n_\r\n",
+            b"%1\r\n=5\r\ntxt:a\r\n~2\r\n,1.5\r\n#t\r\n",
+            b">2\r\n$10\r\ninvalidate\r\n_\r\n",
+        ];
+        let mut scanner = Scanner::default();
+        for frame in frames {
+            let input = [frame, b":1\r\n"].concat();
+            assert_eq!(scanner.scan(&input), Ok(Some(frame.len())));
+            for length in 0..frame.len() {
+                assert_eq!(scanner.scan(&input[..length]), Ok(None));
+            }
+            assert_eq!(scanner.scan(frame), Ok(Some(frame.len())));
+        }
+    }
+
+    #[test]
+    fn other_bytes_are_refused() {
+        let huge = b"*9223372036854775807\r\n".repeat(3);
+        let inputs: [&[u8]; 6] = [
+            b"HTTP/1.1 400\r\n",
+            b"\n",
+            b"$x\r\n",
+            b"*-2\r\n",
+            b"*1\r\n@lost\r\n",
+            &huge,
+        ];
+        for input in inputs {
+            assert_eq!(Scanner::default().scan(input), Err(Malformed));
+        }
+    }
+
+    #[test]
+    fn the_words_of_a_list_end_at_its_first_other_value() {
+        let frame = b">3\r\n$9\r\nsubscribe\r\n$2\r\n\r\n\r\n:1\r\n";
+        assert_eq!(Vec::from_iter(words(frame)), [&b"subscribe"[..], b"\r\n"]);
+        assert_eq!(words(b"$7\r\nmessage\r\n").next(), None);
+    }
+}

@@ -1,0 +1,365 @@
+//! Takes the shell's events, and passes each to its connection or its probe.
+
+use crate::connection::Connection;
+use crate::context::Context;
+use crate::figures::Status;
+use crate::nodes::{Change, Nodes};
+use crate::request::encoded;
+use crate::sessions::Pool;
+use crate::sockets::{Action, Owner, Socket};
+
+/// The interval between two checks of all connections, while the chosen node serves and while none does.
+const CHECK_US: u64 = 250_000;
+const OUTAGE_CHECK_US: u64 = 100_000;
+
+/// The bounds on the time between two ticks.
+const TICK_US_MIN: u64 = 5_000;
+const TICK_US_MAX: u64 = 125_000;
+
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The `HOST:PORT` of some nodes, on which they serve clients.
+    pub seeds: Vec<String>,
+    /// Prefers a node in this zone to the leader.
+    pub zone: Option<String>,
+    /// The arguments of an `AUTH` with which the sidecar learns the members. Without them, it uses
+    /// the login of a client.
+    pub login: Vec<Vec<u8>>,
+    pub clients_max: usize,
+    /// The limit on the requests and replies that the sidecar holds.
+    pub buffered_bytes_max: usize,
+    /// Random bytes for the secrets of sessions.
+    pub seed: [u8; 16],
+}
+
+impl Options {
+    pub fn new(seeds: Vec<String>, seed: [u8; 16]) -> Options {
+        Options {
+            seeds,
+            zone: None,
+            login: Vec::new(),
+            clients_max: 65_000,
+            buffered_bytes_max: 1 << 30,
+            seed,
+        }
+    }
+}
+
+/// All state of a sidecar. Each method takes the time, in microseconds of a monotonic clock.
+#[derive(Debug)]
+pub struct Sidecar {
+    context: Context,
+    connections: Vec<Option<Box<Connection>>>,
+    free_slots: Vec<usize>,
+    clients_max: usize,
+    buffered_bytes: usize,
+    buffered_bytes_max: usize,
+    ticked_us: u64,
+    next_tick_us: u64,
+    checked_us: u64,
+}
+
+impl Sidecar {
+    pub fn new(options: Options, now_us: u64) -> Sidecar {
+        let login = match options.login.is_empty() {
+            true => Vec::new(),
+            false => encoded(&[vec![b"AUTH".to_vec()], options.login].concat()),
+        };
+        Sidecar {
+            context: Context {
+                now_us,
+                sockets: Default::default(),
+                nodes: Nodes::new(&options.seeds, options.zone, login, now_us),
+                pool: Pool::new(&options.seed),
+                counts: Default::default(),
+                waiting: Default::default(),
+                connecting_count: 0,
+                aliases: Default::default(),
+                broken_aliases: Default::default(),
+                stale_aliases: Vec::new(),
+                has_redirects: false,
+                is_stopping: false,
+            },
+            connections: Vec::new(),
+            free_slots: Vec::new(),
+            clients_max: options.clients_max,
+            buffered_bytes: 0,
+            buffered_bytes_max: options.buffered_bytes_max,
+            ticked_us: now_us,
+            next_tick_us: now_us,
+            checked_us: now_us,
+        }
+    }
+
+    /// Adds a client. Returns `None` if there are too many.
+    pub fn client_connected(&mut self) -> Option<Socket> {
+        if self.client_count() >= self.clients_max {
+            self.context.counts.clients_refused += 1;
+            return None;
+        }
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
+            self.connections.push(None);
+            self.connections.len() - 1
+        });
+        let client = self.context.sockets.open(Owner::Client(slot));
+        self.connections[slot] = Some(Box::new(Connection::new(slot, client)));
+        self.context.counts.clients_accepted += 1;
+        Some(client)
+    }
+
+    /// Reports that an [`Action::Connect`] has succeeded.
+    pub fn connected(&mut self, now_us: u64, socket: Socket) {
+        let context = &mut self.context;
+        context.now_us = now_us;
+        match context.sockets.owner(socket) {
+            Some(Owner::Link(slot)) => self.handle(slot, Connection::link_connected),
+            Some(Owner::Probe) => context
+                .nodes
+                .connected(socket, &mut context.sockets, now_us),
+            Some(Owner::Client(_)) | None => {}
+        }
+        self.settle();
+    }
+
+    #[inline]
+    pub fn received(&mut self, now_us: u64, socket: Socket, bytes: &[u8]) {
+        let context = &mut self.context;
+        context.now_us = now_us;
+        match context.sockets.owner(socket) {
+            Some(Owner::Client(slot)) => {
+                self.handle(slot, |it, context| it.client_received(bytes, context))
+            }
+            Some(Owner::Link(slot)) => self.handle(slot, |it, context| {
+                if !it.pass_opaque(bytes, context) {
+                    it.link_received(bytes, context);
+                }
+            }),
+            Some(Owner::Probe) => {
+                context
+                    .nodes
+                    .received(socket, bytes, &mut context.sockets, now_us);
+                self.choose();
+            }
+            None => {}
+        }
+        self.settle();
+    }
+
+    /// Reports that the other side sends no more. The socket stays open until its [`Action::Close`].
+    pub fn finished(&mut self, now_us: u64, socket: Socket) {
+        self.context.now_us = now_us;
+        match self.context.sockets.owner(socket) {
+            Some(Owner::Client(slot)) => self.handle(slot, |it, _| it.client_finished()),
+            Some(owner) => {
+                self.context.sockets.close(socket);
+                self.end(socket, owner, None);
+            }
+            None => {}
+        }
+        self.settle();
+    }
+
+    /// Reports that the shell has closed a socket after an error, or could not connect it.
+    pub fn closed(&mut self, now_us: u64, socket: Socket, error: &str) {
+        self.context.now_us = now_us;
+        if let Some(owner) = self.context.sockets.forget(socket) {
+            self.end(socket, owner, Some(error));
+        }
+        self.settle();
+    }
+
+    /// Returns the bytes that wait for a socket.
+    #[inline]
+    pub fn output(&self, socket: Socket) -> &[u8] {
+        self.context.sockets.output(socket)
+    }
+
+    /// Reports that the socket has taken the first `count` bytes of its output.
+    #[inline]
+    pub fn written(&mut self, now_us: u64, socket: Socket, count: usize) {
+        self.context.now_us = now_us;
+        self.context.sockets.consume(socket, count);
+        if let Some(Owner::Client(slot) | Owner::Link(slot)) = self.context.sockets.owner(socket) {
+            self.handle(slot, |_, _| {});
+            self.settle();
+        }
+    }
+
+    /// Returns true if the shell may read the socket. Otherwise it waits for [`Action::Resume`].
+    #[inline]
+    pub fn wants_input(&mut self, socket: Socket) -> bool {
+        let sockets = &mut self.context.sockets;
+        let wants_input = match sockets.owner(socket) {
+            Some(Owner::Client(slot) | Owner::Link(slot)) => {
+                (self.connections[slot].as_ref()).is_some_and(|it| it.wants_input(socket, sockets))
+            }
+            owner => owner.is_some(),
+        };
+        if !wants_input {
+            sockets.hold(socket);
+        }
+        wants_input
+    }
+
+    #[inline]
+    pub fn next_action(&mut self) -> Option<Action> {
+        self.context.sockets.actions.pop_front()
+    }
+
+    pub fn next_tick_us(&self) -> u64 {
+        self.next_tick_us
+    }
+
+    /// Asks the nodes, and ends waits that have lasted too long. Report all input that has arrived
+    /// first, or a pause of this process would look like the silence of the nodes.
+    pub fn tick(&mut self, now_us: u64) {
+        let context = &mut self.context;
+        (context.now_us, self.ticked_us) = (now_us, now_us);
+        context.nodes.tick(&mut context.sockets, now_us);
+        self.next_tick_us = u64::MAX;
+        self.choose();
+        let check_us = match self.context.nodes.outage_us {
+            Some(_) => OUTAGE_CHECK_US,
+            None => CHECK_US,
+        };
+        if now_us >= self.checked_us + check_us {
+            self.context.pool.forget_stale(now_us);
+            self.check_all();
+        }
+        let interval_us = self.context.nodes.interval_us(now_us).min(TICK_US_MAX);
+        self.next_tick_us = self.next_tick_us.min(now_us + interval_us);
+        self.settle();
+    }
+
+    /// Closes each connection as soon as it has nothing in flight. The sidecar may end when
+    /// [`Sidecar::client_count`] is 0.
+    pub fn begin_stop(&mut self, now_us: u64) {
+        (self.context.now_us, self.context.is_stopping) = (now_us, true);
+        self.check_all();
+        self.settle();
+    }
+
+    pub fn client_count(&self) -> usize {
+        self.connections.len() - self.free_slots.len()
+    }
+
+    pub fn status(&self, now_us: u64) -> Status {
+        let nodes = &self.context.nodes;
+        Status {
+            is_ready: nodes.outage_us.is_none(),
+            obstacle: nodes.obstacle.clone(),
+            nodes: nodes.status(now_us),
+            client_count: self.client_count(),
+            buffered_bytes: self.buffered_bytes,
+            counts: self.context.counts,
+        }
+    }
+
+    fn end(&mut self, socket: Socket, owner: Owner, error: Option<&str>) {
+        match owner {
+            Owner::Client(slot) => self.handle(slot, |it, _| it.client_finished()),
+            Owner::Link(slot) => {
+                self.handle(slot, |it, context| it.link_closed(error.is_none(), context))
+            }
+            Owner::Probe => {
+                let reason = error.unwrap_or("it has closed the connection; check the use of TLS");
+                (self.context.nodes).closed(socket, reason, self.context.now_us);
+                self.choose();
+            }
+        }
+    }
+
+    fn choose(&mut self) {
+        let context = &mut self.context;
+        match context.nodes.choose(&mut context.sockets, context.now_us) {
+            Change::None => {}
+            Change::Node => {
+                context.counts.node_changes += 1;
+                self.check_all();
+            }
+            Change::Identity => {
+                for slot in 0..self.connections.len() {
+                    let reason = "the cluster was restored or has failed over";
+                    self.handle(slot, |it, context| it.give_up(reason, context));
+                }
+                self.context.pool.clear();
+            }
+        }
+        self.hasten_tick();
+    }
+
+    fn check_all(&mut self) {
+        self.checked_us = self.context.now_us;
+        for slot in 0..self.connections.len() {
+            self.handle(slot, Connection::tick);
+        }
+    }
+
+    /// Lets a connection take an event and advance.
+    #[inline]
+    fn handle(&mut self, slot: usize, event: impl FnOnce(&mut Connection, &mut Context)) {
+        let Some(connection) = &mut self.connections[slot] else {
+            return;
+        };
+        event(connection, &mut self.context);
+        connection.advance(&mut self.context);
+        self.buffered_bytes -= connection.charged_bytes;
+        if connection.is_closed() {
+            self.connections[slot] = None;
+            return self.free_slots.push(slot);
+        }
+        connection.charged_bytes = connection.memory(&self.context.sockets);
+        self.buffered_bytes += connection.charged_bytes;
+    }
+
+    /// Does the work that one connection has caused for others.
+    #[inline]
+    fn settle(&mut self) {
+        let context = &self.context;
+        if self.buffered_bytes > self.buffered_bytes_max
+            || !context.waiting.is_empty()
+            || !context.broken_aliases.is_empty()
+            || !context.stale_aliases.is_empty()
+        {
+            self.settle_slowly();
+        }
+    }
+
+    #[cold]
+    fn settle_slowly(&mut self) {
+        while self.buffered_bytes > self.buffered_bytes_max {
+            let bytes_of =
+                |slot: &usize| self.connections[*slot].as_ref().map(|it| it.charged_bytes);
+            let largest = (0..self.connections.len()).max_by_key(bytes_of);
+            self.handle(largest.unwrap_or(0), Connection::evict);
+        }
+        let broken = std::mem::take(&mut self.context.broken_aliases);
+        if !broken.is_empty() && self.context.has_redirects {
+            for slot in 0..self.connections.len() {
+                self.handle(slot, |it, context| it.check_redirect(&broken, context));
+            }
+        }
+        for alias in std::mem::take(&mut self.context.stale_aliases) {
+            if let Some(alias) = self.context.aliases.get(&alias) {
+                self.handle(alias.slot, Connection::push_invalidation);
+            }
+        }
+        while self.context.may_connect()
+            && let Some(slot) = self.context.waiting.pop_front()
+        {
+            self.handle(slot, |it, _| it.end_wait());
+        }
+        self.hasten_tick();
+    }
+
+    /// Asks the nodes sooner if the choice may change.
+    fn hasten_tick(&mut self) {
+        let (nodes, now_us) = (&self.context.nodes, self.context.now_us);
+        let interval_us = match nodes.reachable(now_us).is_none() && nodes.outage_us.is_none() {
+            true => TICK_US_MIN,
+            false => nodes.interval_us(now_us),
+        };
+        self.next_tick_us = self.next_tick_us.min(self.ticked_us + interval_us);
+    }
+}
