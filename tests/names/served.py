@@ -21,7 +21,7 @@ from nodes import OPENER, Failure, Process, request, serve_command, wait_until
 
 Names = set[tuple[str, str]]
 # The client ports, and the distances of a node's other ports from them.
-PAIR, SHARDS, FOLLOWER, REDIS_SOURCE, REDIS_REPLICA = (11001, 11002), (11003, 11004), 11005, 11006, 11007
+PAIR, SHARDS, FOLLOWER, REDIS_SOURCE, REDIS_REPLICA, SIDECAR = (11001, 11002), (11003, 11004), 11005, 11006, 11007, 11008
 PEER, ADMIN, DIRECT, SENTINEL = 100, 200, 300, 400
 # The time in which every periodic report has arrived.
 SETTLE_SECONDS = 20
@@ -38,6 +38,8 @@ def names(program: Path, source: Path, wanted: Names | None) -> Names:
         if "--shard-of" in nodes.help:
             nodes.start_shards()
             nodes.start_redis()
+        if "--cluster" in output(program, "sidecar", "--help"):
+            nodes.start_sidecar()
         found = {*commands(), *routes(source), *(("CONFIG", name) for name in ask_json("CONFIG", "GET", "*"))}
         if wanted is None:
             time.sleep(SETTLE_SECONDS)
@@ -86,6 +88,13 @@ class Nodes:
         self.start([*redis, "--port", REDIS_SOURCE, "--dbfilename", "source.rdb"], REDIS_SOURCE)
         self.start([*redis, "--port", REDIS_REPLICA, "--replicaof", "127.0.0.1", PAIR[0]], REDIS_REPLICA)
         request(FOLLOWER, "REPLICAOF", "127.0.0.1", str(REDIS_SOURCE), seconds=60)
+
+    def start_sidecar(self) -> None:
+        """It stands before shards, so that it has a reason to show."""
+        flags = {"cluster": SHARDS[0], "bind": SIDECAR, "admin-bind": SIDECAR + ADMIN}
+        self.start([self.program, "sidecar", *(f"--{name}={address(port)}" for name, port in flags.items())], SIDECAR)
+        self.ports.append(SIDECAR)
+        wait_until("the sidecar", lambda: self.has_leader(SIDECAR))
 
     def start_group(self, ports: tuple[int, ...], settings: dict[str, str]) -> None:
         for node_id, port in enumerate(ports, 1):

@@ -4,13 +4,15 @@ use std::{
     io::{self, Read, Write},
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::Arc,
     time::Duration,
 };
 
 use clap::Args;
+use rustls::ClientConfig;
 use server::{BlockingStream, config::Address};
 
-use crate::{failure::Failure, local};
+use crate::{failure::Failure, local, sidecar};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: u64 = 4096;
@@ -27,6 +29,10 @@ pub(crate) struct HealthArguments {
     /// The node's settings [default: QUORATE_CONFIG, else /etc/quorate/quorate.toml]
     #[arg(long, value_name = "FILE", conflicts_with = "admin")]
     config: Option<PathBuf>,
+    /// Check the local sidecar, whose settings --config then names. A variable QUORATE_SIDECAR_ADMIN_BIND or
+    /// QUORATE_SIDECAR_CONFIG implies it.
+    #[arg(long)]
+    sidecar: bool,
     /// Check only that the process runs (/healthz), not that it can serve (/readyz).
     #[arg(long)]
     live: bool,
@@ -37,28 +43,31 @@ pub(crate) struct HealthArguments {
 
 /// Asks the admin port, and prints its answer.
 pub(crate) fn run(arguments: &HealthArguments) -> Result<ExitCode, Failure> {
+    let file = arguments.config.as_deref();
+    let is_sidecar = arguments.sidecar || (file.is_none() && sidecar::is_in_environment());
     let address = match &arguments.admin {
-        Some(address) => address.clone(),
-        None => local::config(arguments.config.as_deref())?
-            .admin_bind
-            .ok_or_else(|| {
-                Failure::usage(
-                    "the settings name no admin port: set admin-bind, or give --admin HOST:PORT",
-                )
-            })?,
+        Some(address) => Some(address.clone()),
+        None if is_sidecar => sidecar::admin_address(file)?,
+        None => local::config(file)?.admin_bind,
     };
+    let address = address.ok_or_else(|| {
+        Failure::usage("the settings name no admin port: set admin-bind, or give --admin HOST:PORT")
+    })?;
     let path = if arguments.live {
         "/healthz"
     } else {
         "/readyz"
     };
-    let (is_good, reason) =
-        get(&address, path, arguments.config.as_deref()).unwrap_or_else(|error| {
-            (
-                false,
-                format!("no answer from the admin port {address}: {error}"),
-            )
-        });
+    let answer = match is_sidecar {
+        true => request(&address, path, None),
+        false => get(&address, path, file),
+    };
+    let (is_good, reason) = answer.unwrap_or_else(|error| {
+        (
+            false,
+            format!("no answer from the admin port {address}: {error}"),
+        )
+    });
     let line = match arguments.json {
         true => serde_json::json!({"healthy": is_good, "reason": reason}).to_string(),
         false => reason,
@@ -80,9 +89,16 @@ pub(crate) fn get(
         .map(|it| server::probe_client(&it))
         .transpose()
         .map_err(io::Error::other)?;
+    request(address, path, tls.as_ref())
+}
+
+fn request(
+    address: &Address,
+    path: &str,
+    tls: Option<&Arc<ClientConfig>>,
+) -> io::Result<(bool, String)> {
     // Linux connects a wildcard address to the loopback interface.
-    let mut stream =
-        BlockingStream::dial(&address.resolve()?, tls.as_ref(), &address.host, TIMEOUT)?;
+    let mut stream = BlockingStream::dial(&address.resolve()?, tls, &address.host, TIMEOUT)?;
     stream.send(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
     let response = io::read_to_string(stream.take(RESPONSE_BYTES_MAX))?;
     let (head, body) = response.split_once("\r\n\r\n").ok_or_else(|| {

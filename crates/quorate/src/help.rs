@@ -15,7 +15,7 @@ pub(crate) const WIDTH_MAX: usize = 100;
 
 /// The headings of the program's help, and the subcommands under each.
 const GROUPS: &[(&str, &str)] = &[
-    ("Getting started", "dev init serve cli"),
+    ("Getting started", "dev init serve sidecar cli"),
     ("Monitoring", "status health largest"),
     (
         "Nodes and upgrades",
@@ -33,6 +33,10 @@ const SHORT_LISTS: &[(&str, &str)] = &[
     (
         "serve",
         "config check join replace node-id cluster bind admin-bind zone data-dir requirepass-file certs-dir maxmemory",
+    ),
+    (
+        "sidecar",
+        "config check cluster bind zone admin-bind maxmemory maxclients shutdown-timeout tls cacert",
     ),
     (
         "restore",

@@ -48,6 +48,7 @@ mod serve;
 mod serve_arguments;
 mod shard_check;
 mod sharding;
+mod sidecar;
 mod spill;
 mod status;
 mod target;
@@ -92,6 +93,8 @@ enum Command {
     Join(join::JoinArguments),
     /// Run one node.
     Serve(Box<serve_arguments::ServeArguments>),
+    /// Run beside an application, so that a node's death is only a pause for it.
+    Sidecar(sidecar::SidecarArguments),
     /// Run a whole cluster on this machine. With --demo, watch it survive kill -9.
     Dev(dev::DevArguments),
     /// Send commands to a cluster, from a prompt, a pipe or the arguments.
@@ -174,6 +177,10 @@ fn main() -> ExitCode {
         Command::Serve(arguments) => {
             server::set_allocator(allocator::prepare_for_serving());
             serve::run(&arguments)
+        }
+        Command::Sidecar(arguments) => {
+            allocator::prepare_for_serving();
+            sidecar::run(&arguments)
         }
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Init(arguments) => init::run(&arguments),
@@ -262,7 +269,7 @@ mod tests {
         let program = Arguments::command();
         let with_result = program
             .get_subcommands()
-            .filter(|it| !["serve", "dev", "generate"].contains(&it.get_name()));
+            .filter(|it| !["serve", "sidecar", "dev", "generate"].contains(&it.get_name()));
         for command in with_result.flat_map(|it| it.get_subcommands().chain([it])) {
             let has_json = command.get_arguments().any(|it| it.get_id() == "json");
             assert!(

@@ -57,6 +57,7 @@ mod shard_check;
 mod shard_commands;
 mod shard_data;
 mod shard_loans;
+mod sidecar;
 mod slow_readers;
 mod slowness;
 mod snapshots;

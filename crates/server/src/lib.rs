@@ -10,7 +10,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `founding`, `disaster_recovery` | the ways to a first data directory |
-//! | `server` | the start of a node, in an order that changes nothing if it fails |
+//! | `server`, `sidecar` | the start of a node, in an order that changes nothing if it fails; the whole shell of `quorate sidecar` |
 //! | `reactor`, `admin` | the event loop with the clients' sockets; the HTTP port and /metrics |
 //! | `follow`, `archive` | the links to the Redis servers that the cluster follows; the threads that reach the archive's store |
 //! | [`status`] | the node's and the cluster's state, for people |
@@ -48,6 +48,8 @@
 pub mod config;
 pub mod inspect;
 pub mod peer;
+#[doc(hidden)]
+pub mod sidecar;
 pub mod status;
 
 mod admin;

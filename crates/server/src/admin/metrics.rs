@@ -24,6 +24,7 @@ mod cluster;
 mod links;
 mod process;
 mod shards;
+mod sidecar;
 mod traffic;
 
 use std::fmt;
@@ -36,6 +37,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::registry::Registry;
 use raft::Role;
 
+pub(crate) use self::sidecar::sidecar_registry;
 use crate::disk::DiskMetrics;
 use crate::peer::PeerStatistics;
 use crate::ports::tls::CertificateMetrics;

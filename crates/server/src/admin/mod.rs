@@ -6,6 +6,8 @@
 //! - `/readyz`: 200 while this node would answer a request in time, otherwise 503 with the reason.
 //!   With `?busy=ok`, it is 200 also while only a long command delays the node.
 //!
+//! A sidecar's port has only the last three.
+//!
 //! Replies come from the reactor's last published state. Requests therefore cannot slow the
 //! reactor, and a stuck reactor shows as a 503. The port is read-only and has no authentication, so
 //! bind it where only monitoring can reach it.
@@ -14,6 +16,7 @@
 //! client that is silent or does not read gives way to a new one.
 
 pub(crate) mod metrics;
+pub(crate) mod sidecar;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -43,6 +46,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, warn};
 
+use self::sidecar::SidecarStatus;
 use crate::ports::tls::AdminTls;
 use crate::status::{Published, page};
 
@@ -78,8 +82,15 @@ pub(crate) struct Admin {
 #[derive(Debug)]
 struct Sources {
     registry: Registry,
-    published: Arc<Published>,
+    subject: Subject,
     tls: Option<AdminTls>,
+}
+
+/// The process that the port describes.
+#[derive(Debug)]
+pub(crate) enum Subject {
+    Node(Arc<Published>),
+    Sidecar(Arc<SidecarStatus>),
 }
 
 impl Admin {
@@ -87,13 +98,13 @@ impl Admin {
     pub(crate) fn start(
         listeners: Vec<StdListener>,
         registry: Registry,
-        published: Arc<Published>,
+        subject: Subject,
         tls: Option<AdminTls>,
     ) -> io::Result<Admin> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let sources = Arc::new(Sources {
             registry,
-            published,
+            subject,
             tls: tls.clone(),
         });
         let (stop, stopped) = oneshot::channel();
@@ -207,30 +218,8 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
         headers.insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return response;
     }
-    match request.uri().path() {
-        "/" => {
-            let (status, own) = sources.published.status();
-            respond(
-                StatusCode::OK,
-                "text/html; charset=utf-8",
-                page::render(
-                    &status,
-                    own,
-                    page::View::of(request.uri().query().unwrap_or_default()),
-                ),
-            )
-        }
-        "/status.json" => {
-            let (status, _) = sources.published.status();
-            respond(
-                StatusCode::OK,
-                "application/json",
-                format!("{:#}\n", status.to_json()),
-            )
-        }
-        "/status.css" => respond(StatusCode::OK, "text/css", page::STYLE.into()),
-        "/status.js" => respond(StatusCode::OK, "text/javascript", page::SCRIPT.into()),
-        "/metrics" => {
+    match (request.uri().path(), &sources.subject) {
+        ("/metrics", _) => {
             let mut text = String::new();
             match encode(&mut text, &sources.registry) {
                 Ok(()) if wants_plain_text(request) => {
@@ -244,8 +233,8 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
                 ),
             }
         }
-        "/healthz" => respond(StatusCode::OK, TEXT_TYPE, "ok\n".into()),
-        "/readyz" => match sources.published.unready_reason(accepts_busy(request)) {
+        ("/healthz", _) => respond(StatusCode::OK, TEXT_TYPE, "ok\n".into()),
+        ("/readyz", subject) => match unready_reason(subject, request) {
             None => respond(StatusCode::OK, TEXT_TYPE, "ready\n".into()),
             Some(reason) => respond(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -253,11 +242,51 @@ fn answer(sources: &Sources, request: &Request<Incoming>) -> Response<Full<Bytes
                 format!("{reason}\n"),
             ),
         },
+        (_, Subject::Node(published)) => status_page(published, request),
+        (_, Subject::Sidecar(_)) => respond(
+            StatusCode::NOT_FOUND,
+            TEXT_TYPE,
+            "try /metrics, /healthz or /readyz\n".into(),
+        ),
+    }
+}
+
+fn status_page(published: &Published, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+    match request.uri().path() {
+        "/" => {
+            let (status, own) = published.status();
+            respond(
+                StatusCode::OK,
+                "text/html; charset=utf-8",
+                page::render(
+                    &status,
+                    own,
+                    page::View::of(request.uri().query().unwrap_or_default()),
+                ),
+            )
+        }
+        "/status.json" => {
+            let (status, _) = published.status();
+            respond(
+                StatusCode::OK,
+                "application/json",
+                format!("{:#}\n", status.to_json()),
+            )
+        }
+        "/status.css" => respond(StatusCode::OK, "text/css", page::STYLE.into()),
+        "/status.js" => respond(StatusCode::OK, "text/javascript", page::SCRIPT.into()),
         _ => respond(
             StatusCode::NOT_FOUND,
             TEXT_TYPE,
             "try /, /status.json, /metrics, /healthz or /readyz\n".into(),
         ),
+    }
+}
+
+fn unready_reason(subject: &Subject, request: &Request<Incoming>) -> Option<String> {
+    match subject {
+        Subject::Node(it) => (it.unready_reason(accepts_busy(request))).map(|it| it.to_string()),
+        Subject::Sidecar(it) => it.unready_reason(),
     }
 }
 

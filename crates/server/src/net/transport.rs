@@ -10,7 +10,7 @@
 //!   ([`Transport::wants_write`]).
 
 use std::io;
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, Read as _, Write as _};
 use std::net::Shutdown;
 use std::sync::Arc;
 
@@ -122,6 +122,45 @@ impl Transport {
             Transport::Plain(socket) => retry_interrupted(|| socket.read(buffer)),
             Transport::Tls(stream) => stream.read(buffer),
         }
+    }
+
+    /// Reads a dialled or plain socket with one system call, and passes all plaintext to `take`. Returns
+    /// the count from the socket, so a short one means an empty socket, with TLS too.
+    ///
+    /// `Ok(0)` is an orderly end. TLS that ends without its alert gives `UnexpectedEof`. The caller
+    /// flushes the records of the handshake.
+    #[inline]
+    pub(crate) fn read_once(
+        &mut self,
+        buffer: &mut [u8],
+        mut take: impl FnMut(&[u8]),
+    ) -> io::Result<usize> {
+        let count = retry_interrupted(|| self.socket_mut().read(buffer))?;
+        let mut bytes = &buffer[..count];
+        let session = match self {
+            Transport::Plain(_) if count == 0 => return Ok(0),
+            Transport::Plain(_) => {
+                take(bytes);
+                return Ok(count);
+            }
+            Transport::Tls(_) if count == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Transport::Tls(stream) => &mut stream.session,
+        };
+        while !bytes.is_empty() {
+            session.read_tls(&mut bytes)?;
+            let state = session.process_new_packets();
+            let mut reader = session.reader();
+            while let Ok(plaintext @ [_, ..]) = reader.fill_buf() {
+                let length = plaintext.len();
+                take(plaintext);
+                reader.consume(length);
+            }
+            let state = state.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            if state.peer_has_closed() {
+                return Ok(0);
+            }
+        }
+        Ok(count)
     }
 
     /// Writes plaintext and returns how much was taken, which over TLS may still wait for the

@@ -603,10 +603,11 @@ pub(crate) fn start_admin(
     }
     let tls = crate::ports::tls::admin_port(config)?.map(AdminTls::new);
     let registry = metrics::registry(published, disk_metrics, certificate_metrics);
+    let subject = crate::admin::Subject::Node(Arc::clone(published));
     let listeners = listeners.iter().map(TcpListener::try_clone);
     let admin = listeners
         .collect::<Result<Vec<_>, _>>()
-        .and_then(|listeners| Admin::start(listeners, registry, Arc::clone(published), tls));
+        .and_then(|listeners| Admin::start(listeners, registry, subject, tls));
     admin
         .map(Some)
         .map_err(ServeError::system("serve the admin port"))

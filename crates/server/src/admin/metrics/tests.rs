@@ -24,6 +24,20 @@ fn scrape() -> String {
     text
 }
 
+/// Returns the metrics of a sidecar that has a node and an obstacle.
+fn scrape_sidecar() -> String {
+    let options = ::sidecar::Options::new(vec!["node:1".into()], [0; 16]);
+    let mut status = ::sidecar::Sidecar::new(options, 0).status(0);
+    status.obstacle = Some("a \"reason\"".into());
+    let published = Arc::<crate::admin::sidecar::SidecarStatus>::default();
+    published.publish(status);
+    let mut text = String::new();
+    let registry = sidecar_registry(&published);
+    prometheus_client::encoding::text::encode(&mut text, &registry).expect("encoded");
+    assert!(text.contains(r#"{reason="a \"reason\""} 1"#), "{text}");
+    text
+}
+
 /// Makes a row of the manual from the lines of one metric, which begin after `# HELP`.
 fn row(family: &str) -> String {
     let mut lines = family.lines();
@@ -50,8 +64,10 @@ fn row(family: &str) -> String {
 #[test]
 fn the_page_of_metrics_is_current() {
     const MARK: &str = "<!-- generated: QUORATE_REWRITE=1 cargo test -p quorate-server --lib the_page_of_metrics -->\n";
-    let mut rows = Vec::from_iter(scrape().split("# HELP ").skip(1).map(row));
+    let scraped = scrape() + &scrape_sidecar();
+    let mut rows = Vec::from_iter(scraped.split("# HELP ").skip(1).map(row));
     rows.sort();
+    rows.dedup();
     let table = format!(
         "\n| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n{}",
         rows.concat()

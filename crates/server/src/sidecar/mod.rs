@@ -1,0 +1,175 @@
+//! The shell of `quorate sidecar`. One thread drives the logic of the crate `sidecar`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `settings` | reads and checks the flags, the variables and the file |
+//! | `event_loop` | passes the sockets' events to the logic, and carries out its actions |
+//! | `stream` | the socket of a client or a link, with its readiness |
+//! | `dialler` | resolves a node's name, and tries its addresses |
+//! | `tls` | the certificates and TLS sessions of the links |
+//! | `lingering` | the sockets of closed clients, until their last replies have arrived |
+
+mod dialler;
+mod event_loop;
+mod lingering;
+mod settings;
+mod stream;
+mod tls;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ::sidecar::{Options, Sidecar};
+use mio::{Poll, Registry};
+use tracing::{info, warn};
+
+use self::event_loop::EventLoop;
+pub use self::settings::{Bind, KEYS, Key, Settings, SettingsError};
+use self::tls::LinkTls;
+use crate::admin::{Admin, Subject, metrics, sidecar::SidecarStatus};
+use crate::config::{ByteSize, Config, logging};
+use crate::error::ServeError;
+use crate::net::tokens::Source;
+use crate::os::{descriptors, signals, stderr, supervisor};
+use crate::ports::listener::{self, Listener, LocalListener};
+
+/// The default of `maxmemory`, unless half of the usable memory is less.
+const BUFFERED_BYTES: u64 = 1 << 30;
+
+/// Checks the files of TLS. It opens no socket.
+///
+/// # Errors
+/// If a certificate or a key is unusable.
+pub fn check(settings: &Settings) -> Result<(), ServeError> {
+    tls::load(settings).map(drop)
+}
+
+/// Runs a sidecar until SIGTERM or SIGINT. Also sets up logging and the signal handlers.
+///
+/// # Errors
+/// If the sidecar cannot start or continue. Print the error and exit with [`ServeError::exit_code`].
+pub fn run(settings: &Settings) -> Result<(), ServeError> {
+    let mut log = Config::default();
+    (log.log_level, log.log_format) = (settings.log_level, settings.log_format);
+    logging::init(&log);
+    let result = serve(settings);
+    stderr::flush();
+    result
+}
+
+fn serve(settings: &Settings) -> Result<(), ServeError> {
+    let signals = signals::Signals::install().map_err(ServeError::system("handle signals"))?;
+    descriptors::raise_limit();
+    let tls = LinkTls::start(settings)?;
+    let poll = Poll::new().map_err(ServeError::system("create a poll"))?;
+    let (listeners, own_addresses) = listen(settings, poll.registry())?;
+    let status = Arc::new(SidecarStatus::default());
+    let _admin = start_admin(settings, &status)?;
+    let options = options(settings)?;
+    let places = Vec::from_iter(settings.bind.iter().map(Bind::to_string)).join(", ");
+    info!(
+        version = crate::VERSION,
+        cluster = options.seeds.join(","),
+        tls = tls.is_some(),
+        maxclients = options.clients_max,
+        maxmemory = %ByteSize(options.buffered_bytes_max as u64),
+        "the sidecar listens on {places}"
+    );
+    let parts = event_loop::Parts {
+        sidecar: Sidecar::new(options, 0),
+        poll,
+        listeners,
+        own_addresses,
+        signals,
+        tls,
+        status,
+        shutdown_timeout: settings.shutdown_timeout,
+    };
+    let event_loop = EventLoop::new(parts).map_err(ServeError::system("watch the sockets"))?;
+    supervisor::ready(&format!("listening on {places}"));
+    (event_loop.run()).map_err(ServeError::system("wait for the sockets"))
+}
+
+/// Returns the listeners for clients, and the addresses of those that use TCP.
+fn listen(
+    settings: &Settings,
+    registry: &Registry,
+) -> Result<(Vec<Listener>, Vec<SocketAddr>), ServeError> {
+    let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
+    let failed = || ServeError::system("watch a listener");
+    for bind in &settings.bind {
+        match bind {
+            Bind::Tcp(address) => {
+                for socket in listener::bind("bind", address)? {
+                    addresses.push(socket.local_addr().map_err(failed())?);
+                    let source = Source::ClientListener(listeners.len());
+                    listeners.push(Listener::register(socket, registry, source).map_err(failed())?);
+                }
+            }
+            Bind::Unix(path) => {
+                let mut bound = LocalListener::bind(path, Some(settings.socket_mode));
+                if let Err(ServeError::Bind { setting, .. }) = &mut bound {
+                    *setting = "bind";
+                }
+                let source = Source::ClientListener(listeners.len());
+                let listener = Listener::register_local(bound?, registry, source);
+                listeners.push(listener.map_err(failed())?);
+            }
+        }
+    }
+    for address in addresses.iter().filter(|it| !it.ip().is_loopback()) {
+        warn!(
+            "other machines can reach the cluster through {address}, and their passwords and data \
+             travel without TLS"
+        );
+    }
+    Ok((listeners, addresses))
+}
+
+fn start_admin(
+    settings: &Settings,
+    status: &Arc<SidecarStatus>,
+) -> Result<Option<Admin>, ServeError> {
+    let Some(address) = &settings.admin_bind else {
+        return Ok(None);
+    };
+    let listeners = listener::bind("admin-bind", address)?;
+    let (registry, subject) = (
+        metrics::sidecar_registry(status),
+        Subject::Sidecar(Arc::clone(status)),
+    );
+    let admin = Admin::start(listeners, registry, subject, None);
+    admin
+        .map(Some)
+        .map_err(ServeError::system("serve the admin port"))
+}
+
+fn options(settings: &Settings) -> Result<Options, ServeError> {
+    let mut seed = [0; 16];
+    getrandom::fill(&mut seed)
+        .map_err(|error| io::Error::other(error.to_string()))
+        .map_err(ServeError::system("draw random bytes"))?;
+    let seeds = settings.cluster.iter().map(ToString::to_string);
+    let mut options = Options::new(seeds.collect(), seed);
+    options.zone.clone_from(&settings.zone);
+    if let Some(password) = &settings.password {
+        let words = settings.user.as_deref().into_iter();
+        options.login = words.chain([password.expose()]).map(Vec::from).collect();
+    }
+    // Each client takes two descriptors: its own socket, and its link.
+    let possible = (descriptors::clients_possible() / 2).max(1);
+    options.clients_max = (settings.clients_max.unwrap_or(options.clients_max)).min(possible);
+    if settings.clients_max.is_some_and(|it| it > possible) {
+        warn!(
+            "the limit of open files allows only {possible} clients, which is less than \
+             maxclients; raise it with `ulimit -n` or LimitNOFILE"
+        );
+    }
+    let default = match platform::usable_bytes() {
+        0 => BUFFERED_BYTES,
+        usable => BUFFERED_BYTES.min(usable / 2),
+    };
+    options.buffered_bytes_max = settings.memory_max.unwrap_or(ByteSize(default)).bytes();
+    Ok(options)
+}

@@ -1,0 +1,184 @@
+//! The TLS of the links. A thread loads the files again when they change, and new links use them.
+
+use std::collections::{HashMap, VecDeque};
+use std::io;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use mio::net::TcpStream;
+use rustls::client::{
+    ClientSessionMemoryCache, ClientSessionStore, Resumption, Tls12ClientSessionValue,
+    Tls13ClientSessionValue,
+};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, NamedGroup};
+use tracing::{info, warn};
+
+use super::Settings;
+use crate::error::ServeError;
+use crate::net::transport::{Transport, host_of};
+use crate::ports::tls::ClientTlsNames;
+
+const NAMES: ClientTlsNames = ClientTlsNames {
+    ca: "--cacert",
+    cert: "--cert",
+    key: "--key",
+};
+
+/// The interval between two comparisons of the files.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The most unused tickets. A node remembers no more sessions.
+const TICKETS_MAX: usize = 256;
+
+/// The most hosts whose tickets are kept.
+const HOSTS_MAX: usize = 32;
+
+#[derive(Debug)]
+pub(super) struct LinkTls {
+    config: Arc<Mutex<Arc<ClientConfig>>>,
+    /// The name in the nodes' certificates, if it is not their host.
+    name: Option<String>,
+    /// Wakes the thread. Dropping it ends the thread.
+    wake: Sender<()>,
+}
+
+impl LinkTls {
+    /// Returns `None` if the links use no TLS.
+    pub(super) fn start(settings: &Settings) -> Result<Option<LinkTls>, ServeError> {
+        let seen = contents(settings);
+        let Some(config) = load(settings)? else {
+            return Ok(None);
+        };
+        let (config, (wake, woken)) = (Arc::new(Mutex::new(config)), channel());
+        let (shared, own) = (Arc::clone(&config), settings.clone());
+        let thread = std::thread::Builder::new().name("certificates".into());
+        (thread.spawn(move || watch(&own, seen, &shared, &woken)))
+            .map_err(ServeError::system("start a thread"))?;
+        let name = settings.tls_name.clone();
+        Ok(Some(LinkTls { config, name, wake }))
+    }
+
+    /// Loads the files now, and the system's authorities too.
+    pub(super) fn reload(&self) {
+        // The thread lives as long as this sender.
+        let _ = self.wake.send(());
+    }
+
+    /// Begins the handshake with the node at `HOST:PORT`.
+    pub(super) fn wrap(&self, socket: TcpStream, address: &str) -> io::Result<Transport> {
+        let config = Arc::clone(&lock(&self.config));
+        let name = self.name.as_deref().unwrap_or(host_of(address));
+        Transport::dial(socket, Some(&config), name)
+    }
+}
+
+pub(super) fn load(settings: &Settings) -> Result<Option<Arc<ClientConfig>>, ServeError> {
+    if !settings.has_tls {
+        return Ok(None);
+    }
+    let identity = settings.identity.as_ref().map(|it| (&*it.0, &*it.1));
+    let mut config = NAMES.load(settings.authority.as_deref(), identity)?;
+    Arc::make_mut(&mut config).resumption = Resumption::store(Arc::new(Sessions {
+        tickets: Mutex::default(),
+        others: ClientSessionMemoryCache::new(TICKETS_MAX),
+    }));
+    Ok(Some(config))
+}
+
+/// Returns the reason for the end of a link, with the remedy if it lies with TLS.
+pub(super) fn explain(error: &io::Error) -> String {
+    match error.get_ref().and_then(|it| it.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(_)) => {
+            "it does not speak TLS; check the port, or remove --tls and --cacert".to_owned()
+        }
+        Some(error) => NAMES.explain(error),
+        None if error.kind() == io::ErrorKind::UnexpectedEof => {
+            "it has closed the connection without ending TLS".to_owned()
+        }
+        None => error.to_string(),
+    }
+}
+
+fn watch(
+    settings: &Settings,
+    mut seen: Vec<Option<Vec<u8>>>,
+    config: &Mutex<Arc<ClientConfig>>,
+    woken: &Receiver<()>,
+) {
+    loop {
+        let is_forced = match woken.recv_timeout(CHECK_INTERVAL) {
+            Err(RecvTimeoutError::Disconnected) => return,
+            result => result.is_ok(),
+        };
+        let before = std::mem::replace(&mut seen, contents(settings));
+        if before == seen && !is_forced {
+            continue;
+        }
+        match load(settings) {
+            Ok(loaded) => {
+                loaded.into_iter().for_each(|it| *lock(config) = it);
+                info!("loaded the certificates again");
+            }
+            Err(error) => warn!("{error}; the earlier certificates stay in use"),
+        }
+    }
+}
+
+/// Returns the bytes of each file. A time of change would miss a link that now leads elsewhere.
+fn contents(settings: &Settings) -> Vec<Option<Vec<u8>>> {
+    let identity = settings.identity.iter().flat_map(|it| [&it.0, &it.1]);
+    let paths = settings.authority.iter().chain(identity);
+    paths.map(|it| std::fs::read(it).ok()).collect()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The sessions that links can resume. A ticket of TLS 1.3 works once, and the library's store keeps
+/// only eight for a host. Hundreds of links connect at once when a node has failed.
+#[derive(Debug)]
+struct Sessions {
+    tickets: Mutex<HashMap<ServerName<'static>, VecDeque<Tls13ClientSessionValue>>>,
+    others: ClientSessionMemoryCache,
+}
+
+impl ClientSessionStore for Sessions {
+    fn insert_tls13_ticket(&self, host: ServerName<'static>, ticket: Tls13ClientSessionValue) {
+        let mut hosts = lock(&self.tickets);
+        if hosts.len() >= HOSTS_MAX && !hosts.contains_key(&host) {
+            hosts.clear();
+        }
+        let tickets = hosts.entry(host).or_default();
+        if tickets.len() >= TICKETS_MAX {
+            tickets.pop_front();
+        }
+        tickets.push_back(ticket);
+    }
+
+    fn take_tls13_ticket(&self, host: &ServerName<'static>) -> Option<Tls13ClientSessionValue> {
+        lock(&self.tickets).get_mut(host)?.pop_back()
+    }
+
+    fn set_kx_hint(&self, host: ServerName<'static>, group: NamedGroup) {
+        self.others.set_kx_hint(host, group);
+    }
+
+    fn kx_hint(&self, host: &ServerName<'_>) -> Option<NamedGroup> {
+        self.others.kx_hint(host)
+    }
+
+    fn set_tls12_session(&self, host: ServerName<'static>, session: Tls12ClientSessionValue) {
+        self.others.set_tls12_session(host, session);
+    }
+
+    fn tls12_session(&self, host: &ServerName<'_>) -> Option<Tls12ClientSessionValue> {
+        self.others.tls12_session(host)
+    }
+
+    fn remove_tls12_session(&self, host: &ServerName<'static>) {
+        self.others.remove_tls12_session(host);
+    }
+}
