@@ -41,13 +41,15 @@ pub enum Feature {
     Users,
     /// A client is served below the newest feature level.
     Held,
+    /// A client is served through a sidecar.
+    Sidecars,
 }
 
 impl Feature {
     #[rustfmt::skip]
     pub const ALL: &[Feature] = &[
         Self::Shards, Self::Moves, Self::Loans, Self::Regions, Self::Failover, Self::Spilling, Self::Eviction,
-        Self::Leases, Self::Feeds, Self::Indexes, Self::Archive, Self::Users, Self::Held,
+        Self::Leases, Self::Feeds, Self::Indexes, Self::Archive, Self::Users, Self::Held, Self::Sidecars,
     ];
 
     pub fn name(self) -> String {
@@ -85,6 +87,17 @@ impl Features {
                 .map(|it| 1 << *it as u16)
                 .sum(),
         )
+    }
+
+    /// Draws the few features of the profile `sidecars`. Its runs end the promise with a shard only now and then.
+    pub fn draw_for_sidecars(tape: &mut Tape) -> Features {
+        use Feature::{Held, Leases, Shards, Sidecars, Users};
+        let percents = [(Users, 60), (Leases, 40), (Held, 10), (Shards, 8)];
+        let is_drawn = |(it, percent): &(Feature, u64)| {
+            tape.chance(Site::new(SiteKind::Feature, *it as usize), percent * 10_000)
+        };
+        let drawn = percents.into_iter().filter(is_drawn).map(|it| it.0);
+        Features(drawn.chain([Sidecars]).map(|it| 1 << it as u16).sum())
     }
 
     pub fn has(self, feature: Feature) -> bool {

@@ -37,6 +37,8 @@ pub enum Profile {
     Switchover,
     /// The same faults, while one region is cut off and the other fails over.
     Failover,
+    /// Applications behind sidecars, while their nodes are killed, frozen and cut off.
+    Sidecars,
 }
 
 impl Profile {
@@ -57,6 +59,7 @@ impl Profile {
         Profile::SlowShards,
         Profile::Switchover,
         Profile::Failover,
+        Profile::Sidecars,
     ];
 
     /// Its name on a command line.
@@ -77,21 +80,29 @@ impl Profile {
             Profile::SlowShards => "slow-shards",
             Profile::Switchover => "switchover",
             Profile::Failover => "failover",
+            Profile::Sidecars => "sidecars",
         }
     }
 
     /// Returns true if its runs can have several groups.
     pub fn has_shards(self) -> bool {
-        matches!(
-            self,
-            Profile::All | Profile::Shards | Profile::ManyShards | Profile::SlowShards
-        )
+        self.is_deployment()
+            || matches!(
+                self,
+                Profile::Shards | Profile::ManyShards | Profile::SlowShards
+            )
+    }
+
+    /// Returns true if its runs have applications, and an operator with the real tools.
+    pub fn is_deployment(self) -> bool {
+        matches!(self, Profile::All | Profile::Sidecars)
     }
 
     /// Returns the default duration of a run. A second of shards holds many moves.
     pub fn duration_us(self) -> u64 {
         match self {
             Profile::Shards | Profile::Slow | Profile::Switchover | Profile::Failover => 10_000_000,
+            Profile::Sidecars => 8_000_000,
             Profile::All => 30_000_000,
             _ => 120_000_000,
         }
@@ -122,6 +133,7 @@ impl Profile {
                     || matches!(class, F::SlowDisk | F::HungDisk | F::MemoryShort)
                     || class.is_of_store()
             }
+            Profile::Sidecars => is_network || is_process,
             Profile::Crash => is_process || is_members || class == F::Buggify,
             Profile::Disk => is_disk || is_process || class == F::Buggify,
             Profile::Clock => is_clock || class == F::Crash || class == F::Buggify,

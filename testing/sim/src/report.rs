@@ -92,6 +92,8 @@ pub struct RunReport {
     pub archive: ArchiveCounts,
     /// The moves and loans between shards.
     pub shards: ShardCounts,
+    /// The work of the sidecars.
+    pub sidecars: SidecarCounts,
     /// The features that were at work together.
     pub pairs: Pairs,
     /// The failure, if any.
@@ -157,6 +159,29 @@ impl SearchCounts {
     pub fn merge(&mut self, other: SearchCounts) {
         self.queries += other.queries;
         self.rows += other.rows;
+    }
+}
+
+/// The work of the sidecars.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SidecarCounts {
+    /// Requests that got a result through a sidecar.
+    pub answered: u64,
+    /// Requests that a sidecar sent again on another link.
+    pub repeated: u64,
+    /// Sessions that were resumed.
+    pub resumed: u64,
+    /// Connections that got an error or were closed, although their sidecar lived.
+    pub failures: u64,
+}
+
+impl SidecarCounts {
+    /// Adds those of another run.
+    pub fn merge(&mut self, other: SidecarCounts) {
+        self.answered += other.answered;
+        self.repeated += other.repeated;
+        self.resumed += other.resumed;
+        self.failures += other.failures;
     }
 }
 

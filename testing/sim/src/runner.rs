@@ -14,7 +14,7 @@ use crate::features::Pairs;
 use crate::judges::Violation;
 use crate::report::{
     ArchiveCounts, Failure, FaultClass, FaultCounts, FeedCounts, LimitCounts, RunOptions,
-    RunReport, SearchCounts, ShardCounts, SpillCounts,
+    RunReport, SearchCounts, ShardCounts, SidecarCounts, SpillCounts,
 };
 use crate::world::condition::{Condition, all_hold};
 
@@ -83,6 +83,8 @@ pub struct Totals {
     pub archive: ArchiveCounts,
     /// The moves between shards.
     pub shards: ShardCounts,
+    /// The work of the sidecars.
+    pub sidecars: SidecarCounts,
     /// The features that were at work together.
     pub pairs: Pairs,
     /// Partitions of histories whose check was given up.
@@ -325,6 +327,7 @@ impl Summary {
         totals.spill.merge(report.spill);
         totals.archive.merge(report.archive);
         totals.shards.merge(report.shards);
+        totals.sidecars.merge(report.sidecars);
         totals.pairs.merge(&report.pairs);
         totals.inconclusive += report.inconclusive;
         totals.faults.merge(&report.faults);

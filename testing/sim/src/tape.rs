@@ -63,11 +63,13 @@ pub enum SiteKind {
     Feature = 21,
     /// The procedures of its operator, with their outages and mistakes.
     Operator = 22,
+    /// The sidecars of a deployment. Of: their faults, their guest, their options, or an application.
+    Sidecar = 23,
 }
 
 impl SiteKind {
     /// The number of kinds.
-    pub const COUNT: usize = 23;
+    pub const COUNT: usize = 24;
 }
 
 /// A site: a kind of decision, and the node, link, client or fault class it is about.

@@ -58,6 +58,7 @@ const KINDS: &[(SiteKind, &str); SiteKind::COUNT] = &[
     (SiteKind::Region, "region"),
     (SiteKind::Feature, "feature"),
     (SiteKind::Operator, "operator"),
+    (SiteKind::Sidecar, "sidecar"),
 ];
 
 /// A tape file's content.

@@ -11,7 +11,7 @@ fn keys_spill_while_they_are_lent() {
     let (options, fingerprint) = meet(
         [Loans, Spilling],
         &[Shards],
-        &[Regions, Failover, Eviction, Held],
+        &[Regions, Failover, Eviction, Held, Sidecars],
     );
     assert_eq!(world::run(&options).fingerprint, fingerprint);
 }
@@ -21,7 +21,7 @@ fn shards_fail_over_and_the_old_region_rejoins() {
     meet(
         [Shards, Failover],
         &[Regions],
-        &[Loans, Feeds, Spilling, Eviction, Held],
+        &[Loans, Feeds, Spilling, Eviction, Held, Sidecars],
     );
 }
 

@@ -14,5 +14,6 @@ mod properties;
 mod regions;
 mod searches;
 mod shards;
+mod sidecars;
 mod slowness;
 mod spilling;

@@ -5,7 +5,6 @@ use std::io::{IsTerminal, stderr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use sim::profile::Profile;
 use sim::report::{Failure, OPERATOR_PREFIX, RunOptions, RunReport, TraceKind};
 use sim::runner::{self, DETERMINISM};
 use sim::shrink::{self, Settings, Shrunk, Size};
@@ -78,7 +77,7 @@ pub(crate) fn describe(
     if options.only.is_none() {
         row("replay", &replay_command(options));
     }
-    if options.profile == Profile::All {
+    if options.profile.is_deployment() {
         out += "\nthe operator's steps\n";
         for event in &report.trace {
             if let TraceKind::Phase { text } = &event.kind

@@ -60,6 +60,9 @@ fn summary(profile: Profile) -> &'static str {
         Profile::Failover => {
             "the same faults, while one region is cut off and the other fails over"
         }
+        Profile::Sidecars => {
+            "applications behind sidecars, whose nodes die, freeze and are cut off"
+        }
         Profile::Slow => "links that stay narrow, disks that stay slow, and large values",
         Profile::SlowShards => "the same between two shards; --duration has no effect",
         Profile::ManyShards => {

@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use sim::report::{ArchiveCounts, FaultClass, FaultCounts, ShardCounts, SpillCounts};
+use sim::report::{
+    ArchiveCounts, FaultClass, FaultCounts, ShardCounts, SidecarCounts, SpillCounts,
+};
 use sim::runner::Totals;
 
 /// Formats the progress line.
@@ -82,6 +84,7 @@ pub(crate) fn table(totals: &Totals) -> String {
         ("archive", archive(&totals.archive)),
         ("restores", restores(&totals.archive)),
         ("shards", shards(&totals.shards)),
+        ("sidecars", sidecars(&totals.sidecars)),
         ("inconclusive", count(totals.inconclusive)),
         ("elections", count(totals.elections)),
         ("time", time(totals.wall)),
@@ -130,6 +133,16 @@ fn shards(counts: &ShardCounts) -> String {
         count(counts.contests),
         count(counts.evicted),
         count(counts.refused)
+    )
+}
+
+fn sidecars(counts: &SidecarCounts) -> String {
+    format!(
+        "{} replies, {} requests repeated, {} sessions resumed; {} connections failed beyond the promise",
+        count(counts.answered),
+        count(counts.repeated),
+        count(counts.resumed),
+        count(counts.failures)
     )
 }
 

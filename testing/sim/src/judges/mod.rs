@@ -20,6 +20,7 @@ mod panel;
 pub mod promises;
 pub mod shadow;
 pub mod shards;
+pub mod sidecars;
 pub mod witness;
 
 #[cfg(test)]

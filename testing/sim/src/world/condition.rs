@@ -92,7 +92,8 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         Feature::Feeds => workload.feeds.followers > 0,
         Feature::Indexes => workload.searchers.count > 0,
         Feature::Archive => archive.is_some(),
-        Feature::Shards | Feature::Moves | Feature::Loans | Feature::Users | Feature::Held => false,
+        Feature::Shards | Feature::Moves | Feature::Loans | Feature::Users => false,
+        Feature::Held | Feature::Sidecars => false,
     };
     conditions.iter().all(|condition| match *condition {
         Condition::Has(feature) => has(feature),

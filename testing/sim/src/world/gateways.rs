@@ -70,6 +70,32 @@ impl World {
         }
     }
 
+    /// A client shuts down its writing side. Unlike after a reset, the bytes on their way arrive in both directions.
+    pub(super) fn finish_sending(&mut self, client: usize) {
+        let (epoch, at_us) = (
+            self.connections[client].epoch,
+            self.arrives_at_gateway_us(client),
+        );
+        self.queue
+            .push(at_us, Event::ClientFinished { client, epoch });
+    }
+
+    pub(super) fn client_finishes(&mut self, client: usize, epoch: u32) {
+        let connection = &self.connections[client];
+        let node = connection.node;
+        let Some(session) = connection.session.filter(|_| connection.epoch == epoch) else {
+            return;
+        };
+        if let Some(at_us) = self.paused_until(client) {
+            return self
+                .queue
+                .push(at_us, Event::ClientFinished { client, epoch });
+        }
+        self.feed(client, session);
+        self.end_session(client);
+        self.input(node, |_, _| {});
+    }
+
     /// A client drops its connection; the gateway hears of it later.
     fn leave(&mut self, client: usize) {
         let at_us = self.arrives_at_gateway_us(client);

@@ -380,6 +380,7 @@ impl World {
                 epoch,
                 reply,
             } => self.client_hears(client, epoch, *reply),
+            Event::ClientFinished { client, epoch } => self.client_finishes(client, epoch),
             Event::ClientReads { client, epoch } => self.client_reads(client, epoch),
             Event::ClientGone { client, epoch } => self.client_is_gone(client, epoch),
             Event::ClientLeft {

@@ -119,6 +119,8 @@ pub(super) struct Node {
     pub(super) seal_bytes: u64,
     /// The segments that repairs have ended early. If a process ends during its repair, such a segment stays.
     pub(super) left_segment_count: u64,
+    /// A bound on the last entry of the snapshot that its process has started from or installed.
+    pub(super) loaded_index: LogIndex,
     /// The process is paused until this time.
     pub(super) paused_until_us: u64,
     /// Nothing becomes durable until then.
@@ -251,6 +253,7 @@ impl Node {
             proven_end: None,
             seal_bytes: 0,
             left_segment_count: 0,
+            loaded_index: LogIndex(0),
             paused_until_us: 0,
             hung_until_us: 0,
             slow_disk_us: 0,
@@ -404,6 +407,7 @@ impl Node {
             stops_at_us: None,
             knows_time: false,
         });
+        self.loaded_index = snapshot.map_or(LogIndex(0), |it| it.index);
         Ok(Found {
             records,
             snapshot,

@@ -90,6 +90,8 @@ pub(super) enum Event {
         epoch: u32,
         bytes: Box<[u8]>,
     },
+    /// A gateway reads the end of a client's bytes.
+    ClientFinished { client: usize, epoch: u32 },
     /// Replies arrive at a client.
     ClientReply {
         client: usize,

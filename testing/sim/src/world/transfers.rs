@@ -378,6 +378,7 @@ impl World {
         let id = self.nodes[to].id;
         if let Some(hash) = hash {
             self.report.installs += 1;
+            self.nodes[to].loaded_index = self.shadow.ledger().last();
             self.see(&Fact::State {
                 node: id,
                 index: last.index,

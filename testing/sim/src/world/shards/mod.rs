@@ -16,7 +16,7 @@
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
 //! | `slowness` | large values on links that stay narrow |
-//! | `deployment` | the profile `all`, which has its own clients and operator |
+//! | `deployment` | the profiles `all` and `sidecars`, which have their own clients and operator |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
 //! | `plan` | the options of a run |
@@ -137,7 +137,7 @@ enum Event {
 }
 
 pub(super) fn run(options: &RunOptions) -> RunReport {
-    if options.profile == Profile::All {
+    if options.profile.is_deployment() {
         return deployment::run(options);
     }
     let mut tape = tape_of(options);

@@ -197,8 +197,8 @@ impl Plan {
 
 /// Returns true if the run of this seed meets all conditions. Those on a single cluster never hold.
 pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
-    if profile == Profile::All {
-        return super::deployment::all_hold(conditions, seed);
+    if profile.is_deployment() {
+        return super::deployment::all_hold(conditions, seed, profile);
     }
     let plan = Plan::draw(profile, &mut Tape::new(seed));
     let is_calm = !plan.has_group_faults && plan.points.is_empty() && plan.policy.is_none();
@@ -212,7 +212,7 @@ pub(in crate::world) fn all_hold(conditions: &[Condition], seed: u64, profile: P
         Feature::Archive => plan.archive.is_some(),
         // Each group draws its own leases, and this is the first.
         Feature::Leases => Swarm::draw(profile, &mut Tape::new(seed).of_shard(1)).lease_ms > 0,
-        Feature::Regions | Feature::Failover | Feature::Held => false,
+        Feature::Regions | Feature::Failover | Feature::Held | Feature::Sidecars => false,
     };
     conditions.iter().all(|condition| match *condition {
         Condition::Has(feature) => has(feature),

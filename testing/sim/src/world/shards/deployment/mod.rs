@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `setup` | the options of a run, and the first installation |
 //! | `applications`, `lines` | the clients, and their connections |
+//! | `sidecars` | sidecars and their own applications, which are all that the profile `sidecars` has |
 //! | `operator` | procedures, and mistakes in them |
 //! | `tools`, `terminal` | the tools, and the console that they run on |
 //! | `outages` | faults that last until somebody mends them |
@@ -23,6 +24,7 @@ mod lines;
 mod operator;
 mod outages;
 mod setup;
+mod sidecars;
 mod terminal;
 mod tools;
 mod watch;
@@ -36,12 +38,14 @@ use self::lines::Lines;
 use self::operator::Operator;
 use self::outages::Outages;
 use self::setup::Setup;
+use self::sidecars::Sidecars;
 use self::watch::Watch;
 use super::Cluster;
 use super::group::{Place, Stage};
 use crate::clients::dice::Dice;
 use crate::features::{Feature, Work};
 use crate::judges::Violation;
+use crate::profile::Profile;
 use crate::report::{OPERATOR_PREFIX, RunOptions, RunReport};
 use crate::tape::{Site, SiteKind};
 use crate::world::node::Node;
@@ -60,6 +64,7 @@ struct Deployment<'a> {
     setup: Setup,
     lines: Lines,
     applications: Applications,
+    sidecars: Sidecars,
     operator: Operator,
     outages: Outages,
     watch: Watch,
@@ -70,7 +75,7 @@ struct Deployment<'a> {
 
 pub(super) fn run(options: &RunOptions) -> RunReport {
     let mut tape = tape_of(options);
-    let (setup, plan) = Setup::draw(&mut tape);
+    let (setup, plan) = Setup::draw(options.profile, &mut tape);
     let points = plan.active_points();
     let mut cluster = None;
     let (outcome, decisions) = armed(options, &points, |silence| {
@@ -80,6 +85,7 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
             operator: Operator::new(&setup),
             setup,
             lines: Lines::default(),
+            sidecars: Sidecars::default(),
             outages: Outages::default(),
             watch: Watch::default(),
             work: Work::default(),
@@ -99,6 +105,9 @@ impl Deployment<'_> {
     fn live(&mut self) {
         self.install();
         self.resume_faults();
+        if self.cluster.options.profile == Profile::Sidecars {
+            return self.live_with_sidecars();
+        }
         self.operate_until(self.now_us() + self.cluster.options.duration_us);
         self.demand_way_out();
     }
@@ -107,7 +116,9 @@ impl Deployment<'_> {
     fn wait_for(&mut self, patience_us: u64, is_done: impl Fn(&Self) -> bool) -> bool {
         let until_us = self.now_us() + patience_us;
         while !self.has_failed() && self.now_us() < until_us && !is_done(self) {
+            self.send_for_sidecars();
             self.cluster.run_until(self.now_us() + POLL_US);
+            self.run_sidecars();
             self.lines.poll(&mut self.cluster);
             self.watch();
             self.run_applications();

@@ -30,6 +30,9 @@ pub(super) const FOUNDING_US: u64 = 2_000_000;
 
 pub(super) struct Setup {
     pub(super) features: Features,
+    pub(super) has_only_sidecars: bool,
+    /// True if all clocks may leap, which ends the sessions of the sidecars.
+    pub(super) has_leaps: bool,
     pub(super) shard_count: usize,
     /// The machines of each shard in the east and in the west.
     pub(super) sizes: [usize; 2],
@@ -43,9 +46,13 @@ pub(super) struct Setup {
 }
 
 impl Setup {
-    pub(super) fn draw(tape: &mut Tape) -> (Setup, Plan) {
-        let features = Features::draw(tape);
-        let mut plan = Plan::draw(Profile::All, tape);
+    pub(super) fn draw(profile: Profile, tape: &mut Tape) -> (Setup, Plan) {
+        let has_only_sidecars = profile == Profile::Sidecars;
+        let features = match has_only_sidecars {
+            true => Features::draw_for_sidecars(tape),
+            false => Features::draw(tape),
+        };
+        let mut plan = Plan::draw(profile, tape);
         let mut site = OPTIONS_SITE;
         let mut pick = |choices: &[u64]| {
             site += 1;
@@ -58,6 +65,8 @@ impl Setup {
         });
         let mut setup = Setup {
             features,
+            has_only_sidecars,
+            has_leaps: false,
             unready_client_timeout_ms: 0,
             shard_count: pick(if features.has(Feature::Shards) {
                 &[2, 2, 3]
@@ -88,6 +97,17 @@ impl Setup {
             Some(pick(&[0, 8_000])).filter(|ms| *ms > 0),
         );
         setup.unready_client_timeout_ms = pick(&[0, 2_000, 1_000]);
+        // The first `add-shard` then ends the sessions of sidecars that are at work.
+        if features.has(Feature::Sidecars) && features.has(Feature::Moves) && pick(&[0, 1, 1]) == 1
+        {
+            setup.shard_count = 1;
+        }
+        if has_only_sidecars {
+            (setup.shard_count, setup.sizes) = (1, [pick(&[3, 3, 3, 5]) as usize, 0]);
+            setup.has_leaps = pick(&[0, 0, 0, 0, 0, 0, 1]) == 1;
+            setup.memory_bytes = SPARE_BYTES;
+            setup.snapshot_log_bytes = pick(&[4 << 20, 4 << 20, 15_000]);
+        }
         plan.archive = features.has(Feature::Archive).then_some(archive);
         plan.spills = features.has(Feature::Spilling);
         plan.fit_deployment();
@@ -125,13 +145,18 @@ impl Setup {
 }
 
 /// Returns true if the run of this seed meets all conditions. Those that deployments lack never hold.
-pub(in crate::world::shards) fn all_hold(conditions: &[Condition], seed: u64) -> bool {
-    let (setup, plan) = Setup::draw(&mut Tape::new(seed));
+pub(in crate::world::shards) fn all_hold(
+    conditions: &[Condition],
+    seed: u64,
+    profile: Profile,
+) -> bool {
+    let (setup, plan) = Setup::draw(profile, &mut Tape::new(seed));
     conditions.iter().all(|condition| match *condition {
         Condition::Has(feature) => setup.features.has(feature),
         Condition::Lacks(feature) => !setup.features.has(feature),
         Condition::Nodes(count) => setup.sizes[0] == count,
         Condition::Standbys(count) => setup.sizes[1] == count,
+        Condition::With(FaultClass::ClockJump) => setup.has_leaps,
         Condition::With(class) => setup.percent(class) == PERCENT_MAX || plan.is_frequent(class),
         Condition::Without(class) => setup.percent(class) == 0 && plan.rate_ppm(class) == 0,
         Condition::CalmNodes => !plan.has_group_faults && plan.points.is_empty(),
@@ -176,6 +201,9 @@ impl Deployment<'_> {
         self.pass(FOUNDING_US);
         if self.has(Feature::Held) {
             self.set_level(Level::Held);
+        }
+        if self.has(Feature::Sidecars) {
+            self.install_sidecars();
         }
         self.applications.stage = Load::Working;
     }

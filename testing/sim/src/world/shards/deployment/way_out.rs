@@ -46,6 +46,7 @@ impl Deployment<'_> {
         self.demand_of_applications(Load::Checking);
         self.demand_of_applications(Load::Closing);
         self.applications.stage = Load::Stopped;
+        self.finish_sidecars();
         self.demand_archives();
     }
 
@@ -72,7 +73,7 @@ impl Deployment<'_> {
         self.demand(|it| it.missing_rest().or_else(|| it.missing_service()));
     }
 
-    fn demand(&mut self, missing: impl Fn(&Self) -> Option<String>) {
+    pub(super) fn demand(&mut self, missing: impl Fn(&Self) -> Option<String>) {
         let until_us = self.now_us() + PATIENCE_US;
         while !self.has_failed()
             && let Some(what) = missing(self)

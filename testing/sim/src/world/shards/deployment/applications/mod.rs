@@ -24,7 +24,7 @@ pub(super) const DEFINITIONS: [(Feature, &str); 3] = [
     // A search needs a pattern that begins with the prefix of its index.
     (
         Feature::Users,
-        "ACL SETUSER app on >secret ~*:* ~hash:* +@all",
+        "ACL SETUSER app on >secret ~*:* ~hash:* &news &news* +@all",
     ),
     (
         Feature::Feeds,
@@ -112,6 +112,9 @@ impl Applications {
         ];
         if setup.features.has(Feature::Feeds) {
             all.push((Box::<FeedReader>::default(), 200_000));
+        }
+        if setup.has_only_sidecars {
+            all.clear();
         }
         let client = |(application, gap_us)| Client {
             application,

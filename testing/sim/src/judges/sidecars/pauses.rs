@@ -1,0 +1,149 @@
+//! Within the promise's limits, a client gets no error, keeps its connection, and waits at most three seconds.
+
+use super::{Moment, broken};
+use crate::judges::Violation;
+
+const PROPERTY: &str = "only a pause";
+
+/// The promised three seconds, less the longest election of the simulated nodes.
+const PAUSE_US_MAX: u64 = 2_400_000;
+
+/// The time without a serving node after which a request may fail.
+const OUTAGE_US: u64 = 4_000_000;
+
+/// The time for which a session outlasts its link at least.
+const SESSION_US_MIN: u64 = 60_000_000;
+
+/// The state of the cluster and the network, as the simulator knows it. Each time is 0 if there was no such time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Circumstances {
+    pub now_us: u64,
+    /// The time since which a leader commits, the sidecar runs and can reach it, and nothing has failed.
+    pub calm_us: Option<u64>,
+    /// The last time at which the cluster had shards, or was below the level of sessions.
+    pub sessionless_us: u64,
+    /// The last time at which a change of users may have taken effect.
+    pub users_changed_us: u64,
+    /// The last entry of the snapshot that the sidecar's node has started from or installed.
+    pub snapshot_index: u64,
+    /// True once the log's time has leapt over the life of a session.
+    pub has_time_leapt: bool,
+    /// True once the cluster has shards, or a failover has begun. Any request may then fail.
+    pub is_beyond_promise: bool,
+}
+
+/// The state of a connection that has got its first error, or was closed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Victim {
+    pub opened_us: u64,
+    /// The sending of its oldest open request.
+    pub asked: Option<Moment>,
+    /// True if one of its open requests writes.
+    pub writes: bool,
+    /// For a subscriber, the publication of its last message, or else its request to subscribe.
+    pub listens_from: Option<Moment>,
+}
+
+impl Circumstances {
+    /// Returns true if the sidecar has had the time to finish all that was due at `since_us`.
+    pub fn has_settled(&self, since_us: u64) -> bool {
+        (self.calm_us).is_some_and(|it| self.now_us > it.max(since_us) + PAUSE_US_MAX)
+    }
+
+    /// Checks a request that is still open.
+    ///
+    /// # Errors
+    /// If the property is broken.
+    pub fn check_wait(&self, sent_us: u64, request: &str) -> Result<(), Violation> {
+        if !self.has_settled(sent_us) {
+            return Ok(());
+        }
+        let calm_us = self.calm_us.unwrap_or(0);
+        broken(
+            PROPERTY,
+            format!("`{request}` waits since {sent_us} us, and all is calm since {calm_us} us"),
+        )
+    }
+
+    /// Checks an error, or the end of a connection whose sidecar lives.
+    ///
+    /// # Errors
+    /// If no limit of the promise explains it.
+    pub fn check_failure(&self, victim: &Victim, event: &str) -> Result<(), Violation> {
+        let lacks_session = |since_us| self.has_time_leapt || self.sessionless_us >= since_us;
+        let explains_request = |asked: Moment| {
+            self.now_us >= asked.us + OUTAGE_US
+                || (victim.writes
+                    && (lacks_session(asked.us) || self.snapshot_index > asked.commit))
+        };
+        let explains_subscriber = |from: Moment| {
+            lacks_session(victim.opened_us)
+                || self.snapshot_index > from.commit
+                || self.users_changed_us >= from.us
+                || self.now_us >= from.us + SESSION_US_MIN
+        };
+        if self.is_beyond_promise
+            || victim.asked.is_some_and(explains_request)
+            || victim.listens_from.is_some_and(explains_subscriber)
+        {
+            return Ok(());
+        }
+        broken(PROPERTY, format!("{event}\n{victim:?}\n{self:?}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ASKED: Moment = Moment {
+        us: 1_000_000,
+        commit: 7,
+    };
+
+    fn at(now_us: u64) -> Circumstances {
+        Circumstances {
+            now_us,
+            ..Circumstances::default()
+        }
+    }
+
+    #[test]
+    fn only_calm_time_counts_as_a_pause() {
+        let with = |calm_us| Circumstances {
+            calm_us,
+            ..at(4_000_000)
+        };
+        assert!(with(Some(0)).check_wait(ASKED.us, "GET").is_err());
+        assert_eq!(with(Some(2_000_000)).check_wait(ASKED.us, "GET"), Ok(()));
+        assert_eq!(with(None).check_wait(ASKED.us, "GET"), Ok(()));
+    }
+
+    #[test]
+    fn each_limit_excuses_only_its_own_victims() {
+        let reader = Victim {
+            opened_us: 1,
+            asked: Some(ASKED),
+            ..Victim::default()
+        };
+        let (mut writer, mut subscriber) = (reader, reader);
+        writer.writes = true;
+        (subscriber.asked, subscriber.listens_from) = (None, Some(ASKED));
+        type Limit = fn(&mut Circumstances);
+        let cases: [(Limit, [bool; 3]); 7] = [
+            (|_| {}, [false; 3]),
+            (|it| it.snapshot_index = 7, [false; 3]),
+            (|it| it.snapshot_index = 8, [false, true, true]),
+            (|it| it.sessionless_us = ASKED.us, [false, true, true]),
+            (|it| it.users_changed_us = ASKED.us, [false, false, true]),
+            (|it| it.now_us = 5_000_000, [true, true, false]),
+            (|it| it.is_beyond_promise = true, [true; 3]),
+        ];
+        for (limit, expected) in cases {
+            let mut all = at(4_999_999);
+            limit(&mut all);
+            let is_excused = |it| all.check_failure(&it, "an error").is_ok();
+            assert_eq!([reader, writer, subscriber].map(is_excused), expected);
+        }
+    }
+}

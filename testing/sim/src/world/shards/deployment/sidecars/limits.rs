@@ -1,0 +1,114 @@
+//! Looks into the nodes and the network for the limits of the promise. It believes nothing that a sidecar says.
+
+use raft::{LogIndex, Term};
+
+use super::super::{Deployment, Place};
+use crate::judges::sidecars::Moment;
+use crate::judges::sidecars::pauses::Circumstances;
+
+/// The time in which a healthy node applies an entry that its leader has.
+const LAG_US_MAX: u64 = 300_000;
+
+/// The time in which a link notices that the cluster has begun to open sessions.
+const AFTERMATH_US: u64 = 1_500_000;
+
+/// The group through which the sidecars work. The promise ends when there is another shard.
+const GROUP: usize = 0;
+
+#[derive(Default)]
+pub(super) struct Limits {
+    /// The part that is equal for all sidecars.
+    pub(super) shared: Circumstances,
+    /// True once the cluster may have dropped acknowledged writes.
+    pub(super) has_losses: bool,
+    office: Option<(Term, usize)>,
+    /// An entry that the nodes must apply, and the time since which the leader has it.
+    mark: (LogIndex, u64),
+    /// The log's time at the last look.
+    time_ms: u64,
+}
+
+/// The view from one sidecar's machine.
+#[derive(Default)]
+pub(super) struct Outlook {
+    calm_us: Option<u64>,
+    /// A bit for each node that is ready and within reach.
+    usable: u32,
+}
+
+impl Deployment<'_> {
+    pub(super) fn moment(&self) -> Moment {
+        Moment {
+            us: self.now_us(),
+            commit: self.world(GROUP).shadow.ledger().last().0,
+        }
+    }
+
+    pub(super) fn watch_limits(&mut self) {
+        self.watch_promise();
+        let (now_us, office) = (self.now_us(), self.world(GROUP).office());
+        let is_steady = std::mem::replace(&mut self.sidecars.limits.office, office) == office;
+        let ready = Vec::from_iter(self.machines(GROUP).filter(|it| {
+            self.node(*it).is_awake(now_us) && self.replica(*it).is_some_and(|it| it.is_ready())
+        }));
+        let is_healthy = self.makes_progress(&ready)
+            && is_steady
+            && !self.sidecars.limits.shared.is_beyond_promise;
+        for (owner, machine) in self.sidecars.machines.iter_mut().enumerate() {
+            let links = &self.sidecars.links;
+            let usable = ready.iter().filter(|it| !links.is_cut(owner, **it));
+            let usable: u32 = usable.map(|it| 1 << it.node).sum();
+            let has_lost_node = machine.outlook.usable & !usable != 0;
+            let is_calm = is_healthy
+                && !has_lost_node
+                && usable.trailing_zeros() < machine.seed_count.min(u32::BITS as usize) as u32
+                && (machine.process.as_ref()).is_some_and(|it| it.paused_until_us <= now_us)
+                && !links.hangs(&self.cluster, owner);
+            let calm_us = is_calm.then(|| machine.outlook.calm_us.unwrap_or(now_us));
+            machine.outlook = Outlook { calm_us, usable };
+        }
+    }
+
+    /// Returns the circumstances of a sidecar's clients, apart from the snapshot of its node.
+    pub(super) fn circumstances(&self, owner: usize) -> Circumstances {
+        Circumstances {
+            calm_us: self.sidecars.machines[owner].outlook.calm_us,
+            ..self.sidecars.limits.shared
+        }
+    }
+
+    fn watch_promise(&mut self) {
+        let replicas = || self.machines(GROUP).filter_map(|it| self.replica(it));
+        let is_sharded = replicas().any(|it| it.shards().is_sharded());
+        let is_held = (self.leader(GROUP))
+            .is_some_and(|it| it.1.group().machine().feature_level() < levels::SESSIONS);
+        let time_ms = replicas().map(|it| it.store().time_ms()).max();
+        let (now_us, limits) = (self.now_us(), &mut self.sidecars.limits);
+        limits.has_losses |= self.cluster.has_branches || self.cluster.has_lost_shard();
+        let shared = &mut limits.shared;
+        shared.now_us = now_us;
+        shared.is_beyond_promise |= is_sharded || limits.has_losses;
+        if is_held || (time_ms.is_none() && shared.sessionless_us >= now_us) {
+            shared.sessionless_us = now_us + AFTERMATH_US;
+        }
+        if let Some(time_ms) = time_ms.filter(|it| *it > limits.time_ms) {
+            let leap_ms = time_ms - std::mem::replace(&mut limits.time_ms, time_ms);
+            shared.has_time_leapt |= leap_ms < time_ms && leap_ms >= kv::SESSION_LIFE_MS / 2;
+        }
+    }
+
+    /// Returns true if the leader is among the ready nodes, and all of those keep up with its log.
+    fn makes_progress(&mut self, ready: &[Place]) -> bool {
+        let Some((_, leader)) = self.leader(GROUP).filter(|it| ready.contains(&it.0)) else {
+            return false;
+        };
+        let (now_us, last) = (self.now_us(), leader.raft().last_index());
+        let (index, since_us) = self.sidecars.limits.mark;
+        let mut replicas = ready.iter().filter_map(|it| self.replica(*it));
+        if index > last || replicas.all(|it| it.raft().applied_index() >= index) {
+            self.sidecars.limits.mark = (last, now_us);
+        }
+        let world = self.world(GROUP);
+        now_us <= since_us + LAG_US_MAX && !ready.iter().any(|it| world.has_bad_spill_disk(it.node))
+    }
+}

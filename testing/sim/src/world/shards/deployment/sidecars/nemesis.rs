@@ -1,0 +1,177 @@
+//! Faults that are aimed at a sidecar's requests in flight. A fault at a random time would seldom meet one.
+
+use vfs::Crash;
+
+use super::super::{Deployment, Place};
+use crate::clients::dice::Dice;
+use crate::profile::Profile;
+use crate::report::FaultClass;
+use crate::tape::SiteKind;
+use crate::world::World;
+use crate::world::nemesis::Undo;
+
+/// The time for which a fault waits for a request.
+const AIM_US: u64 = 300_000;
+
+/// The requests at which faults are aimed.
+const TARGETS: [&str; 7] = [
+    "APPEND", "APPEND", "EXEC", "PUSH", "POP", "PUBLISH", "@resume",
+];
+
+/// A step of the clocks that ends all sessions.
+const LEAP_MS: i64 = kv::SESSION_LIFE_MS as i64 + 10_000;
+
+#[derive(Default)]
+pub(super) struct Nemesis {
+    /// The time from which the next fault is due, and the request that it waits for.
+    next: (u64, &'static str),
+}
+
+impl Deployment<'_> {
+    /// Sends the links' output, and perhaps strikes just before or after that.
+    pub(super) fn strike_and_send(&mut self) {
+        let aim = self.aim();
+        if let Some((number, mut dice)) = aim {
+            let class = self.strike_at(number, &mut dice);
+            self.cluster.report.faults.add(class);
+        }
+        self.sidecars.links.send(&mut self.cluster);
+    }
+
+    /// Returns the link at which a fault is due, and the details of that fault.
+    fn aim(&mut self) -> Option<(usize, Dice)> {
+        let (now_us, (due_us, target)) = (self.now_us(), self.sidecars.nemesis.next);
+        if self.cluster.is_healing || now_us < due_us {
+            return None;
+        }
+        let count = self.sidecars.machines.len();
+        let mut links = self.sidecars.links.held().filter(|it| it.1.owner < count);
+        let is_aimed_at = |text: &str| match now_us < due_us + AIM_US {
+            true => text.contains(target),
+            false => !text.is_empty(),
+        };
+        let (number, _) = links.find(|it| str::from_utf8(&it.1.output).is_ok_and(is_aimed_at))?;
+        drop(links);
+        self.sidecars.nemesis.next.0 = now_us + AIM_US;
+        let mut dice = self.cluster.dice(SiteKind::Sidecar, 0)?;
+        let gap_us = match self.cluster.options.profile {
+            Profile::Sidecars => dice.pick(&[100_000, 600_000, 1_500_000, 4_000_000]),
+            _ => dice.pick(&[1_000_000, 8_000_000]),
+        };
+        self.sidecars.nemesis.next = (now_us + dice.below(gap_us), dice.pick(&TARGETS));
+        Some((number, dice))
+    }
+
+    fn strike_at(&mut self, number: usize, dice: &mut Dice) -> FaultClass {
+        let link = self.sidecars.links.link(number);
+        let (owner, place, now_us) = (link.owner, link.place, self.cluster.now_us);
+        let lasts_us = dice.pick(&[300_000, 2_000_000, 2_000_000, 6_000_000]);
+        let until_us = now_us + dice.below(lasts_us);
+        if dice.percent(12) {
+            (link.stalled_until_us, link.breaks_us) = (until_us, Some(now_us));
+            self.report_fault(owner, place, "a link breaks, and its requests arrive late");
+            return FaultClass::Clog;
+        }
+        // The request travels, and may be logged, applied or answered. No reply has reached the sidecar yet.
+        self.sidecars.links.send(&mut self.cluster);
+        let flight_us = dice.below(10 * self.cluster.plan.latency_us + 2_000);
+        self.cluster.run_until(now_us + flight_us);
+        let leaps = self.setup.has_leaps;
+        let (class, text) = match dice.weighted(&[55, 12, 10, 4, 3, 5, 15 * u64::from(leaps)]) {
+            0 => return self.strike_node(place, until_us, dice),
+            1 => {
+                self.sidecars.links.reset(&mut self.cluster, number);
+                (FaultClass::Reset, "a link is reset")
+            }
+            2 => {
+                self.sidecars.links.cut(owner, place, until_us);
+                (FaultClass::CutBothWays, "the way is cut")
+            }
+            3 => {
+                self.kill_sidecar(owner);
+                (FaultClass::Crash, "the sidecar is killed")
+            }
+            4 => {
+                let process = self.sidecars.machines[owner].process.iter_mut();
+                process.for_each(|it| it.stops_us = Some(until_us));
+                (FaultClass::GracefulStop, "the sidecar stops")
+            }
+            5 => {
+                let process = self.sidecars.machines[owner].process.iter_mut();
+                process.for_each(|it| it.paused_until_us = until_us);
+                (FaultClass::Pause, "the sidecar is paused")
+            }
+            _ => {
+                self.sidecars.links.link(number).breaks_us = Some(now_us + 500_000);
+                self.cluster.with_world(place.group, World::leap_clocks);
+                (FaultClass::ClockJump, "a link breaks, and all clocks leap")
+            }
+        };
+        self.report_fault(owner, place, text);
+        class
+    }
+
+    fn strike_node(&mut self, place: Place, until_us: u64, dice: &mut Dice) -> FaultClass {
+        use FaultClass as F;
+        let class = dice.pick(&[
+            F::Crash,
+            F::Crash,
+            F::PowerLoss,
+            F::Pause,
+            F::Pause,
+            F::Isolate,
+            F::GracefulStop,
+        ]);
+        if class == F::PowerLoss || (class == F::Isolate && dice.percent(50)) {
+            for owner in 0..self.sidecars.machines.len() {
+                self.sidecars.links.cut(owner, place, until_us);
+            }
+        }
+        if class == F::PowerLoss {
+            let links = self.sidecars.links.held().filter(|it| it.1.place == place);
+            links.for_each(|it| it.1.breaks_us = Some(until_us));
+        }
+        self.phase(&format!(
+            "sees {class:?} of {} until {until_us} us",
+            place.lane()
+        ));
+        let node = place.node;
+        self.cluster.with_world(place.group, |world| match class {
+            _ if world.is_healing || world.nodes[node].process.is_none() => {}
+            F::Crash if dice.percent(50) => {
+                world.nodes[node].crash_at_output = Some(dice.below(12) as u32);
+            }
+            F::Crash => world.kill(node, Crash::Process),
+            F::PowerLoss => world.kill(node, Crash::LoseUnsynced),
+            F::Pause => {
+                let paused_until_us = &mut world.nodes[node].paused_until_us;
+                *paused_until_us = until_us.max(*paused_until_us);
+                world.undo_later(until_us.saturating_sub(world.now_us), Undo::Resume(node));
+            }
+            F::Isolate => {
+                let peers = (0..world.nodes.len()).filter(|it| *it != node);
+                world.cut(
+                    class,
+                    peers.flat_map(|it| [(node, it), (it, node)]).collect(),
+                );
+            }
+            _ => world.begin_stop(node),
+        });
+        class
+    }
+
+    fn report_fault(&mut self, owner: usize, place: Place, text: &str) {
+        self.phase(&format!(
+            "sees at sidecar {owner} and {}: {text}",
+            place.lane()
+        ));
+    }
+}
+
+impl World {
+    fn leap_clocks(&mut self) {
+        self.show_clocks();
+        (self.nodes.iter_mut()).for_each(|it| it.clock.offset_ms += LEAP_MS);
+        self.show_clocks();
+    }
+}
