@@ -54,7 +54,7 @@ type Leaders = BTreeMap<u16, u64>;
 pub(crate) struct DevArguments {
     /// Kill nodes while clients write, and count the lost writes. The demo takes 15 seconds unless you
     /// give a time. It starts its own cluster, and removes the data afterwards. The exit code is 0 only
-    /// if writes were acknowledged and none is lost.
+    /// if writes were acknowledged, none is lost, and the clients of a sidecar have seen no error.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "15", conflicts_with = "restart", value_parser = clap::value_parser!(u64).range(1..=600))]
     demo: Option<u64>,
     /// Make each node an ordinary Redis master, as most libraries expect. This is short for

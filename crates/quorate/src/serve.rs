@@ -161,7 +161,7 @@ fn texts(errors: Vec<server::ServeError>) -> Vec<String> {
 
 /// Stops this process when standard input closes, which happens however the parent dies. Tries a
 /// graceful stop first.
-fn stop_when_input_ends(deadline: Duration) {
+pub(crate) fn stop_when_input_ends(deadline: Duration) {
     let mut input = std::io::stdin().lock();
     let mut ignored = [0; 64];
     while !matches!(input.read(&mut ignored), Ok(0) | Err(_)) {}

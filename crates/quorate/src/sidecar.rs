@@ -5,6 +5,7 @@ use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
     process::ExitCode,
+    time::Duration,
 };
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
@@ -21,6 +22,9 @@ const CONFIG_VARIABLE: &str = "QUORATE_SIDECAR_CONFIG";
 /// The settings of the Debian package.
 const PACKAGE_CONFIG: &str = "/etc/quorate-sidecar/sidecar.toml";
 
+/// The time in which a sidecar without its parent may stop gracefully.
+const ORPHAN_GRACE: Duration = Duration::from_secs(1);
+
 /// The flags of `quorate sidecar`.
 #[derive(Debug, Args)]
 #[command(
@@ -35,6 +39,9 @@ pub(crate) struct SidecarArguments {
     /// Check the settings and the certificates, and start nothing.
     #[arg(long)]
     check: bool,
+    /// Stop when standard input closes. `quorate dev` starts its sidecar with it.
+    #[arg(long, hide = true)]
+    exit_with_parent: bool,
     #[command(flatten)]
     flags: Flags,
 }
@@ -85,6 +92,9 @@ pub(crate) fn run(arguments: &SidecarArguments) -> Result<ExitCode, Failure> {
         2 => Failure::usage(error),
         _ => Failure::running(error),
     };
+    if arguments.exit_with_parent {
+        std::thread::spawn(|| crate::serve::stop_when_input_ends(ORPHAN_GRACE));
+    }
     if !arguments.check {
         server::sidecar::run(&settings).map_err(failure)?;
         return Ok(ExitCode::SUCCESS);

@@ -380,6 +380,12 @@ fn the_demo_loses_nothing_and_leaves_earlier_data_alone() {
     assert_eq!(demo.wait(), 0, "{:#?}", demo.lines());
     assert!(counted(&mut demo, "acknowledged") > 0);
     assert_eq!(counted(&mut demo, "lost"), 0);
+    for id in 1..=3 {
+        demo.wait_for(&format!("kill -9 node {id}, "));
+    }
+    let counts = ["increments", "jobs", "messages"].map(|row| counted(&mut demo, row));
+    assert!(counts[0] > 0 && counts == [counts[0]; 3], "{counts:?}");
+    demo.wait_for("errors         0,");
     let folders = [directory.path(), &earlier, &earlier.join("node-1")];
     assert_eq!(folders.map(entry_count), [1, 1, 0]);
 }
@@ -401,6 +407,22 @@ fn the_demo_counts_a_deleted_and_an_overwritten_key_as_lost() {
     assert_eq!(demo.wait(), 1, "{:#?}", demo.lines());
     assert_eq!(counted(&mut demo, "lost"), 2);
     demo.wait_for("acknowledged writes are lost, first that of the key demo:1;");
+}
+
+#[test]
+fn the_demo_fails_if_a_job_of_the_sidecars_worker_comes_twice() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let base = free_dev_ports();
+    let mut demo = demo(base, directory.path());
+    demo.wait_for("use a sidecar");
+    // The worker must not end before the job is there.
+    signal(demo.child.id(), Signal::STOP);
+    let pushes = |port| ask(port, "RPUSH demo:jobs 1").is_some_and(|it| it.starts_with(':'));
+    wait_until("the job is there", || (base..base + 3).any(pushes));
+    signal(demo.child.id(), Signal::CONT);
+    assert_eq!(demo.wait(), 1, "{:#?}", demo.lines());
+    assert_eq!(counted(&mut demo, "lost"), 0);
+    demo.wait_for("a client of the sidecar has failed (the worker: got 1 instead of ");
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! `quorate dev --demo`: kills nodes while clients write, and then counts the lost writes.
+//! Further clients go through a sidecar, and must see no error until all nodes die at once.
 //!
 //! The story goes to standard error, and the count to standard output.
 
+mod sidecar;
 mod writes;
 
 use std::{
@@ -12,12 +14,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use self::writes::{CLIENT_COUNT, Count, Writes};
+use self::{
+    sidecar::{Sidecar, Tally},
+    writes::{CLIENT_COUNT, Count, Writes},
+};
 use super::{Leaders, POLL, node::Node, plan::Plan, shards, start_all, wait_for_leaders};
 use crate::{failure::Failure, progress::grouped};
 
-/// The steps share the demo's time: the start, two kills, their two restarts, and the kill of all nodes.
-const STEP_COUNT: u32 = 6;
 /// The writes that must be acknowledged in each step. They are more than can be on their way when it begins.
 const STEP_WRITES_MIN: usize = 5 * CLIENT_COUNT;
 /// The time after which the demo gives up on a cluster that does not serve.
@@ -30,6 +33,8 @@ struct Demo<'a> {
     stop: &'a AtomicBool,
     /// The nodes that run, in any order.
     nodes: Vec<Node>,
+    /// Runs while the nodes die in turn, if the cluster can keep the sidecar's promise.
+    sidecar: Option<Sidecar>,
     started: Instant,
     step_time: Duration,
     step_started: Instant,
@@ -37,7 +42,8 @@ struct Demo<'a> {
     pause_max: Duration,
 }
 
-/// Runs the demo for about `time`. Succeeds only if writes were acknowledged and none is lost.
+/// Runs the demo for about `time`. Succeeds only if writes were acknowledged, none is lost, and the
+/// sidecar's clients have seen no fault.
 pub(super) fn run(plan: &Plan, time: Duration, stop: &AtomicBool) -> Result<ExitCode, Failure> {
     let mut nodes = start_all(plan)?;
     if wait_for_leaders(&mut nodes, &plan.login, stop, || (), false)?.is_none()
@@ -46,33 +52,47 @@ pub(super) fn run(plan: &Plan, time: Duration, stop: &AtomicBool) -> Result<Exit
         return Err(interrupted());
     }
     let writes = Writes::new(plan);
+    let sidecar = (plan.sidecar.as_ref()).map(|address| Sidecar::start(plan, address));
+    let sidecar = sidecar.transpose()?;
+    // The steps share the time: the start, each kill and its restart, and the kill of all nodes.
+    let kill_count = sidecar.as_ref().map_or(2, |_| nodes.len() as u32);
     let mut demo = Demo {
         plan,
         writes: &writes,
         stop,
         nodes,
+        sidecar,
         started: Instant::now(),
-        step_time: time / STEP_COUNT,
+        step_time: time / (2 + 2 * kill_count),
         step_started: Instant::now(),
         pause_max: Duration::ZERO,
     };
-    writes.during(|| {
+    let tally = writes.during(|| {
         // Without nodes, no client waits for a reply.
         demo.play().inspect_err(|_| demo.nodes.clear())
     })?;
     let count = demo.read_back()?;
-    let printed = write!(std::io::stdout(), "{}", report(&count, demo.pause_max));
+    let more = tally.as_ref().map(report_sidecar).unwrap_or_default();
+    let printed = write!(
+        std::io::stdout(),
+        "{}{more}",
+        report(&count, demo.pause_max)
+    );
     // A closed output must not hide a loss behind the exit code 0.
-    judge(&count)?;
+    judge(&count, tally.and_then(|it| it.fault))?;
     printed?;
     Ok(ExitCode::SUCCESS)
 }
 
 impl Demo<'_> {
-    fn play(&mut self) -> Result<(), Failure> {
+    /// Returns the results of the sidecar's clients.
+    fn play(&mut self) -> Result<Option<Tally>, Failure> {
         self.say(format!(
             "{CLIENT_COUNT} clients write the keys demo:1, demo:2 and so on"
         ));
+        if self.sidecar.is_some() {
+            self.say("a producer, a worker and a subscriber use a sidecar, and never retry");
+        }
         self.finish_step()?;
 
         let leaders = self.leaders()?;
@@ -81,7 +101,18 @@ impl Demo<'_> {
 
         let (shard, id) = self.leaders()?.pop_last().expect("a shard");
         let is_other = |place: (u16, u64)| place.0 == shard && place.1 != id && place != leader;
-        self.kill_and_restart("a follower", is_other)?;
+        let follower = self.kill_and_restart("a follower", is_other)?;
+
+        if self.sidecar.is_some() {
+            let others = self.plan.nodes.iter().map(|it| (it.shard, it.id));
+            for other in others.filter(|it| ![leader, follower].contains(it)) {
+                let leads = self.leaders()?[&other.0] == other.1;
+                let role = if leads { "the leader" } else { "a follower" };
+                self.kill_and_restart(role, |place| place == other)?;
+            }
+        }
+        // The sidecar's promise needs a majority.
+        let tally = self.sidecar.take().map(Sidecar::finish);
 
         self.nodes.iter_mut().for_each(Node::send_kill);
         self.nodes.clear();
@@ -90,15 +121,16 @@ impl Demo<'_> {
             self.nodes.push(Node::start(node)?);
         }
         self.recover(1)?;
-        self.finish_step()
+        self.finish_step()?;
+        Ok(tally)
     }
 
-    /// Runs two steps with the first node that `is_chosen` accepts by its shard and id.
+    /// Runs two steps with the first node that `is_chosen` accepts by its shard and id. Returns those.
     fn kill_and_restart(
         &mut self,
         role: &str,
         is_chosen: impl Fn((u16, u64)) -> bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(u16, u64), Failure> {
         let position =
             (self.nodes.iter()).position(|it| is_chosen((it.plan().shard, it.plan().id)));
         let mut node = (self.nodes).remove(position.ok_or_else(|| {
@@ -112,7 +144,8 @@ impl Demo<'_> {
         self.nodes.push(Node::start(node.plan())?);
         self.say(format!("start {} again", node.name()));
         self.leaders()?;
-        self.finish_step()
+        self.finish_step()?;
+        Ok((node.plan().shard, node.plan().id))
     }
 
     /// Waits until writes go on after a kill, and names the leader of `shard`.
@@ -159,8 +192,12 @@ impl Demo<'_> {
 
     fn wait_for_writes(&self) -> Result<(), Failure> {
         let goal = self.writes.acknowledged_count() + STEP_WRITES_MIN;
+        let tally = || self.sidecar.as_ref().map(Sidecar::tally);
+        let before = tally().unwrap_or_default().increments;
+        // One increment may have been under way.
+        let lags = |it: Tally| it.fault.is_none() && it.increments < before + 2;
         let started = Instant::now();
-        while self.writes.acknowledged_count() < goal {
+        while self.writes.acknowledged_count() < goal || tally().is_some_and(lags) {
             if started.elapsed() > SERVE_TIMEOUT {
                 return Err(gave_up("takes no writes", &self.writes.last_error()));
             }
@@ -213,7 +250,19 @@ fn report(count: &Count, pause_max: Duration) -> String {
     )
 }
 
-fn judge(count: &Count) -> Result<(), Failure> {
+fn report_sidecar(tally: &Tally) -> String {
+    format!(
+        "\nThrough the sidecar, while each node was killed in turn:\n\
+         increments     {}\njobs           {}\nmessages       {}\nerrors         {}\nlongest wait   {}\n",
+        grouped(tally.increments),
+        grouped(tally.jobs),
+        grouped(tally.messages),
+        (tally.fault.as_deref()).unwrap_or("0, and nothing was doubled or missed"),
+        seconds(tally.wait_max)
+    )
+}
+
+fn judge(count: &Count, sidecar_fault: Option<String>) -> Result<(), Failure> {
     match count.lost.first() {
         Some(&number) => Err(Failure::running(format!(
             "acknowledged writes are lost, first that of the key {}; unless another client or an \
@@ -221,7 +270,12 @@ fn judge(count: &Count) -> Result<(), Failure> {
             writes::key(number)
         ))),
         None if count.acknowledged == 0 => Err(Failure::running("no write was acknowledged")),
-        None => Ok(()),
+        None => sidecar_fault.map_or(Ok(()), |fault| {
+            Err(Failure::running(format!(
+                "a client of the sidecar has failed ({fault}); unless another client has changed its \
+                 keys, or the machine has stalled for seconds, please report this as a bug"
+            )))
+        }),
     }
 }
 

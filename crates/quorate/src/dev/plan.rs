@@ -49,6 +49,8 @@ pub(super) struct Plan {
     pub(super) login: Login,
     pub(super) shutdown_timeout: Duration,
     pub(super) exposure: Exposure,
+    /// The address of the demo's sidecar. A cluster without sessions gets none.
+    pub(super) sidecar: Option<Address>,
     /// True if the settings name a `redis-mode`.
     pub(super) has_mode: bool,
     /// The flag because of which the directory is removed at the end, and so must start empty.
@@ -115,7 +117,11 @@ impl Plan {
             .requirepass
             .as_ref()
             .map(|secret| secret.expose().as_bytes().to_vec());
+        let has_sessions =
+            arguments.shards == 1 && !(1..levels::SESSIONS).contains(&config.feature_level_max);
+        let sidecar = (arguments.demo.is_some() && has_sessions).then(|| sidecar_address(&nodes));
         Ok(Self {
+            sidecar: sidecar.transpose()?,
             nodes,
             directory,
             login: Login {
@@ -381,6 +387,15 @@ fn plan_nodes(
         });
     }
     Ok(nodes)
+}
+
+/// Returns a free address that no node has.
+fn sidecar_address(nodes: &[NodePlan]) -> Result<Address, Failure> {
+    let taken = nodes
+        .iter()
+        .flat_map(|it| [&it.client, &it.peer, &it.admin]);
+    let port = Ports::beside(taken.map(|it| it.port)).free(None, nodes[0].client.port)?;
+    Ok(Address::new(HOST, port))
 }
 
 /// Reads flags of `serve` that were given to all nodes.

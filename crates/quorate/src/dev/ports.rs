@@ -72,7 +72,8 @@ impl Ports {
         self.free(client.checked_add(DIRECT_DISTANCE), client)
     }
 
-    fn free(&mut self, preferred: Option<u16>, client: u16) -> Result<u16, Failure> {
+    /// Returns a free port. The search for one begins at a place that depends on `client`.
+    pub(super) fn free(&mut self, preferred: Option<u16>, client: u16) -> Result<u16, Failure> {
         // Clusters that start at the same moment search from different places.
         let start = SPARE.start + client % (SPARE.end - SPARE.start);
         let mut ports = preferred

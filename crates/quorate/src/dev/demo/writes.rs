@@ -21,11 +21,11 @@ use crate::{
 
 pub(super) const CLIENT_COUNT: usize = 4;
 /// The delay between two writes of a client, which leaves the processor to the nodes.
-const WRITE_DELAY: Duration = Duration::from_millis(2);
+pub(super) const WRITE_DELAY: Duration = Duration::from_millis(2);
 /// The delay before a client tries the next node.
 const SWITCH_DELAY: Duration = Duration::from_millis(10);
 /// Longer than the default of `request-timeout`, so that a live node answers first.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Keys in one read.
 const READ_KEYS_MAX: usize = 500;
 
