@@ -23,7 +23,7 @@ use crate::{failure::Failure, invitation, outcome::Format};
 /// The arguments of `quorate init`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  quorate init db1=eu-west-1a db2=eu-west-1b db3=eu-west-1c --balancer db.example.com"
+    after_help = "Example:\n  quorate init db1=eu-west-1a db2=eu-west-1b db3=eu-west-1c --name orders"
 )]
 pub(crate) struct InitArguments {
     /// The machines, each with its availability zone. The nodes and the clients must reach them by these names or
@@ -33,7 +33,7 @@ pub(crate) struct InitArguments {
     /// Name of the cluster. Give each of your clusters its own.
     #[arg(long, value_name = "NAME", default_value = "quorate")]
     name: String,
-    /// Name by which applications reach the balancer. With the default, each application's machine runs its own.
+    /// Name by which applications without a sidecar reach the balancer. With the default, each application's machine runs its own.
     #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost")]
     balancer: String,
     /// Place for point-in-time recovery. Give s3://BUCKET/PREFIX, or a directory that all machines share.
@@ -76,6 +76,7 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<ExitCode, Failure> {
         "machines": Vec::from_iter(machines),
         "balancer": path(files::BALANCER),
         "application": path(files::APPLICATION),
+        "sidecar": path(files::SIDECAR),
     });
     let text = format!(
         "The setup is in {}. Run the next commands in that folder; its README repeats them.\n\n{}",

@@ -163,6 +163,26 @@ fn ipv6_addresses_get_brackets_and_their_own_wildcard() {
     assert!(variable(&setup, "REDIS_URL").ends_with("@[fd00::9]:7000"));
 }
 
+#[test]
+fn the_sidecar_has_one_url_and_ports_that_no_node_or_balancer_has() {
+    for (flags, port) in [("", 6479), (" --balancer localhost:6478", 6481)] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let done = init(folder.path(), &format!("db1=a db2=b fd00::3=c{flags}"));
+        let place = |word| done.stdout.find(word).expect(word);
+        assert!(place("quorate-sidecar") < place("HAProxy"));
+        let setup = folder.path().join("quorate-setup");
+        let settings = read(setup.join("sidecar/sidecar.toml"));
+        assert!(settings.contains("\ncluster = \"db1:6379,db2:6379,[fd00::3]:6379\"\n"));
+        assert!(settings.contains(&format!("\nbind = \"127.0.0.1:{port}\"\n")));
+        let password = variable(&setup, "REDIS_PASSWORD");
+        let variables = read(setup.join("sidecar/application.env"));
+        assert_eq!(
+            Vec::from_iter(variables.lines().filter(|it| !it.starts_with('#'))),
+            [format!("REDIS_URL=redis://app:{password}@127.0.0.1:{port}")]
+        );
+    }
+}
+
 /// Starts a node from a machine's folder. Only its paths and ports change.
 fn start(setup: &Path, id: usize, ports: &[u16]) -> Running {
     let machine = setup.join(format!("machines/127.0.0.{id}"));

@@ -207,7 +207,7 @@ impl<'a> Change<'a> {
         let lacking = Vec::from_iter(self.at(stage).map(|it| it.name.as_str()));
         let meanwhile = match stage {
             Stage::Trust => format!(
-                "\nMeanwhile, give every application {}, which holds both authorities.",
+                "\nMeanwhile, give every application {}, which holds both authorities. It is also the new ca.crt of each sidecar.",
                 shell_word(&self.bundle_path())
             ),
             _ => String::new(),
@@ -223,6 +223,7 @@ impl<'a> Change<'a> {
         format!(
             "Step 1 has reached all nodes. Step 2 locks out every application that trusts only the old authority.\n\
              Give each one {}, which holds both, and let it load that file.\n\
+             A sidecar loads it by itself from /etc/quorate-sidecar/ca.crt.\n\
              A client that shows a certificate of the old authority needs one of the new authority.\n\
              Then repeat this command with --applications-ready.",
             shell_word(&self.bundle_path())
@@ -232,7 +233,7 @@ impl<'a> Change<'a> {
     fn farewell(&self) -> String {
         format!(
             "The change is complete: all nodes have certificates of the new authority, and none trusts the old one.\n\
-             Give the applications {} again, which now holds only the new one.\n\
+             Give the applications and sidecars {} again, which now holds only the new one.\n\
              Use {} from now on, and keep its ca.key in a safe place.",
             shell_word(&self.bundle_path()),
             shell_word(&self.new.dir)

@@ -17,6 +17,11 @@ use crate::{
 
 pub(super) const BALANCER: &str = "balancer/haproxy.cfg";
 pub(super) const APPLICATION: &str = "application/environment";
+pub(super) const SIDECAR: &str = "sidecar/sidecar.toml";
+const SIDECAR_URL: &str = "sidecar/application.env";
+
+/// The folder of the package quorate-sidecar.
+const SIDECAR_DIR: &str = "/etc/quorate-sidecar";
 
 /// The package has already founded a cluster of one in /var/lib/quorate/data.
 pub(super) const DATA_DIR: &str = "/var/lib/quorate/cluster";
@@ -66,6 +71,9 @@ pub(super) fn all(plan: &Plan) -> Result<Vec<NewFile>, Failure> {
         NewFile::public(BALANCER, haproxy(plan)),
         NewFile::public("application/ca.crt", &authority.cert),
         NewFile::secret(APPLICATION, application(plan, &user_password)),
+        NewFile::public(SIDECAR, sidecar(plan)),
+        NewFile::public("sidecar/ca.crt", &authority.cert),
+        NewFile::secret(SIDECAR_URL, sidecar_url(plan, &user_password)),
     ];
     let common_name = plan.common_name();
     for machine in &plan.machines {
@@ -93,6 +101,34 @@ pub(super) fn all(plan: &Plan) -> Result<Vec<NewFile>, Failure> {
         ]);
     }
     Ok(files)
+}
+
+fn sidecar(plan: &Plan) -> String {
+    let (name, nodes) = (&plan.name, list(plan, |it| it.address(CLIENT_PORT)));
+    let [clients, admin] = plan.sidecar_addresses();
+    format!(
+        r#"# Settings of a sidecar of the cluster {name}. They hold no secret.
+# At its start, the sidecar needs one of these nodes. It finds all others by itself.
+cluster = "{nodes}"
+cacert = "{SIDECAR_DIR}/ca.crt"
+
+# The application connects here, without TLS. The port leaves room for a node or HAProxy on this machine.
+bind = "{clients}"
+# The health checks and the metrics. This port has no login.
+admin-bind = "{admin}"
+"#
+    )
+}
+
+/// This file has the name REDIS_URL too, because many libraries read that variable by themselves.
+fn sidecar_url(plan: &Plan, password: &str) -> String {
+    let (user, [address, _]) = (&plan.user, plan.sidecar_addresses());
+    format!(
+        "\
+# The sidecar's address, with the application's login. Give the client a timeout of at least three seconds.
+REDIS_URL=redis://{user}:{password}@{address}
+"
+    )
 }
 
 fn haproxy(plan: &Plan) -> String {
@@ -228,13 +264,19 @@ pub(super) fn steps(plan: &Plan) -> String {
     format!(
         "\
 1. Install the package on each machine. Open the ports {CLIENT_PORT} and {SENTINEL_PORT} to the clients, {CLIENT_PORT} and {PEER_PORT}
-   to the other nodes, and {ADMIN_PORT} only to the balancer and your monitoring.
+   to the other nodes, and {ADMIN_PORT} only to your monitoring and any balancer.
 {archive}
 2. Copy each machine's invitation to it, and join. The cluster starts with the last machine.
 {joins}
-3. On {balancer}, append {BALANCER} to /etc/haproxy/haproxy.cfg, and reload HAProxy.
+3. On each machine of the application, install the package quorate-sidecar, and start the sidecar:
+     install -m 644 {SIDECAR} sidecar/ca.crt {SIDECAR_DIR}
+     systemctl enable --now quorate-sidecar
 
-4. Give the application the folder application/. It has the URL with the login, and ca.crt.
+4. Give the application the URL in {SIDECAR_URL}. A node's failure is then only a pause.
+
+Without sidecars, use a balancer in place of steps 3 and 4:
+   On {balancer}, append {BALANCER} to /etc/haproxy/haproxy.cfg, and reload HAProxy.
+   Give the application the folder application/. It has the URL with the login, and ca.crt.
 
 Keep authority/ca.key in a safe place. No node needs it, and its owner can act as a node.
 "

@@ -14,6 +14,9 @@ pub(super) const ADMIN_PORT: u16 = 8379;
 pub(super) const SENTINEL_PORT: u16 = 26379;
 pub(crate) const DIRECT_PORT: u16 = 9379;
 
+/// A sidecar's ports for clients and for checks. No node has them.
+const SIDECAR_PORTS: [u16; 2] = [6479, 8479];
+
 /// The region of a cluster's first machines, unless the operator names it.
 pub(crate) const FIRST_REGION: &str = "main";
 
@@ -84,6 +87,19 @@ impl Plan {
         let label = self.name.replace(['_', '.'], "-").to_ascii_lowercase();
         let label = &label[..label.len().min(LABEL_BYTES_MAX)];
         format!("node.{}.internal", label.trim_end_matches('-'))
+    }
+
+    /// Returns a sidecar's addresses for clients and for checks. They avoid the balancer's two ports.
+    pub(super) fn sidecar_addresses(&self) -> [Address; 2] {
+        let balancer = self.balancer.port..=self.balancer.port.saturating_add(1);
+        let free = |port| {
+            if balancer.contains(&port) {
+                port + 2
+            } else {
+                port
+            }
+        };
+        SIDECAR_PORTS.map(|port| Address::new("127.0.0.1", free(port)))
     }
 
     pub(super) fn bind(&self, host: &str, port: u16) -> Address {

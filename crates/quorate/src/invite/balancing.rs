@@ -1,4 +1,4 @@
-//! The balancers' files for the machines that a cluster will have.
+//! The balancers' files and the sidecars' addresses for the machines that a cluster will have.
 
 use std::fs;
 
@@ -88,6 +88,7 @@ impl Task<'_> {
     }
 
     pub(super) fn balance_named(&self, name: &str, machines: Vec<Machine>, outcome: &mut Outcome) {
+        outcome.steps.push(self.sidecar_step(&machines));
         self.add_file("haproxy.cfg", (name, machines), balancer::configuration, outcome, |file| {
             format!("Put {file} in the place of the cluster's text in the balancer's /etc/haproxy/haproxy.cfg, and reload HAProxy.")
         });
@@ -100,6 +101,10 @@ impl Task<'_> {
         machines: Vec<Machine>,
         outcome: &mut Outcome,
     ) {
+        outcome.steps.push(format!(
+            "Running sidecars find the standbys by themselves. So that they can start after a failover too, add {} to `cluster` in their sidecar.toml.",
+            self.client_addresses(&machines)
+        ));
         let name = format!("haproxy-{}.cfg", region.replace('/', "-"));
         let cluster = (self.template.config.cluster_name.as_str(), machines);
         self.add_file(&name, cluster, balancer::configuration, outcome, |file| {
@@ -117,6 +122,32 @@ impl Task<'_> {
         self.add_file("haproxy-spread.cfg", (name, machines), write, outcome, |file| {
             format!("Optional: to spread connections over all shards at port {port}, put {file} after the cluster's text in the balancer's file, in the place of an earlier one, and reload HAProxy.")
         });
+    }
+
+    /// Says what the sidecars need. Their settings name the machines of `init`, unless somebody has changed them.
+    fn sidecar_step(&self, machines: &[Machine]) -> String {
+        let first = &self.proxy.first_machines;
+        let stays = |it: &Machine| machines.iter().any(|other| other.host == it.host);
+        let setting = format!(
+            "set cluster = \"{}\" in their sidecar.toml",
+            self.client_addresses(machines)
+        );
+        if self.arguments.restore.is_given() {
+            format!(
+                "Sidecars find the restored cluster only at an address that they know. If the machines have changed, {setting}, and restart them."
+            )
+        } else if !first.is_empty() && first.iter().all(stays) {
+            "Sidecars need no change, because they find the members by themselves.".to_owned()
+        } else {
+            format!(
+                "Running sidecars find the members by themselves, but a start needs a living address. So {setting}; they need no restart."
+            )
+        }
+    }
+
+    fn client_addresses(&self, machines: &[Machine]) -> String {
+        let port = self.template.config.client_address().port;
+        Vec::from_iter(machines.iter().map(|it| it.address(port).to_string())).join(",")
     }
 
     /// Adds a file and its step, unless the nodes have no port for the balancer's checks.

@@ -66,7 +66,7 @@ pub(super) fn invite(task: &Task, cluster: &Cluster) -> Result<Outcome, Failure>
     let set = |machines: &[Machine]| BTreeSet::from_iter(machines.iter().map(|it| it.host.clone()));
     match standby_region {
         _ if set(&before) == set(&after) => outcome.steps.push(
-            "If the machine has a new IP address, reload HAProxy. Its file needs no change."
+            "If the machine has a new IP address, reload HAProxy. Its file needs no change, and neither do sidecars."
                 .to_owned(),
         ),
         Some(region) if leader.shard_rank() == ShardId::FIRST.0 => {

@@ -83,6 +83,7 @@ fn machines_are_added_moved_and_removed_by_their_names() {
     let line = key.lines().nth(1).expect("a key");
     assert!(!site.read("setup/@2.invite").contains(line));
     assert!(!invited.stdout.contains(site.read("1/password").trim()));
+    assert!(invited.stdout.contains("Sidecars need no change"));
     site.join_all(&[3, 2]);
     assert_eq!(site.members(1, "voter"), [1, 2, 3]);
     let settings = site.read("2/quorate.toml");
@@ -98,7 +99,18 @@ fn machines_are_added_moved_and_removed_by_their_names() {
         (3, servers(&first)[0])
     );
 
-    site.at(2, "invite @4=z4 --replace @1");
+    let steps = site.at(2, "invite @4=z4 --replace @1");
+    let (_, addresses) = steps
+        .split_once("set cluster = ")
+        .expect("a step for sidecars");
+    assert_eq!(
+        addresses
+            .split(' ')
+            .next()
+            .map(|it| it.matches(":6379").count()),
+        Some(3),
+        "{steps}"
+    );
     let moved = site.join_all(&[4]);
     assert!(moved.contains("switch its machine off"), "{moved}");
     assert_eq!(site.nodes.get_mut(&1).expect("a node").wait(), 3);
