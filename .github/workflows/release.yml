@@ -31,7 +31,7 @@ jobs:
           path: dist
           if-no-files-found: error
 
-  # The image has the program of the Debian package.
+  # The image and the sidecar's package have the program of the node's Debian package.
   test:
     needs: build
     strategy:
@@ -50,7 +50,7 @@ jobs:
           path: ${{ runner.temp }}/files
       - run: .ci/install-rust
       - run: |
-          program=$(packaging/release/unpack "$RUNNER_TEMP"/files/*"$PACKAGE" target/shipped)
+          program=$(packaging/release/unpack "$RUNNER_TEMP"/files/quorate[_-][0-9]*"$PACKAGE" target/shipped)
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --program="$program"
         env:
           PACKAGE: ${{ matrix.package }}

@@ -347,3 +347,21 @@ groups:
         annotations:
           summary: The shard {{ $labels.cluster }} serves nothing, because it waits to be added or was removed.
           first_command: quorate status
+
+      # A sidecar knows no cluster-name, so its alerts name its instance.
+      - alert: QuorateSidecarNotReady
+        expr: quorate_sidecar_ready == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The sidecar {{ $labels.instance }} reaches no node that serves.
+          first_command: journalctl -u quorate-sidecar
+
+      - alert: QuorateSidecarDropsClients
+        expr: |
+          increase(quorate_sidecar_clients_given_up_total[10m]) + increase(quorate_sidecar_clients_evicted_total[10m])
+            + increase(quorate_sidecar_clients_refused_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The sidecar {{ $labels.instance }} has disconnected or refused clients.
+          first_command: journalctl -u quorate-sidecar

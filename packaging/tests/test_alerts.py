@@ -97,6 +97,16 @@ CASES = [
     ("a forgotten shard", 16, 3, {"shard_open": "0*", "shard_number": "0*"}, ["ShardClosed warning"]),
 ]
 
+SIDECAR = {"sidecar_ready": "1*"} | {f"sidecar_clients_{kind}_total": "2*" for kind in ("given_up", "evicted", "refused")}
+
+# The series of a sidecar, and the alerts that fire in the fifth minute.
+SIDECAR_CASES: list[tuple[dict[str, str], list[str]]] = [
+    ({}, []),
+    ({"sidecar_ready": "1 1 1 1 0 1"}, []),
+    ({"sidecar_ready": "0*"}, ["SidecarNotReady critical"]),
+    *(({name: "2 3*"}, ["SidecarDropsClients warning"]) for name in SIDECAR if name.endswith("_total")),
+]
+
 
 def series_of(cluster, node, values, minutes):
     for key, value in values.items():
@@ -133,6 +143,17 @@ class Alerts(Case):
                     {"rule_files": [str(ALERTS)], "evaluation_interval": step, "tests": [scenario(*case)]}))
                 run("promtool", "test", "rules", file)
 
+    def test_a_sidecar_has_its_own_alerts(self) -> None:
+        labels = '{{instance="app1",alertname="Quorate{}",severity="{}"}}'
+        tests = [{"interval": "1m", "input_series": list(series_of("app", 1, SIDECAR | changes, 5)), "promql_expr_test": [{
+            "expr": 'group by (instance, alertname, severity) (ALERTS{alertstate="firing"})',
+            "eval_time": "5m",
+            "exp_samples": [{"labels": labels.format(*alert.split()), "value": 1} for alert in firing],
+        }]} for changes, firing in SIDECAR_CASES]
+        file = self.directory / "test.yaml"
+        file.write_text(yaml.dump({"rule_files": [str(ALERTS)], "tests": tests}))
+        run("promtool", "test", "rules", file)
+
     def test_a_stopped_script_is_one_alert_with_its_name(self) -> None:
         test = scenario("named", 2, 3, {STOPS: "1*"}, [])
         test["promql_expr_test"] = [{
@@ -148,6 +169,6 @@ class Alerts(Case):
         run("promtool", "check", "rules", ALERTS)
         rules = yaml.safe_load(ALERTS.read_text())["groups"][0]["rules"]
         self.assertEqual({f"{rule['alert']} {rule['labels']['severity']}" for rule in rules},
-                         {"Quorate" + alert for case in CASES for alert in case[-1]})
+                         {"Quorate" + alert for case in [*CASES, *SIDECAR_CASES] for alert in case[-1]})
         for rule in rules:
             self.assertIn(rule["alert"], (DOCS / "operating/monitoring.md").read_text())

@@ -36,6 +36,18 @@ class Containers(Case):
         container.stop()
         run(*container.enter, *self.image.healthcheck, code=1)
 
+    def test_the_image_runs_a_sidecar_with_its_health_check(self) -> None:
+        mounts = [(self.image.volume(self.directory / "data", "/data"), "/data", "rw")]
+        node = Container(self, self.image, "node", {"QUORATE_REQUIREPASS": "secret"}, mounts).start()
+        sidecar = Container(self, self.image, "sidecar", {"QUORATE_SIDECAR_ADMIN_BIND": "127.0.0.1:8479"}, [],
+                            ["sidecar", "--cluster", f"{node.host.address}:6379"]).start()
+        self.wait_until_healthy(sidecar)
+        self.assertEqual(sidecar.quorate("cli", "-u", "redis://:secret@127.0.0.1", "incr", "visits").split()[-1], "1")
+        self.assertIn("refused", attempt(QUORATE, "cli", "-h", sidecar.host.address, "ping").stdout)
+        node.stop()
+        wait_for_text(lambda: attempt(*sidecar.enter, *self.image.healthcheck).stdout, "no node serves")
+        sidecar.stop()
+
     def test_the_command_lines_of_other_images_start_a_node(self):
         for line, is_cluster in {"--requirepass secret": 1, "redis-server --save 60 1 --requirepass secret": 0}.items():
             mounts = [(self.image.volume(self.directory / f"data-{is_cluster}", "/data"), "/data", "rw")]

@@ -44,8 +44,8 @@ class Machine:
     def install(self, version):
         return self.sh(f"dpkg --no-triggers --path-include='*' --install /run/packages/{version}.deb")
 
-    def process(self):
-        return (self.root / "run/systemd/quorate.service.pid").read_text()
+    def process(self, unit="quorate"):
+        return (self.root / f"run/systemd/{unit}.service.pid").read_text()
 
     def wait_for_status(self, *parts):
         wait_for_text(lambda: attempt(*self.enter, "quorate status").stdout, *parts)
@@ -57,6 +57,8 @@ class Debian(Case):
         cls.packages = Path(tempfile.mkdtemp(dir="/run"))
         built = run(PACKAGING / "debian/build", QUORATE, cls.packages, env=os.environ | {"COMPRESSION": "none"})
         new, tree = Path(built.strip()).rename(cls.packages / "new.deb"), cls.packages / "tree"
+        built = run(PACKAGING / "debian/build", "--sidecar", QUORATE, cls.packages, env=os.environ | {"COMPRESSION": "none"})
+        Path(built.strip()).rename(cls.packages / "sidecar.deb")
         run("dpkg-deb", "--raw-extract", new, tree)
         run("sed", "-i", "s/^Version: .*/&~old/", tree / "DEBIAN/control")
         # Releases up to 0.2.0 have their units in /lib.
@@ -186,10 +188,42 @@ class Debian(Case):
         machine.install("new")
         machine.sh("systemctl is-enabled quorate")
 
+    def test_the_sidecars_package_starts_nothing_and_restarts_nothing(self) -> None:
+        machine = Machine(self, "application")
+        self.assertIn("not started", machine.install("sidecar"))
+        self.assertEqual(run(*machine.host.enter, "ss", "-Hltn"), "")
+        machine.sh("systemctl is-enabled quorate-sidecar", code=1)
+        self.assertNotIn("quorate", machine.sh("systemd-analyze verify --man=no quorate-sidecar.service"))
+        machine.sh("systemd-analyze security --offline=yes --threshold=20 quorate-sidecar.service")
+        check_notices(machine.sh("cat /usr/share/doc/quorate-sidecar/copyright /usr/share/doc/quorate-sidecar/developing/sidecar.md"))
+
+        machine.install("new")
+        machine.sh("systemctl is-active quorate; cat >/etc/quorate-sidecar/sidecar.toml; systemctl enable --now quorate-sidecar",
+                   input='cluster = "127.0.0.1:6379"\nbind = "/run/quorate-sidecar/redis.sock"\n')
+        count = "setpriv --reuid nobody --regid {} --clear-groups quorate cli -s /run/quorate-sidecar/redis.sock incr visits"
+        self.assertEqual(machine.sh(count.format("quorate-sidecar")), "1\n")
+        self.assertIn("denied", attempt(*machine.enter, count.format("nogroup")).stdout)
+        for path in (CONFIG, "/etc/quorate/environment", "/var/lib/quorate"):
+            machine.sh(f"test -r {path}; setpriv --reuid quorate-sidecar --regid quorate-sidecar --init-groups test ! -r {path}")
+
+        old = machine.process("quorate-sidecar")
+        machine.sh("systemctl reload quorate-sidecar")
+        self.assertIn("STILL RUNS THE OLD PROGRAM", machine.install("sidecar"))
+        self.assertEqual(machine.process("quorate-sidecar"), old)
+        machine.sh("systemctl stop quorate-sidecar")
+        machine.install("sidecar")
+        machine.sh("systemctl is-active quorate-sidecar", code=3)
+        machine.sh("systemctl start quorate-sidecar; dpkg --no-triggers --remove quorate-sidecar; systemctl is-active quorate")
+        machine.sh("systemctl is-active quorate-sidecar", code=3)
+        machine.install("sidecar")
+        self.assertEqual(machine.sh(count.format("quorate-sidecar")), "2\n")
+        machine.sh("dpkg --no-triggers --purge quorate-sidecar")
+        self.assertEqual(machine.sh("find /etc -name 'quorate-sidecar*'; quorate cli get visits"), "2\n")
+
     def test_the_guide_leads_to_three_nodes_and_keeps_them(self):
         machines = first, second, third = [Machine(self, f"db{number}") for number in (1, 2, 3)]
         fourth = Machine(self, "db4")
-        balancer = Machine(self, "db.example.com")
+        balancer = application = Machine(self, "db.example.com")
         hosts = "".join(f"{it.host.address} {it.name}\n" for it in [*machines, fourth, balancer])
         (balancer.root / "etc/hosts").write_text(hosts)
         for machine in [*machines, fourth]:
@@ -202,7 +236,9 @@ class Debian(Case):
             shutil.copy(setup / f"{machine.name}.invite", machine.root / "run/home")
             machine.sh(start.replace("db1", machine.name))
 
-        steps = first.sh(*guide("1. Write the setup"))
+        write_setup, try_balancer = guide("Use a balancer instead")
+        self.assertEqual(write_setup, guide("1. Write the setup")[0].strip() + " --balancer db.example.com\n")
+        steps = first.sh(write_setup)
         for line in (copy.replace("orders-setup/", "") + start).splitlines():
             self.assertIn(line, steps)
         for machine in machines:
@@ -216,7 +252,16 @@ class Debian(Case):
         balancer.sh("cat haproxy.cfg >>/etc/haproxy/haproxy.cfg; mkdir /run/haproxy")
         self.spawn("haproxy", [*balancer.enter, "exec haproxy -db -f /etc/haproxy/haproxy.cfg"])
         wait_for_text(lambda: run(*balancer.host.enter, "ss", "-ltn"), ":6379")
-        self.assertEqual(first.sh(*guide("Connect the application")).split()[-1], "OK")
+        self.assertEqual(first.sh(try_balancer).split()[-1], "OK")
+        start_sidecar, try_sidecar = guide("Connect the application")
+        for line in start_sidecar.splitlines():
+            self.assertIn(line, steps)
+        # One sidecar runs beside HAProxy, and one beside a node.
+        for machine in (application, second):
+            shutil.copytree(setup / "sidecar", machine.root / "run/home/sidecar")
+            machine.install("sidecar")
+            machine.sh(start_sidecar)
+            self.assertEqual(machine.sh(try_sidecar), "OK\n")
         redis_cli = ". orders-setup/application/environment; redis-cli --cacert orders-setup/application/ca.crt"
         self.assertEqual(first.sh(f'{redis_cli} --no-auth-warning -u "$REDIS_URL" get greeting'), "hello\n")
         self.assertRegex(first.sh(f"{redis_cli} --tls -h db2 -p 26379 sentinel get-master-addr-by-name mymaster"), "^db.\n6379\n$")
@@ -253,3 +298,7 @@ class Debian(Case):
         first.sh("cd orders-setup && quorate invite db4=eu-west-1a")
         set_up(fourth)
         fourth.wait_for_status("4 of 4 voters answer")
+        first.sh("quorate status --wait caught-up; quorate transfer db4")
+        metrics = [*application.host.enter, "curl", "-s", "http://127.0.0.1:8479/metrics"]
+        wait_for_text(lambda: run(*metrics), 'quorate_sidecar_node_chosen{address="db4:6379"} 1')
+        self.assertEqual(application.sh(try_sidecar), "OK\n")

@@ -5,7 +5,7 @@ import re
 
 import yaml
 
-from support import DOCS, PACKAGING, QUORATE, Case, LocalNode, LocalShard, attempt, run, wait_for, wait_for_text
+from support import DOCS, PACKAGING, QUORATE, Case, LocalNode, LocalShard, attempt, get, run, wait_for, wait_for_text
 
 DEPRECATED = {"quorate_" + name for name in """clock_off_milliseconds cpu_system_microseconds_total
 cpu_user_microseconds_total peer_round_trip_microseconds resident_memory_bytes snapshot_last_milliseconds""".split()}
@@ -63,7 +63,10 @@ class Metrics(Case):
         first, second = LocalShard(self, 1), LocalShard(self, 2)
         first.tool("add-shard", second.peer)
         sharded = wait_for_text(lambda: first.get("/metrics"), "quorate_shards 2", "quorate_shards_balanced 1")
-        existing = names_in(" ".join(samples(node) | samples(first)))
+        self.spawn("sidecar", [QUORATE, "sidecar", "--cluster", first.address, "--admin-bind", "127.0.0.1:8479"])
+        sidecar = wait_for_text(lambda: get("http://127.0.0.1:8479/metrics")[1], "quorate_sidecar_degraded 1")
+        self.assertLessEqual(names_in((DOCS / "developing/sidecar.md").read_text()), names_in(sidecar))
+        existing = names_in(" ".join(samples(node) | samples(first)) + " " + sidecar)
         self.assertLessEqual(DEPRECATED, existing)
         for file in ("alerts.yaml", "dashboard.json"):
             used = names_in((PACKAGING / "monitoring" / file).read_text())
@@ -72,8 +75,8 @@ class Metrics(Case):
         text = node.get("/metrics")
         documented = names_in((DOCS / "reference/metrics.md").read_text())
         self.assertLessEqual(DEPRECATED, documented)
-        self.assertEqual(documented - names_in(text + sharded), set())
-        for lines in (text.splitlines(True), sharded.splitlines(True)):
+        self.assertEqual(documented - names_in(text + sharded + sidecar), set())
+        for lines in (text.splitlines(True), sharded.splitlines(True), sidecar.splitlines(True)):
             run("promtool", "check", "metrics", input="".join(line for line in lines if not names_in(line) & DEPRECATED))
 
     def test_dashboard_queries_parse(self):

@@ -30,10 +30,10 @@ class Release(Case):
         files = self.workflow.releases / f"v{VERSION}/files"
         self.assertNotRegex((files.parent / "notes").read_text(), r"\]\((?!https://|#)")
         checked = run("sha256sum", "--check", "SHA256SUMS", cwd=files).replace(": OK", "").split()
-        self.assertEqual(sorted(name.rpartition(".")[2] for name in checked), ["deb", "gz", "gz", "json", "json", "tgz"])
+        self.assertEqual(sorted(name.rpartition(".")[2] for name in checked), ["deb", "deb", "gz", "gz", "json", "json", "tgz"])
         self.assertEqual({it.name for it in files.iterdir()}, {*checked, "SHA256SUMS"})
         for package in [*files.glob("*.deb"), *files.glob("*-musl.tar.gz")]:
-            unpacked = self.directory / package.suffix
+            unpacked = self.directory / package.name
             self.assertEqual(run(run(PACKAGING / "release/unpack", package, unpacked).strip(), "--version"), run(QUORATE, "--version"))
         for library in ("musl", "gnu"):
             sbom = json.loads((files / f"quorate-{VERSION}-{os.uname().machine}-unknown-linux-{library}.cdx.json").read_text())

@@ -21,6 +21,8 @@ class Tarball(Case):
         run("tar", "xf", f"{name}.tar.gz", cwd=self.directory)
         self.assertEqual(run(self.directory / name / "quorate", "--version"), version)
         check_notices((self.directory / name / "NOTICES").read_text())
+        for unit, command in {"quorate": "serve", "quorate-sidecar": "sidecar"}.items():
+            self.assertIn(f"\nExecStart=/usr/bin/quorate {command} ", (self.directory / name / f"{unit}.service").read_text())
 
     def test_a_dynamic_program_is_not_packed_as_static(self):
         dynamic = wrapper(self.directory / "dynamic", "-pie")

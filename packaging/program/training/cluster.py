@@ -4,7 +4,7 @@ import contextlib
 import random
 import socket
 import subprocess
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from nodes import PATIENCE_SECONDS, Failure, Process, Refusal, serve_command, wait_until
@@ -27,6 +27,7 @@ class Cluster:
         # The running nodes, by their client ports.
         self.processes: dict[int, Process] = {}
         self.clients: list[Client] = []
+        self.sidecar_ports: list[int] = []
 
     def start(self) -> None:
         """Starts the nodes that do not run, and waits until all have applied the same entries."""
@@ -39,17 +40,33 @@ class Cluster:
         wait_until("the nodes to agree", self.agrees)
 
     def stop(self, ports: Iterable[int] = ()) -> None:
-        """Stops these nodes, or all. An instrumented program writes its counts only if it exits by itself."""
+        """Stops these nodes, or all."""
         self.disconnect()
         stopping = [self.processes[port] for port in ports or self.processes]
-        for process in stopping:
-            process.terminate()
-        for process in stopping:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(PATIENCE_SECONDS)
-            if process.returncode != 0:
-                raise Failure(f"a node did not stop well, with code {process.returncode}: {process.last_words()}")
+        stop_well("a node", stopping)
         self.processes = {port: process for port, process in self.processes.items() if process not in stopping}
+
+    @contextlib.contextmanager
+    def sidecar(self) -> Iterator[list[int]]:
+        """Runs a sidecar before these nodes, and yields its port as a list for `connect`."""
+        port, nodes = free_port(), ",".join(f"127.0.0.1:{it}" for it in self.ports)
+        self.sidecar_ports.append(port)
+        tls = ["--cacert", self.authority] if self.authority else []
+        process = Process([self.program, "sidecar", "--cluster", nodes, "--bind", f"127.0.0.1:{port}", *tls], self.folder / "log-sidecar")
+
+        def answers() -> bool:
+            process.check("the sidecar")
+            with contextlib.suppress(OSError, Refusal), contextlib.closing(self.client(port)) as client:
+                return bool(client.call("DBSIZE") >= 0)
+            return False
+
+        try:
+            wait_until("the sidecar to serve", answers)
+            yield [port]
+            self.disconnect()
+            stop_well("the sidecar", [process])
+        finally:
+            process.end()
 
     def kill(self) -> None:
         self.disconnect()
@@ -71,7 +88,7 @@ class Cluster:
             self.clients.pop().close()
 
     def client(self, port: int) -> Client:
-        return Client(port, "a node", authority=self.authority)
+        return Client(port, "a node", authority=self.authority) if port not in self.sidecar_ports else Client(port, "the sidecar")
 
     def call(self, *words: object) -> object:
         with contextlib.closing(self.client(next(iter(self.processes)))) as client:
@@ -97,6 +114,17 @@ class Cluster:
         except (OSError, KeyError, Refusal):
             return False
         return len(seen) == 1 and "0" not in seen.pop()
+
+
+def stop_well(name: str, processes: Sequence[Process]) -> None:
+    """An instrumented program writes its counts only if it exits by itself."""
+    for process in processes:
+        process.terminate()
+    for process in processes:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(PATIENCE_SECONDS)
+        if process.returncode != 0:
+            raise Failure(f"{name} did not stop well, with code {process.returncode}: {process.last_words()}")
 
 
 def free_port() -> int:

@@ -4,7 +4,7 @@ So a slow or busy machine needs longer, but gives the requests the same weights.
 """
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from nodes import OPENER, encoded
@@ -72,9 +72,9 @@ def messages(session: Session) -> None:
         session.send("cache", cluster.connect(9), 15_000, depth=8)
 
 
-def deliver(session: Session, cluster: Cluster, rounds: int) -> None:
+def deliver(session: Session, cluster: Cluster, rounds: int, ports: Sequence[int] = ()) -> None:
     """Publishes to subscribers, and pushes jobs to workers that wait."""
-    (producer,), subscribers, workers = cluster.connect(1), cluster.connect(6), cluster.connect(6)
+    (producer,), subscribers, workers = cluster.connect(1, ports), cluster.connect(6, ports), cluster.connect(6, ports)
     for number, subscriber in enumerate(subscribers):
         subscriber.socket.sendall(encoded("SUBSCRIBE", "room.1") if number % 4 else encoded("PSUBSCRIBE", "room.*"))
         subscriber.skip(1)
@@ -110,6 +110,21 @@ def secure(session: Session) -> None:
             with contextlib.closing(cluster.client(port)) as client:
                 client.call("SAVE")
         cluster.start()
+
+
+def sidecar(session: Session) -> None:
+    """Sends an application's requests and messages through a sidecar, which speaks TLS to the nodes and follows a stopping leader."""
+    certificates = session.folder / "sidecar-certificates"
+    session.tool("cert", "--dir", certificates, "--host", "127.0.0.1")
+    with session.cluster(3, {"certs-dir": certificates}, certificates / "ca.crt") as cluster, cluster.sidecar() as ports:
+        session.fill(cluster, "cache", "application")
+        for mix, unit in (("cache", 1000), ("application", 300)):
+            session.send(mix, cluster.connect(1, ports), 5 * unit)
+            session.send(mix, cluster.connect(40, ports), 50 * unit)
+            session.send(mix, cluster.connect(12, ports), 100 * unit, depth=16)
+            cluster.disconnect()
+        cluster.stop(cluster.leader())
+        deliver(session, cluster, 1 if session.is_quick else 300, ports)
 
 
 def shards(session: Session) -> None:
@@ -155,5 +170,5 @@ def memory(session: Session) -> None:
 
 
 SCENES: dict[str, Callable[[Session], None]] = {
-    scene.__name__.replace("_", "-"): scene for scene in (three_nodes, families, messages, search, secure, shards, memory)
+    scene.__name__.replace("_", "-"): scene for scene in (three_nodes, families, messages, search, secure, sidecar, shards, memory)
 }

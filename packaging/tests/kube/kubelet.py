@@ -87,7 +87,7 @@ class Probe:
 
 
 class Pod:
-    """One pod with one container and any init containers. Pods of one name share a log."""
+    """One pod with one container, and any init containers and sidecars. Pods of one name share a log."""
 
     def __init__(self, api: ControlPlane, images: dict[str, Image], subject: Object, host: Host) -> None:
         self.api, self.images, self.metadata, self.spec = api, images, subject["metadata"], subject["spec"]
@@ -96,6 +96,8 @@ class Pod:
         self.log: Path = api.case.log(self.name)
         self.host, self.deleted = host, threading.Event()
         self.exit_codes: list[int] = []
+        # The sidecars have passed their startup probes. They stop after the main container.
+        self.sidecars: list[Process] = []
         self.volumes: dict[str, Path] = {}
         [self.main] = self.spec["containers"]
         run("ip", "-n", self.host.name, "route", "replace", SERVICE_NETWORK, "via", Host.HUB)
@@ -106,6 +108,9 @@ class Pod:
             self.report("Pending", startTime=now(), podIP=self.host.address, podIPs=[{"ip": self.host.address}])
             if all(self.complete(it) for it in [*self.spec.get("initContainers", []), self.main]):
                 phase = "Succeeded"
+        for sidecar in reversed(self.sidecars):
+            sidecar.terminate()
+            self.exit_codes.append(sidecar.wait(self.spec["terminationGracePeriodSeconds"]))
         self.report(phase)
         self.deleted.wait()
         self.tell("DELETE", f"pods/{self.name}", {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
@@ -172,7 +177,7 @@ class Pod:
             value = self.metadata[name].get(key, "") if key else self.metadata[name] if field else expand(variable.get("value", ""))
             environment[variable["name"]] = value
         image, ids = self.images[spec["image"]], self.spec["securityContext"]
-        mounts = [(self.volumes[it["name"]], it["mountPath"], "ro" if it.get("readOnly") else "rw") for it in spec["volumeMounts"]]
+        mounts = [(self.volumes[it["name"]], it["mountPath"], "ro" if it.get("readOnly") else "rw") for it in spec.get("volumeMounts", [])]
         for _, target, _ in mounts:
             Path(f"{image.root}{target}").mkdir(parents=True, exist_ok=True)
         container = Container(self.api.case, image, self.spec.get("hostname", self.name), environment, mounts,
@@ -182,6 +187,8 @@ class Pod:
 
     def complete(self, spec: Object) -> bool:
         """Runs a container as often as the restart policy says. Returns true if its last run succeeded."""
+        if spec.get("restartPolicy") == "Always":
+            return self.start_sidecar(spec)
         for restarts in itertools.count():
             code = self.run_once(spec, restarts)
             is_done = code == 0 and spec is not self.main
@@ -189,6 +196,19 @@ class Pod:
             if is_final or self.deleted.wait(RESTART_PAUSE_SECONDS) or self.api.ended.is_set():
                 break
         return code == 0
+
+    def start_sidecar(self, spec: Object) -> bool:
+        """Returns true once its probes pass. Nothing restarts it."""
+        container = self.container(spec)
+        process = Process(container.enter + container.command, self.log)
+        self.api.case.addCleanup(process.end)
+        self.sidecars.append(process)
+        for kind in ("startupProbe", "livenessProbe"):
+            probe = Probe(spec, kind, self.host.address)
+            while not probe.has_passed:
+                if probe.has_failed() or process.poll() is not None or self.deleted.wait(0.2):
+                    return False
+        return True
 
     def run_once(self, spec: Object, restarts: int) -> int:
         def report(state: Object, is_ready: bool = False) -> None:
