@@ -9,7 +9,7 @@ from outcomes import KILL, RESTART, Outcome, Tally
 from setups import FAULTS
 from writers import WRITERS
 
-PAGE = HERE.parents[1] / "docs/developing/clients.md"
+PAGE = HERE.parents[1] / "docs/reference/without-sidecar.md"
 TABLE_SETUPS = ["balancer", "sentinel", "cluster"]
 RESTARTS_HEADER = [
     "| library | setup | rolling restart: errors | in probes | longest pause | `kill -9`: errors | in probes | longest pause | doubled |",

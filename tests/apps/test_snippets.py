@@ -31,4 +31,4 @@ class Snippets(unittest.TestCase):
         self.check("job-queues", "tests/apps/python", "tests/apps/node")
 
     def test_other_languages(self):
-        self.check("clients", *(f"tests/apps/{language}" for language in ("python", "node", "php", "ruby")))
+        self.check("../reference/without-sidecar", *(f"tests/apps/{language}" for language in ("python", "node", "php", "ruby")))

@@ -50,7 +50,7 @@ def restart(company: Company, guide: Section, machine: Machine) -> None:
 def set_up(company: Company) -> None:
     company.buy(OPERATOR, *FIRST)
     operator, start = company.operator, Section("production.md", "2. Start each machine")
-    operator.type(company.desk, Section("production.md", "1. Write the setup").command("quorate init db1"), second_time="exists")
+    operator.type(company.desk, Section("production.md", "Use a balancer instead").command("quorate init db1"), second_time="exists")
     for name in FIRST:
         operator.type(company.desk, start.command("scp").replace("db1", name))
         operator.type(company[name], start.command("quorate join").replace("db1", name))
@@ -61,7 +61,7 @@ def open_for_business(company: Company) -> None:
     company.voters = [list(FIRST)]
     company.operator.type(company["db1"], Section("production.md", "3. Check the cluster").command("quorate status"))
     company.update_balancer(company.desk, f"{SETUP}/balancer/haproxy.cfg")
-    test = Section("production.md", "Connect the application").blocks("sh")[0]
+    test = Section("production.md", "Use a balancer instead").blocks("sh")[1]
     wait_until("the balancer", lambda: company.desk.attempt(test).stdout, lambda output: output == "OK\n", pause_seconds=0.3)
     company.start_application()
 

@@ -412,7 +412,7 @@ impl Terminal<'_> {
                 "--help" | "--print-config" | "--check",
                 ..,
             ] => self.run(&command),
-            ["quorate", "serve", ..] => {
+            ["quorate", "serve" | "sidecar", ..] => {
                 let bind = words.iter().position(|word| *word == "--bind");
                 self.starting
                     .push(words[bind.expect("--bind") + 1].to_owned());
