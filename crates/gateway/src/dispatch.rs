@@ -617,8 +617,10 @@ impl Node<'_> {
         if is_full {
             return Taken::No;
         }
-        if self.is_numbered(client) && !spec.is_query() {
-            return self.start_numbered_read(client, run, spec, args);
+        if self.is_numbered(client)
+            && let Some(taken) = self.start_numbered_read(client, run, spec, args)
+        {
+            return taken;
         }
         if !self.may_join(client, run) {
             return Taken::No;

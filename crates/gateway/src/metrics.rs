@@ -265,6 +265,13 @@ metrics! {
             "standby_lag_seconds" standby_lag_seconds: u64 = standby.ms / 1_000;
             /// 1 if this node is sealed for a failover, or superseded by one
             "region_stopped" region_stopped: u64 = group.region_role().is_stopped().into();
+            /// Sessions of sidecars in the whole cluster
+            "sessions" sessions: u64 = store.session_count() as u64;
+            /// Bytes of replies that this node keeps for sidecars
+            "session_reply_bytes" session_reply_bytes: u64 = gateway.kept.bytes() as u64;
+            /// Bytes of messages and keyspace events that this node keeps for sidecars
+            "session_message_bytes" session_message_bytes: u64 =
+                gateway.watchers.pubsub.backlog.bytes() as u64;
         }
         counters {
             /// Bytes of data that the compaction of memory has moved

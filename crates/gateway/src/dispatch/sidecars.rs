@@ -1,6 +1,6 @@
 //! Starts the [controls](crate::resumption) of sidecars, and answers their repeated requests.
 
-use group::entry::batch::Numbered;
+use group::entry::batch::{HEADER_LENGTH, Numbered};
 use group::entry::command::{Reader, encoded_length, push_command};
 use kv::{CommandSpec, RequestId, SessionNote, Store, WAIT_NOTE};
 use resp::{Encoder, Protocol};
@@ -19,8 +19,8 @@ const REPLY_LOST: &str = "UNCERTAIN the node that had the command has failed, an
     have its reply; the command may or may not have taken effect";
 const RIGHTS_LOST: &str = "UNCERTAIN the node that had the command has failed, and the user may no \
     longer run it; the command may or may not have taken effect";
-const NEVER_RAN: &str = "NOQUORUM the node that had the command refused it and then failed, nothing \
-    was done";
+const NEVER_RAN: &str = "NOQUORUM the node that had the command has failed, and its log lacks the \
+    command; nothing was written";
 
 impl Node<'_> {
     /// Starts a request that may be a control, or that comes from an attached connection.
@@ -86,20 +86,27 @@ impl Node<'_> {
     }
 
     /// Starts a read whose reply every replica keeps. Repeated after a failure, it would see the
-    /// writes that follow it. This node still answers from its plan.
+    /// writes that follow it. This node still answers from its plan. Returns `None` if the log
+    /// cannot take the read, which is no reason to refuse it.
     pub(super) fn start_numbered_read(
         &mut self,
         client: ClientId,
         run: &mut Run,
         spec: &CommandSpec,
         args: &[&[u8]],
-    ) -> Taken {
+    ) -> Option<Taken> {
         let size = Size {
             bytes: encoded_length(args.iter().copied()),
             count: args.len(),
         };
+        if spec.is_query()
+            || self.exceeds_limit(size.bytes + HEADER_LENGTH)
+            || self.lacks_space_for(Some(spec), size.bytes)
+        {
+            return None;
+        }
         if let Some(taken) = self.refuse_write(client, run, Some(spec), size) {
-            return taken;
+            return Some(taken);
         }
         run.read_count += 1;
         let db = self.session(client).db();
@@ -108,7 +115,7 @@ impl Node<'_> {
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.read(client, spec.id, db, args);
         push_command(gathering.records(), spec.id, db, args.iter().copied());
-        Taken::Yes
+        Some(Taken::Yes)
     }
 
     /// Returns `None` if the request is no valid control, and so an unknown command.
@@ -254,6 +261,7 @@ impl Node<'_> {
             reached: Position::default(),
             renewed_us: 0,
         }));
+        self.renew_if_due(client, id, state.until_ms);
         self.reply_literal(client, run, b"+OK\r\n")
     }
 
@@ -281,10 +289,8 @@ impl Node<'_> {
             return None;
         }
         let is_exec = matches!(kind, Kind::Exec);
-        let is_refused = match is_exec {
-            true => multi.is_none_or(|it| it.aborted),
-            false => false,
-        } || self.lacks_rights(client, spec, args);
+        let is_refused =
+            (is_exec && multi.is_none_or(|it| it.aborted)) || self.lacks_rights(client, spec, args);
         let taken = match (self.gateway.kept.fate(id, number), is_refused) {
             (Fate::Refused, true) => return None,
             (Fate::Refused, false) => self.reply_error(client, run, NEVER_RAN.as_bytes()),

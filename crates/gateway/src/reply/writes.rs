@@ -2,8 +2,8 @@
 
 use group::entry::command::Command;
 use group::{Group, Sink, Start};
-use kv::WriteOutcome;
 use kv::users::Denial;
+use kv::{WAIT_NOTE, WriteOutcome};
 use resp::Encoder;
 
 use crate::commands::apply_local_config;
@@ -137,7 +137,8 @@ impl Sink for Runner<'_> {
         self.gateway.watchers.after_command(
             &mut self.gateway.sessions,
             self.gateway.now,
-            self.client,
+            // A sidecar's note must not use up its client's CLIENT CACHING.
+            self.client.filter(|_| command.id != WAIT_NOTE),
             &command.args,
             group.store(),
         );

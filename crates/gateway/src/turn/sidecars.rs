@@ -2,6 +2,7 @@
 
 use kv::{SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
 
+use crate::client::ClientId;
 use crate::node::Node;
 use crate::resumption::Notice;
 use crate::resumption::backlog::{BACKLOG_BYTES_MAX, Backlog};
@@ -100,13 +101,27 @@ impl Node<'_> {
             return;
         }
         for part in left.chunks(RENEWED_PER_NOTE) {
-            for (client, ..) in part {
-                let attachment = gateway.session(*client).attachment.iter_mut();
-                attachment.for_each(|it| it.renewed_us = now_us);
-            }
-            let args = SessionNote::Renew(part.iter().map(|it| it.1).collect()).to_args();
-            gateway.outbox.close_batch(now_us, gateway.timeout_us());
-            (gateway.outbox).push_own(WAIT_NOTE, args.iter().map(Vec::as_slice));
+            self.renew(part.iter().map(|it| (it.0, it.1)));
         }
+    }
+
+    /// Renews the session that a client has just attached. Connections that last only for a moment
+    /// escape the periodic check.
+    pub(crate) fn renew_if_due(&mut self, client: ClientId, session: u64, until_ms: u64) {
+        if until_ms < self.group.due_ms() + DUE_MS && self.session_obstacle().is_none() {
+            self.renew([(client, session)].into_iter());
+        }
+    }
+
+    fn renew(&mut self, sessions: impl Iterator<Item = (ClientId, u64)>) {
+        let (now_us, gateway) = (self.gateway.now.mono_us, &mut *self.gateway);
+        let ids = sessions.map(|(client, id)| {
+            let attachment = gateway.session(client).attachment.iter_mut();
+            attachment.for_each(|it| it.renewed_us = now_us);
+            id
+        });
+        let args = SessionNote::Renew(ids.collect()).to_args();
+        gateway.outbox.close_batch(now_us, gateway.timeout_us());
+        (gateway.outbox).push_own(WAIT_NOTE, args.iter().map(Vec::as_slice));
     }
 }

@@ -200,13 +200,13 @@ impl Store {
             return true;
         };
         let session = self.sessions.records.get_mut(&id.session);
-        // The elements may come in several notes.
-        let is_last =
-            |it: &&mut ClientSession| it.generation == id.generation && it.last <= id.number;
-        let Some(session) = session.filter(is_last) else {
+        let Some(session) = session.filter(|it| it.generation == id.generation) else {
             return false;
         };
-        session.last = id.number - 1;
+        // A later write has run only if the client has got an error for the pop.
+        if session.last == id.number {
+            (session.last, session.wait) = (id.number - 1, None);
+        }
         self.store_session(id.session);
         true
     }

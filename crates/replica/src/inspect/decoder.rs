@@ -10,7 +10,7 @@ use group::SnapshotError;
 use group::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH};
 use group::entry::relayed::Relayed;
 use kv::users::{CHANGE, Caller, DEFAULT_NAME, Proof};
-use kv::{Effects, PARTS_KEPT_MS, SHARD_COMMON, Store};
+use kv::{Effects, PARTS_KEPT_MS, RequestId, SHARD_COMMON, Store};
 use raft::{Entry, EntryKind, NodeId};
 use resp::{Encoder, Protocol};
 use snapshot::{Load, Meta, Unloadable};
@@ -29,6 +29,8 @@ pub struct LogDecoder {
     next_index: u64,
     batches: BTreeMap<NodeId, KnownBatches>,
     parts: BTreeMap<NodeId, Parts>,
+    /// The latest generation of each session that has been resumed.
+    generations: BTreeMap<u64, u32>,
     /// The write that the last entry completed.
     joined: Vec<u8>,
 }
@@ -97,6 +99,7 @@ impl LogDecoder {
             next_index: 0,
             batches: BTreeMap::new(),
             parts: BTreeMap::new(),
+            generations: BTreeMap::new(),
             joined: Vec::new(),
         };
         note_names(&decoder.system, &mut decoder.names);
@@ -114,6 +117,7 @@ impl LogDecoder {
         if std::mem::replace(&mut self.next_index, index.saturating_add(1)) != index {
             self.batches.clear();
             self.parts.clear();
+            self.generations.clear();
         }
         let is_after_snapshot = index > self.system.applied();
         if is_after_snapshot {
@@ -153,6 +157,9 @@ impl LogDecoder {
                     return Some(batch);
                 }
             };
+            if (reader.numbered()).is_some_and(|it| is_fenced(&mut self.generations, it.id)) {
+                continue;
+            }
             let had_commands = !record.commands.is_empty();
             record.commands.retain(|it| !is_read(it.id));
             if had_commands && record.commands.is_empty() {
@@ -242,6 +249,16 @@ impl LogDecoder {
             (false, false) => Some(Remark::Part),
         }
     }
+}
+
+/// Returns true if an earlier record proves that replicas skip this one. A note that resumes a
+/// session proves nothing, because its secret may be wrong.
+fn is_fenced(generations: &mut BTreeMap<u64, u32>, id: RequestId) -> bool {
+    let latest = generations.get(&id.session).copied().unwrap_or(0);
+    if id.generation > latest {
+        generations.insert(id.session, id.generation);
+    }
+    id.generation < latest
 }
 
 /// Applies the changes of users in a record, as far as its caller may make them.

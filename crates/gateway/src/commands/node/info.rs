@@ -199,6 +199,10 @@ fn clients(node: &Node, fields: &mut Fields) {
         matches!(session.wait.blocked, Some(Blocked::Copies(_))) && session.wait.deadline.is_some()
     });
     fields.add("clients_in_timeout_table", timed.count());
+    fields.add("sessions", node.group.store().session_count());
+    fields.add("session_reply_bytes", gateway.kept.bytes());
+    let backlog = &gateway.watchers.pubsub.backlog;
+    fields.add("session_message_bytes", backlog.bytes());
 }
 
 fn memory(node: &Node, fields: &mut Fields) {

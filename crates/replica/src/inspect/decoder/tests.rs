@@ -86,6 +86,30 @@ impl Log {
 }
 
 #[test]
+fn a_write_of_an_earlier_generation_is_left_out() {
+    let numbered = |session, generation, line| {
+        let id = RequestId {
+            session,
+            generation,
+            number: 1,
+            protocol: Protocol::Resp2,
+        };
+        let (acknowledged, is_kept, mut bytes) = (0, true, Vec::new());
+        let numbered = group::entry::batch::Numbered {
+            id,
+            acknowledged,
+            is_kept,
+        };
+        numbered.push(&mut bytes);
+        [bytes, command(line)].concat()
+    };
+    let mut log = Log::default();
+    assert_eq!(log.add(&numbered(7, 1, "incr a")), ["default: INCR a"]);
+    let late = [numbered(7, 0, "incr a"), numbered(8, 0, "incr b")];
+    assert_eq!(log.add(&late.concat()), ["default: INCR b"]);
+}
+
+#[test]
 fn every_record_of_a_batch_is_one_line() {
     let set = COMMANDS.lookup(b"set").expect("a command").id;
     let note = WaitNote::Take(WaitId(7)).to_args();
