@@ -95,6 +95,8 @@ struct Link {
     leaving_us: Option<u64>,
     /// True once its writing side is shut down.
     has_finished: bool,
+    /// The connection's id at the node, until the rest of its state is restored.
+    client_id: Option<u64>,
     input: Buffer,
     scanner: Scanner,
     /// The position of the message that comes next.

@@ -51,6 +51,7 @@ fn contents(line: &[u8], is_outermost: bool) -> Option<(usize, usize)> {
         b'$' | b'=' | b'!' => (count()? + 2, 0),
         b'*' | b'~' | b'>' => (0, count()?),
         b'%' => (0, count()?.checked_mul(2)?),
+        b'|' => (0, count()?.checked_mul(2)? + 1),
         _ => return None,
     })
 }
@@ -102,13 +103,14 @@ mod tests {
 
     #[test]
     fn a_frame_ends_at_the_same_byte_however_it_arrives() {
-        let frames: [&[u8]; 9] = [
+        let frames: [&[u8]; 10] = [
             b"+OK\r\n",
             b"@m 1 2\r\n",
             b"$-1\r\n",
             b"$0\r\n\r\n",
             b"$4\r\n\r\n@\n\r\n",
             b"*0\r\n",
+            b"|1\r\n+key\r\n:1\r\n+reply\r\n",
             b"*2\r\n*-1\r\n*2\r\n$1\r\n*\r\n_\r\n",
             b"%1\r\n=5\r\ntxt:a\r\n~2\r\n,1.5\r\n#t\r\n",
             b">2\r\n$10\r\ninvalidate\r\n_\r\n",

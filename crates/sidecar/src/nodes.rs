@@ -5,6 +5,9 @@
 
 mod probe;
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use gateway::internal::resumption::NodeState;
 
 use self::probe::Probe;
@@ -37,6 +40,8 @@ pub(crate) struct Nodes {
     identity: Option<Identity>,
     /// The last time at which a node of that identity has answered.
     identified_us: u64,
+    /// The histories of the clusters that have served beside this one, and so cannot replace it.
+    strangers: BTreeSet<u64>,
     chosen: Option<Chosen>,
     /// The time since which no node is the obvious choice.
     leaderless_us: Option<u64>,
@@ -93,6 +98,7 @@ impl Nodes {
             last_run: 0,
             identity: None,
             identified_us: now_us,
+            strangers: BTreeSet::new(),
             chosen: None,
             leaderless_us: None,
             outage_us: Some(now_us),
@@ -145,7 +151,12 @@ impl Nodes {
     pub(crate) fn tick(&mut self, sockets: &mut Sockets, now_us: u64) {
         let interval_us = self.interval_us(now_us);
         for probe in &mut self.probes {
-            probe.tick(sockets, &self.login, interval_us, now_us);
+            let history = probe.last_state().map_or(0, |it| it.history);
+            let login = match self.strangers.contains(&history) {
+                true => &[][..],
+                false => &self.login,
+            };
+            probe.tick(sockets, login, interval_us, now_us);
         }
     }
 
@@ -162,6 +173,11 @@ impl Nodes {
 
     /// Chooses a node by the latest answers.
     pub(crate) fn choose(&mut self, sockets: &mut Sockets, now_us: u64) -> Change {
+        // The first address to answer may belong to another cluster.
+        let is_early = self.chosen.is_none() && now_us < self.identified_us + LEADER_AWAITED_US;
+        if is_early && self.identity.is_none() && self.probes.iter().any(Probe::is_untried) {
+            return Change::None;
+        }
         let is_other_cluster = self.identify(now_us);
         let best = self.best(now_us).map(|at| &self.probes[at]);
         let best = best.and_then(|it| Some((it.address.clone(), it.run()?)));
@@ -254,11 +270,19 @@ impl Nodes {
         }
         let is_open = self.identity.is_none() || now_us >= self.identified_us + REPLACED_AFTER_US;
         let candidates = states.iter().copied().filter(serves);
+        if candidates.clone().any(|it| is_known(&it)) {
+            let others = candidates
+                .clone()
+                .filter(|it| !is_known(it) && it.shard == 0);
+            self.strangers.extend(others.map(|it| it.history));
+        }
+        let candidates = candidates.filter(|it| !self.strangers.contains(&it.history));
+        let count = |of: &NodeState| states.iter().filter(|it| it.history == of.history).count();
         let newest = match self.identity.filter(|_| !is_open) {
             Some(own) => {
                 (candidates.filter(|it| is_known(it) && it.era > own.era)).max_by_key(|it| it.era)
             }
-            None => candidates.min_by_key(|it| (it.shard, std::cmp::Reverse(it.era))),
+            None => candidates.min_by_key(|it| (it.shard.max(1), Reverse((count(it), it.era)))),
         };
         let Some(identity) = newest.map(identity_of) else {
             return false;
@@ -281,7 +305,11 @@ impl Nodes {
         let mut states = Vec::from_iter(states);
         let term = states.iter().map(|(_, it)| it.term).max();
         states.retain(|(_, it)| Some(it.term) == term && !it.is_leaving);
-        let rank = |(_, it): &&(usize, &NodeState)| (it.id != it.leader, !it.is_voter, it.id);
+        // A seed may be a name for several nodes, so a member's own address comes first.
+        let rank = |(at, it): &&(usize, &NodeState)| {
+            let is_seed = *at < self.seed_count;
+            (it.id != it.leader, !it.is_voter, it.id, is_seed)
+        };
         let is_near = |it: &NodeState| Some(&it.zone) == self.zone.as_ref() && !it.is_slow;
         let near = states.iter().filter(|it| is_near(it.1)).min_by_key(rank);
         let first = states.iter().min_by_key(rank);
@@ -338,18 +366,14 @@ impl Nodes {
         }
     }
 
-    /// Probes the members that no configured address reaches, and no others.
+    /// Probes the members' own addresses beside the seeds, and no others.
     fn follow_members(&mut self, state: &NodeState, sockets: &mut Sockets) {
         if state.members.is_empty() {
             return;
         }
         let seeds = &self.probes[..self.seed_count];
-        let is_seed = |id: u64, address: &str| {
-            let reaches = |it: &NodeState| it.id == id && identity_of(it) == identity_of(state);
-            (seeds.iter()).any(|it| it.address == address || it.last_state().is_some_and(reaches))
-        };
-        let wanted = state.members.iter().filter(|(id, it)| !is_seed(**id, it));
-        let mut wanted = Vec::from_iter(wanted.map(|(_, address)| address.clone()));
+        let is_seed = |address: &String| seeds.iter().any(|it| it.address == *address);
+        let mut wanted = Vec::from_iter(state.members.values().filter(|it| !is_seed(it)).cloned());
         let chosen = self.chosen.as_ref().map(|it| it.address.clone());
         for mut probe in self.probes.split_off(self.seed_count) {
             match wanted.iter().position(|it| *it == probe.address) {

@@ -151,6 +151,8 @@ impl Classifier {
             Some(spec) if spec.accepts_argument_count(args.len()) => {
                 self.describe(spec, args, &mut request)
             }
+            // A node ends the transaction even then.
+            Some(spec) if spec.name == "exec" => request.effect = Effect::Exec,
             Some(_) => {}
             None if args.is_empty() => request.effect = Effect::Local(b""),
             None if args[0].first() == Some(&SIGN) => request.effect = Effect::Forbidden,

@@ -133,10 +133,10 @@ impl Connection {
         let is_queued = self.state.transaction.is_some();
         let mut reply = frame;
         match request.effect {
-            Effect::Subscribe(topic) if !is_error => {
+            Effect::Subscribe(topic) if !is_error && !is_queued => {
                 return self.confirm(topic, true, frame, context);
             }
-            Effect::Unsubscribe(topic) if !is_error => {
+            Effect::Unsubscribe(topic) if !is_error && !is_queued => {
                 return self.confirm(topic, false, frame, context);
             }
             // The node has got DISCARD instead.
@@ -146,7 +146,9 @@ impl Connection {
                     Protocol::Resp3 => b"_\r\n",
                 };
             }
-            Effect::ClientId if !is_queued => self.note_client_id(frame, true, context),
+            Effect::ClientId if !is_queued => {
+                self.note_client_id(frames::integer(frame), true, context);
+            }
             _ => {}
         }
         let Some(link) = &mut self.link else { return };
@@ -163,12 +165,11 @@ impl Connection {
         let bytes = &self.input[..request.length];
         (self.state).apply((request.effect, bytes), reply, link.versions.take());
         self.end_request(reply, context);
-        if old_login.is_some_and(|it| it != self.state.login) {
-            self.change_login(context);
+        if let Some(old_login) = old_login.filter(|it| *it != self.state.login) {
+            self.change_login(&old_login, context);
         }
         match request.effect {
             Effect::Quit => self.begin_closing(context),
-            Effect::Tracking => context.has_redirects |= self.state.redirect().is_some(),
             // A kept reply was read before this link tracked its keys.
             _ if request.is_repeated && request.number > 0 => self.invalidate(context),
             _ => {}
@@ -224,22 +225,23 @@ impl Connection {
     }
 
     /// A session belongs to one user.
-    fn change_login(&mut self, context: &mut Context) {
-        self.session = None;
-        if let Some(link) = &mut self.link {
-            (link.is_attached, link.sessionless_until_us) = (false, 0);
+    fn change_login(&mut self, old_login: &[u8], context: &mut Context) {
+        let Some(link) = &mut self.link else { return };
+        if let Some(mut session) = self.session.take() {
+            if link.is_attached {
+                session.linked_us = context.now_us;
+            }
+            context.pool.put(old_login, session);
         }
+        (link.is_attached, link.sessionless_until_us) = (false, 0);
         if !self.state.login.is_empty() {
             context.nodes.lend_login(&self.state.login);
-        }
-        if self.state.is_subscribed() && self.link.as_ref().is_some_and(|it| it.sent.count == 0) {
-            self.get_session(context);
         }
     }
 
     /// Takes the connection's id at its node. `is_told` is true if the client gets it.
-    pub(super) fn note_client_id(&mut self, frame: &[u8], is_told: bool, context: &mut Context) {
-        let (Some(link), Some(id)) = (&self.link, frames::integer(frame)) else {
+    pub(super) fn note_client_id(&mut self, id: Option<u64>, is_told: bool, context: &mut Context) {
+        let (Some(link), Some(id)) = (&self.link, id) else {
             return;
         };
         if is_told && !self.aliases.contains(&id) && self.aliases.len() < ALIASES_MAX {

@@ -70,11 +70,12 @@ impl Connection {
     pub(crate) fn link_closed(&mut self, is_orderly: bool, context: &mut Context) {
         let Some(link) = &self.link else { return };
         context.nodes.doubt(link.run);
-        if link.has_finished && self.has_finished {
+        let has_left = link.has_finished && self.has_finished && link.sent.count > 0;
+        if has_left || (self.stage == Stage::Opaque && (is_orderly || link.has_finished)) {
             return self.begin_closing(context);
         }
         // A node answers a pop before it closes, or else puts the elements back.
-        if is_orderly && link.has_finished && link.sent.count == 1 {
+        if is_orderly && link.has_finished && link.sent.count == 1 && link.input.is_empty() {
             self.requests[0].is_repeated = true;
             self.end_link(context);
             return self.carry_on(context);
@@ -89,12 +90,9 @@ impl Connection {
         context: &mut Context,
     ) {
         let is_restored = self.link.as_ref().is_some_and(|it| it.is_restored);
-        if is_restored
-            && self
-                .state
-                .redirect()
-                .is_some_and(|it| aliases.contains(&it))
-        {
+        let is_broken = (self.state.redirect()).is_some_and(|it| aliases.contains(&it));
+        let may_break = self.sent_requests().any(|it| it.effect == Effect::Tracking);
+        if is_restored && (is_broken || may_break) {
             self.lose_link(context);
         }
     }
@@ -186,7 +184,11 @@ impl Connection {
 
     /// Ends a connection whose client has finished, or whose sidecar stops, once nothing is in flight.
     pub(super) fn wind_down(&mut self, context: &mut Context) {
-        let is_blocked = self.blocked_request().is_some() || self.stage == Stage::Opaque;
+        let awaits_copies =
+            (self.sent_requests().next()).is_some_and(|it| it.effect == Effect::Wait);
+        let is_blocked = self.blocked_request().is_some()
+            || self.stage == Stage::Opaque
+            || (awaits_copies && self.has_finished);
         if let Some(link) = self.link.as_mut().filter(|_| is_blocked) {
             // The node ends the wait, and puts back the elements that it has not sent.
             if !link.has_finished && context.sockets.output(link.socket).is_empty() {
@@ -225,6 +227,8 @@ impl Connection {
         }
         for alias in self.aliases.drain(..) {
             context.aliases.remove(&alias);
+            // The node itself tells the clients that have lost their receiver.
+            context.broken_aliases.remove(&alias);
         }
         (self.input, self.parsed_bytes, self.state) = Default::default();
         self.requests.clear();

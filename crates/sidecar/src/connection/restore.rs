@@ -59,6 +59,7 @@ impl Connection {
             has_logged: false,
             leaving_us: None,
             has_finished: false,
+            client_id: None,
             input: Default::default(),
             scanner: Default::default(),
             position: None,
@@ -128,7 +129,12 @@ impl Connection {
             self.session = context.pool.take(&self.state.login, now_us);
         }
         match &mut self.session {
-            Some(session) => script.attach(session),
+            Some(session) => {
+                // WAIT counts the copies of the link's last entry.
+                let has_logged = self.link.as_ref().is_some_and(|it| it.has_logged);
+                session.needs_resume |= self.state.has_written && !has_logged;
+                script.attach(session);
+            }
             None => {
                 let secret = context.pool.new_secret();
                 push_control(&mut script.bytes, OPEN, &[secret]);
@@ -184,9 +190,13 @@ impl Connection {
                 (self.session.iter_mut()).for_each(|it| it.needs_resume = false);
             }
             (Control::Attach, None) => (link.is_attached, link.has_had_session) = (true, true),
-            (Control::ClientId, None) => self.note_client_id(frame, false, context),
+            (Control::ClientId, None) => link.client_id = frames::integer(frame),
             (Control::Restore(_) | Control::Confirmations(_), None) => {}
         }
+        // A node drops the invalidations for a receiver that has not subscribed yet.
+        let restored = self.link.as_mut().filter(|it| it.controls.is_empty());
+        let id = restored.and_then(|it| it.client_id.take());
+        self.note_client_id(id, false, context);
     }
 
     pub(super) fn has_numbered_requests(&self) -> bool {

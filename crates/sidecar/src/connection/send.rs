@@ -39,6 +39,10 @@ impl Connection {
         }
         let (sent, is_attached) = (link.sent, link.is_attached);
         let may_open = context.now_us >= link.sessionless_until_us;
+        // A subscriber may never send another request.
+        if !is_attached && may_open && self.requests.is_empty() && self.state.is_subscribed() {
+            return self.get_session(context);
+        }
         let places = self.next_places();
         if places.is_empty() || context.sockets.output(link.socket).len() >= QUEUED_BYTES_MAX {
             return false;
@@ -134,6 +138,10 @@ impl Connection {
     #[inline]
     fn write_requests(&mut self, places: Range<usize>, context: &mut Context) -> bool {
         for place in places {
+            // A timeout begins only when the earlier requests have ended.
+            if self.requests[place].blocks && !self.requests[place].is_repeated {
+                self.requests[place].arrived_us = context.now_us;
+            }
             let request = self.requests[place];
             let Some(link) = &self.link else { break };
             let (socket, bytes) = (
@@ -145,11 +153,14 @@ impl Connection {
                 Effect::Forbidden => context.sockets.send(socket, UNKNOWN),
                 // The flag belongs to the answered requests, so those before this one must end first.
                 Effect::Exec if self.state.has_lost_watch && place > 0 => return false,
-                Effect::Exec if self.state.has_lost_watch => context.sockets.send(socket, DISCARD),
+                Effect::Exec if self.state.has_lost_watch && self.state.transaction.is_some() => {
+                    context.sockets.send(socket, DISCARD);
+                }
                 Effect::Tracking => match self.translated(arguments(bytes), context) {
-                    Some(args) => context
-                        .sockets
-                        .write(socket, |out| resp::encode_request(out, &args)),
+                    Some(args) => {
+                        context.has_redirects |= redirect_of(&args).is_some();
+                        (context.sockets).write(socket, |out| resp::encode_request(out, &args));
+                    }
                     None => return false,
                 },
                 _ if request.blocks && request.is_repeated => {

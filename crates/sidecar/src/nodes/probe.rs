@@ -188,6 +188,11 @@ impl Probe {
         self.awaited_us.is_some_and(|it| now_us >= it + SILENT_US)
     }
 
+    /// Returns true until the first answer or failure.
+    pub(super) fn is_untried(&self) -> bool {
+        self.heard.is_none() && self.redial_us == 0
+    }
+
     pub(super) fn is_doubted(&self) -> bool {
         self.doubts > 0
     }
@@ -242,8 +247,10 @@ impl Probe {
 
 /// Returns `None` if the node cannot serve.
 fn state_of(frame: &[u8]) -> Option<NodeState> {
-    // A node of an earlier release shows only that it lives.
-    let text = match frame.starts_with(b"-ERR unknown command") || frame.starts_with(b"-NOAUTH") {
+    // A node of an earlier release shows only that it lives. A sidecar's error has another name,
+    // so no sidecar becomes its own node.
+    let is_old = frame.starts_with(b"-ERR unknown command '@state'");
+    let text = match is_old || frame.starts_with(b"-NOAUTH") {
         true => {
             "id:1\nleader:1\navailable:1\nplain:1\nobstacle:the nodes run a release before 0.8.0"
         }
