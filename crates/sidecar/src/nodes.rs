@@ -265,7 +265,7 @@ impl Nodes {
                 .is_some_and(|it| (it.cluster, it.history) == (state.cluster, state.history))
         };
         let serves = |it: &&NodeState| it.is_available && it.leader != 0;
-        if states.iter().any(|it| is_known(it)) {
+        if states.iter().any(is_known) {
             self.identified_us = now_us;
         }
         let is_open = self.identity.is_none() || now_us >= self.identified_us + REPLACED_AFTER_US;

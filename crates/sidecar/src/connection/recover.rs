@@ -21,6 +21,9 @@ const LEAVING_US: u64 = 250_000;
 /// The time in which a link must connect, and after which an open one counts as working.
 const CONNECTING_US: u64 = 1_500_000;
 
+/// A link gets this much more for each handshake under way. Dialling again would waste a busy node's work.
+const HANDSHAKE_US: u64 = 10_000;
+
 /// The time for which a closing client may leave its last output unread.
 const CLOSING_US: u64 = 10_000_000;
 
@@ -33,9 +36,10 @@ impl Connection {
             Stage::Closing(_) | Stage::Closed => return,
             Stage::Open | Stage::Opaque => self.follow_choice(context),
         }
+        let crowd_us = context.connecting_count as u64 * HANDSHAKE_US;
         if let Some(link) = &self.link
             && !link.is_connected
-            && now_us >= link.opened_us + CONNECTING_US
+            && now_us >= link.opened_us + CONNECTING_US + crowd_us
         {
             context.nodes.doubt(link.run);
             self.lose_link(context);
