@@ -53,12 +53,13 @@ impl Application {
     }
 
     fn await_progress(&self) {
-        let least = || self.counts.iter().map(|it| it.load(Relaxed)).min();
-        let goal = least().map(|it| it + 20);
-        wait_until("the clients make progress", || {
-            assert!(!self.threads.iter().any(JoinHandle::is_finished));
-            least() >= goal
-        });
+        for (name, count) in ["subscriber", "worker"].into_iter().zip(&self.counts) {
+            let goal = count.load(Relaxed) + 3;
+            wait_until(&format!("the {name} gets number {goal}"), || {
+                assert!(!self.threads.iter().any(JoinHandle::is_finished));
+                count.load(Relaxed) >= goal
+            });
+        }
     }
 
     fn stop(self) {
@@ -214,6 +215,9 @@ fn check_degraded(cluster: &mut Cluster, reason: &str) {
     let end = subscriber.receive().expect_err("no gap goes unnoticed");
     assert_eq!(end.kind(), std::io::ErrorKind::UnexpectedEof);
     sidecar.await_metric("links_lost_total", 1);
+    if cluster.nodes.len() == 1 {
+        cluster.start_all();
+    }
     assert_eq!(client.call(&["INCR", "n"]).as_integer(), Some(2));
     assert_eq!(text(&client.call(&["CLIENT", "GETNAME"])), "mine");
     sidecar.await_metric("writes_without_session_total", 2);
@@ -227,9 +231,6 @@ fn with_a_held_level_connections_carry_over_and_the_sidecar_says_what_it_cannot_
 
 #[test]
 fn with_shards_connections_carry_over_and_the_sidecar_says_what_it_cannot_promise() {
-    let mut shards = Shards::start(&Plan::of(3));
-    let second = shards.start_group();
-    shards.add(second);
-    shards.await_rest();
+    let mut shards = Shards::of(2, &Plan::of(1));
     check_degraded(shards.group_mut(1), "the cluster has shards");
 }

@@ -182,3 +182,74 @@ impl ClientSessionStore for Sessions {
         self.others.remove_tls12_session(host);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+    use std::net::TcpListener;
+
+    use rustls::pki_types::PrivateKeyDer;
+    use rustls::{HandshakeKind, ServerConfig, ServerConnection};
+
+    use super::*;
+
+    /// The links of one wave. The library's own store would resume only eight of them.
+    const WAVE: usize = 20;
+
+    /// Answers each link with one word, and ends every other one without the alert.
+    fn serve(listener: &TcpListener, config: ServerConfig) -> Vec<Option<HandshakeKind>> {
+        let config = Arc::new(config);
+        let answer = |number| {
+            let (mut socket, _) = listener.accept().expect("a link");
+            let mut session = ServerConnection::new(Arc::clone(&config)).expect("a session");
+            session.complete_io(&mut socket).expect("a handshake");
+            session.writer().write_all(b"word").expect("taken");
+            if number % 2 == 0 {
+                session.send_close_notify();
+            }
+            session.complete_io(&mut socket).expect("written");
+            session.handshake_kind()
+        };
+        (0..2 * WAVE).map(answer).collect()
+    }
+
+    #[test]
+    fn a_wave_of_links_resumes_and_only_the_alert_is_an_orderly_end() {
+        let own = rcgen::generate_simple_self_signed(["node".to_owned()]).expect("a certificate");
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, own.cert.pem()).expect("written");
+        let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ServerConfig::builder_with_provider(provider);
+        let builder = (builder.with_safe_default_protocol_versions()).expect("versions");
+        let config = (builder.with_no_client_auth()).with_single_cert(vec![own.cert.into()], key);
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("bound");
+        let node = std::thread::spawn(move || serve(&listener, config.expect("a key")));
+
+        let path = file.path().display().to_string();
+        let flags = [("cluster", "node:1".into()), ("cacert", path)];
+        let settings = Settings::load(None, |_| None, &flags).expect("settings");
+        let tls = LinkTls::start(&settings).ok().flatten().expect("TLS");
+        for _ in 0..2 {
+            let links = [(); WAVE].map(|()| {
+                let socket = std::net::TcpStream::connect(address).expect("connected");
+                (tls.wrap(TcpStream::from_std(socket), "node:1")).expect("a session")
+            });
+            for (number, mut link) in links.into_iter().enumerate() {
+                let mut received = Vec::new();
+                let end = loop {
+                    link.flush().expect("written");
+                    match link.read_once(&mut [0; 4096], |it| received.extend_from_slice(it)) {
+                        Ok(1..) => {}
+                        end => break end.map_err(|it| it.kind()),
+                    }
+                };
+                assert_eq!(received, b"word");
+                assert_eq!(end, [Ok(0), Err(io::ErrorKind::UnexpectedEof)][number % 2]);
+            }
+        }
+        let kinds = node.join().expect("it has served");
+        assert_eq!(kinds[WAVE..], [Some(HandshakeKind::Resumed); WAVE]);
+    }
+}

@@ -39,11 +39,11 @@ impl Collector for SidecarCollector {
             Gauge sidecar_buffered_bytes: status.buffered_bytes,
         }
         let each = |read: fn(&NodeStatus) -> bool| {
-            (status.nodes.iter()).map(move |it| (label(&it.address), read(it)))
+            (status.nodes.iter()).map(move |it| (&it.address, read(it)))
         };
         families! { encoder,
             /// 1 with the reason why the cluster opens no sessions
-            Gauge sidecar_degraded_reason[reason]: status.obstacle.iter().map(|it| (label(it), 1)),
+            Gauge sidecar_degraded_reason[reason]: status.obstacle.iter().map(|it| (it, 1)),
             /// 1 while the node answers and can serve
             Gauge sidecar_node_usable[address]: each(|it| it.problem.is_none()),
             /// 1 for the node that gets the clients' requests
@@ -83,9 +83,4 @@ fn counters(encoder: &mut DescriptorEncoder<'_>, counts: &Counts) -> fmt::Result
         Counter sidecar_node_changes: counts.node_changes,
     }
     Ok(())
-}
-
-/// Escapes a node's text, which the library writes as it is.
-fn label(text: &str) -> String {
-    (text.replace('\\', "\\\\").replace('"', "\\\"")).replace('\n', "\\n")
 }
