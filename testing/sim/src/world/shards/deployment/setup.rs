@@ -31,8 +31,8 @@ pub(super) const FOUNDING_US: u64 = 2_000_000;
 pub(super) struct Setup {
     pub(super) features: Features,
     pub(super) has_only_sidecars: bool,
-    /// True if all clocks may leap, which ends the sessions of the sidecars.
-    pub(super) has_leaps: bool,
+    /// True if a sidecar will sleep until its sessions have expired.
+    pub(super) has_long_sleep: bool,
     pub(super) shard_count: usize,
     /// The machines of each shard in the east and in the west.
     pub(super) sizes: [usize; 2],
@@ -66,7 +66,7 @@ impl Setup {
         let mut setup = Setup {
             features,
             has_only_sidecars,
-            has_leaps: false,
+            has_long_sleep: false,
             unready_client_timeout_ms: 0,
             shard_count: pick(if features.has(Feature::Shards) {
                 &[2, 2, 3]
@@ -104,7 +104,7 @@ impl Setup {
         }
         if has_only_sidecars {
             (setup.shard_count, setup.sizes) = (1, [pick(&[3, 3, 3, 5]) as usize, 0]);
-            setup.has_leaps = pick(&[0, 0, 0, 0, 0, 0, 1]) == 1;
+            setup.has_long_sleep = pick(&[0, 0, 0, 0, 0, 1]) == 1 && !plan.has_group_faults;
             setup.memory_bytes = SPARE_BYTES;
             setup.snapshot_log_bytes = pick(&[4 << 20, 4 << 20, 15_000]);
         }
@@ -156,7 +156,7 @@ pub(in crate::world::shards) fn all_hold(
         Condition::Lacks(feature) => !setup.features.has(feature),
         Condition::Nodes(count) => setup.sizes[0] == count,
         Condition::Standbys(count) => setup.sizes[1] == count,
-        Condition::With(FaultClass::ClockJump) => setup.has_leaps,
+        Condition::With(FaultClass::Pause) => setup.has_long_sleep,
         Condition::With(class) => setup.percent(class) == PERCENT_MAX || plan.is_frequent(class),
         Condition::Without(class) => setup.percent(class) == 0 && plan.rate_ppm(class) == 0,
         Condition::CalmNodes => !plan.has_group_faults && plan.points.is_empty(),

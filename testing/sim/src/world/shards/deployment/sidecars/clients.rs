@@ -3,7 +3,7 @@
 use resp::Value;
 
 use super::super::Deployment;
-use super::super::applications::{Stage as Load, error_text};
+use super::super::applications::error_text;
 use super::connection::Connection;
 use super::process::Process;
 use super::workload::{Pen, Role};
@@ -78,9 +78,7 @@ impl Deployment<'_> {
             }
         }
         let is_closing = self.sidecars.closing_us.is_some();
-        if self.now_us() >= client.next_us
-            && (is_closing || self.applications.stage == Load::Working)
-        {
+        if self.now_us() >= client.next_us && (is_closing || self.are_clients_working()) {
             self.act(number);
         }
         Ok(())
@@ -164,11 +162,8 @@ impl Deployment<'_> {
             return;
         }
         // An application that connects anew reuses the session of its last connection.
-        let leaves = |it: &mut Connection| it.open.is_empty() && dice.percent(2);
-        if let Some(connection) = client
-            .connection
-            .take_if(|it| all.closing_us.is_none() && { leaves }(it))
-        {
+        let leaves = all.closing_us.is_none() && dice.percent(2);
+        if let Some(connection) = client.connection.take_if(|it| leaves && it.open.is_empty()) {
             process.leave(connection.socket);
             connection.end(&mut all.ledger);
         }

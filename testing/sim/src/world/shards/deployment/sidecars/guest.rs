@@ -47,13 +47,11 @@ impl Deployment<'_> {
     pub(super) fn run_guest(&mut self, may_begin: bool) -> Result<(), Violation> {
         let (now_us, all) = (self.now_us(), &mut self.sidecars);
         if let Some((number, bytes)) = &mut all.guest.visit {
-            while let Some(News::Connected | News::Bytes(_)) =
-                all.links.next_news(*number, now_us).inspect(|news| {
-                    if let News::Bytes(more) = news {
-                        bytes.extend_from_slice(more);
-                    }
-                })
-            {}
+            while let Some(news) = all.links.next_news(*number, now_us) {
+                if let News::Bytes(more) = news {
+                    bytes.extend(more);
+                }
+            }
         }
         if now_us < all.guest.next_us {
             return Ok(());

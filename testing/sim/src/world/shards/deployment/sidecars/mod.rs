@@ -85,6 +85,7 @@ impl Deployment<'_> {
             let _ = self.run_tool(Tool::AddShard(group), None);
         }
         self.pass(until_us.saturating_sub(self.now_us()));
+        self.pass(self.sidecars.nemesis.wakes_us.saturating_sub(self.now_us()));
         self.phase("all faults end");
         self.end_passing_faults();
         self.pass(AFTERMATH_US);
@@ -131,8 +132,8 @@ impl Deployment<'_> {
             (all.kept_history).get_or_insert_with(|| all.ledger.history.clone());
         }
         (0..all.machines.len()).for_each(|owner| self.run_machine(owner));
-        let is_working = self.applications.stage == Load::Working;
-        let has_guest = is_working && self.has(Feature::Users) && !self.cluster.is_healing;
+        let has_guest =
+            self.are_clients_working() && self.has(Feature::Users) && !self.cluster.is_healing;
         let verdict = (0..self.sidecars.clients.len())
             .try_for_each(|number| self.run_client(number))
             .and_then(|()| self.run_guest(has_guest));
@@ -166,6 +167,10 @@ impl Deployment<'_> {
         // The cluster counts the operations of its history.
         self.cluster.report.operations += all.ledger.asked_count - history.operations.len() as u64;
         self.cluster.records.modelled = history;
+    }
+
+    fn are_clients_working(&self) -> bool {
+        self.applications.stage == Load::Working && self.now_us() >= self.sidecars.nemesis.wakes_us
     }
 
     fn judge_sidecars(&mut self) -> Result<(), Violation> {

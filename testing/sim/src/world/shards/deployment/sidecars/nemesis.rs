@@ -7,7 +7,6 @@ use crate::clients::dice::Dice;
 use crate::profile::Profile;
 use crate::report::FaultClass;
 use crate::tape::SiteKind;
-use crate::world::World;
 use crate::world::nemesis::Undo;
 
 /// The time for which a fault waits for a request.
@@ -18,13 +17,15 @@ const TARGETS: [&str; 7] = [
     "APPEND", "APPEND", "EXEC", "PUSH", "POP", "PUBLISH", "@resume",
 ];
 
-/// A step of the clocks that ends all sessions.
-const LEAP_MS: i64 = kv::SESSION_LIFE_MS as i64 + 10_000;
+/// A pause that outlasts a session.
+const SLEEP_US: u64 = kv::SESSION_LIFE_MS * 1_000 + 3_000_000;
 
 #[derive(Default)]
 pub(super) struct Nemesis {
     /// The time from which the next fault is due, and the request that it waits for.
     next: (u64, &'static str),
+    /// The end of a sidecar's long sleep. The applications and this nemesis rest until then.
+    pub(super) wakes_us: u64,
 }
 
 impl Deployment<'_> {
@@ -41,7 +42,7 @@ impl Deployment<'_> {
     /// Returns the link at which a fault is due, and the details of that fault.
     fn aim(&mut self) -> Option<(usize, Dice)> {
         let (now_us, (due_us, target)) = (self.now_us(), self.sidecars.nemesis.next);
-        if self.cluster.is_healing || now_us < due_us {
+        if self.cluster.is_healing || now_us < due_us.max(self.sidecars.nemesis.wakes_us) {
             return None;
         }
         let count = self.sidecars.machines.len();
@@ -65,6 +66,7 @@ impl Deployment<'_> {
     fn strike_at(&mut self, number: usize, dice: &mut Dice) -> FaultClass {
         let link = self.sidecars.links.link(number);
         let (owner, place, now_us) = (link.owner, link.place, self.cluster.now_us);
+        let is_append = str::from_utf8(&link.output).is_ok_and(|it| it.contains("APPEND"));
         let lasts_us = dice.pick(&[300_000, 2_000_000, 2_000_000, 6_000_000]);
         let until_us = now_us + dice.below(lasts_us);
         if dice.percent(12) {
@@ -76,8 +78,14 @@ impl Deployment<'_> {
         self.sidecars.links.send(&mut self.cluster);
         let flight_us = dice.below(10 * self.cluster.plan.latency_us + 2_000);
         self.cluster.run_until(now_us + flight_us);
-        let leaps = self.setup.has_leaps;
-        let (class, text) = match dice.weighted(&[55, 12, 10, 4, 3, 5, 15 * u64::from(leaps)]) {
+        if is_append && std::mem::take(&mut self.setup.has_long_sleep) {
+            self.sidecars.links.reset(&mut self.cluster, number);
+            self.pause_sidecar(owner, now_us + SLEEP_US);
+            self.sidecars.nemesis.wakes_us = now_us + SLEEP_US;
+            self.report_fault(owner, place, "a link is reset, and the sidecar sleeps");
+            return FaultClass::Pause;
+        }
+        let (class, text) = match dice.weighted(&[55, 12, 10, 4, 3, 5]) {
             0 => return self.strike_node(place, until_us, dice),
             1 => {
                 self.sidecars.links.reset(&mut self.cluster, number);
@@ -96,15 +104,9 @@ impl Deployment<'_> {
                 process.for_each(|it| it.stops_us = Some(until_us));
                 (FaultClass::GracefulStop, "the sidecar stops")
             }
-            5 => {
-                let process = self.sidecars.machines[owner].process.iter_mut();
-                process.for_each(|it| it.paused_until_us = until_us);
-                (FaultClass::Pause, "the sidecar is paused")
-            }
             _ => {
-                self.sidecars.links.link(number).breaks_us = Some(now_us + 500_000);
-                self.cluster.with_world(place.group, World::leap_clocks);
-                (FaultClass::ClockJump, "a link breaks, and all clocks leap")
+                self.pause_sidecar(owner, until_us);
+                (FaultClass::Pause, "the sidecar is paused")
             }
         };
         self.report_fault(owner, place, text);
@@ -113,6 +115,7 @@ impl Deployment<'_> {
 
     fn strike_node(&mut self, place: Place, until_us: u64, dice: &mut Dice) -> FaultClass {
         use FaultClass as F;
+        let count = self.sidecars.machines.len();
         let class = dice.pick(&[
             F::Crash,
             F::Crash,
@@ -123,12 +126,13 @@ impl Deployment<'_> {
             F::GracefulStop,
         ]);
         if class == F::PowerLoss || (class == F::Isolate && dice.percent(50)) {
-            for owner in 0..self.sidecars.machines.len() {
+            for owner in 0..count {
                 self.sidecars.links.cut(owner, place, until_us);
             }
         }
         if class == F::PowerLoss {
-            let links = self.sidecars.links.held().filter(|it| it.1.place == place);
+            let links = self.sidecars.links.held();
+            let links = links.filter(|it| it.1.place == place && it.1.owner < count);
             links.for_each(|it| it.1.breaks_us = Some(until_us));
         }
         self.phase(&format!(
@@ -160,18 +164,15 @@ impl Deployment<'_> {
         class
     }
 
+    fn pause_sidecar(&mut self, owner: usize, until_us: u64) {
+        let process = self.sidecars.machines[owner].process.iter_mut();
+        process.for_each(|it| it.paused_until_us = until_us);
+    }
+
     fn report_fault(&mut self, owner: usize, place: Place, text: &str) {
         self.phase(&format!(
             "sees at sidecar {owner} and {}: {text}",
             place.lane()
         ));
-    }
-}
-
-impl World {
-    fn leap_clocks(&mut self) {
-        self.show_clocks();
-        (self.nodes.iter_mut()).for_each(|it| it.clock.offset_ms += LEAP_MS);
-        self.show_clocks();
     }
 }
