@@ -602,6 +602,32 @@ canaries! {
     RejoinSkipsStoppedNode = 104, hidden;
     /// A repeated failover overlooks the old leader that its sealed nodes still hear.
     FailoverIgnoresOldLeader = 104, hidden;
+    /// A request of an earlier generation still runs after its session was resumed.
+    ResumeDoesNotFence = 105, hidden;
+    /// A sidecar without a session repeats a write whose reply is missing.
+    MissingReplyRepeatsWrite = 105, hidden;
+    /// Resuming an expired session opens it again, without the number of its last write.
+    ExpiredSessionReopens = 105, hidden;
+    /// A repeated read gets no kept reply, so it sees the write that follows it.
+    ReadBeforeWriteRunsAgain = 105, hidden;
+    /// A sidecar does not restore the watched keys on a new link.
+    SidecarDropsWatch = 105, hidden;
+    /// The state that a node loads from a snapshot lacks the sessions.
+    SnapshotOmitsSessions = 105, hidden;
+    /// A node returns the element of a session's pop, although another node hands out its kept reply.
+    SessionPopEntersReceipt = 105, hidden;
+    /// Any user who knows the secret can resume a session.
+    AnotherUserResumes = 105, hidden;
+    /// A subscriber can ask for the messages from before its session.
+    SubscriberResumesEarly = 105, hidden;
+    /// A subscriber resumes one message before its position.
+    PositionOneOff = 105, hidden;
+    /// A sidecar does not make its client drop its cache when the link ends.
+    NullInvalidationOmitted = 105, hidden;
+    /// A node answers a repeated write with `UNCERTAIN`, although it has the reply.
+    KeptReplyIgnored = 105, hidden;
+    /// A sidecar that gives up says that a write in flight has not run.
+    SentWriteCalledRefused = 105, hidden;
 }
 
 impl Canary {

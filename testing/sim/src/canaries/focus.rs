@@ -201,6 +201,7 @@ impl Focus {
             Canary::AdditionOverflows | Canary::CacheMiscounted => Focus::new(5, &[]),
             Canary::MoveFinishesEarly => Focus::new(30, MOVING_FAILOVERS),
             _ if canary.row() == 104 => Focus::of_deployment(canary),
+            _ if canary.row() == 105 => Focus::of_sidecars(canary),
             _ if canary.row() == 102 => Focus::new(10, &[]),
             _ if canary.row() == 101 => Focus::of_spilling(canary),
             _ if matches!(canary.row(), 98..=100) => Focus::of_distance(canary),
@@ -540,6 +541,19 @@ impl Focus {
             Canary::FailoverIgnoresOldLeader => Focus::new(1, INTERRUPTED_FAILOVERS),
             _ => Focus::new(30, PLAIN_FAILOVERS),
         }
+    }
+
+    fn of_sidecars(canary: Canary) -> Focus {
+        let conditions: &[Condition] = match canary {
+            Canary::MissingReplyRepeatsWrite | Canary::SentWriteCalledRefused => &[Has(Held)],
+            Canary::ExpiredSessionReopens => &[With(F::Pause), Lacks(Held), Lacks(Shards)],
+            Canary::SnapshotOmitsSessions => &[ShortLogs, Lacks(Held), Lacks(Shards)],
+            Canary::AnotherUserResumes | Canary::SubscriberResumesEarly => {
+                &[Has(Users), Lacks(Held), Lacks(Shards)]
+            }
+            _ => &[CalmNodes, Lacks(Held), Lacks(Shards)],
+        };
+        Focus::new(8, conditions)
     }
 
     fn new(seconds: u64, conditions: &'static [Condition]) -> Focus {

@@ -219,11 +219,12 @@ where
         busy: Duration::ZERO,
     };
     // Few deployments suit a mistake, and each takes long.
-    let (focus, expected) = if plan.is_focused || profile_for(canary) == Some(Profile::All) {
-        (Focus::of(canary), properties::catching(canary))
-    } else {
-        (Focus::NONE, None)
-    };
+    let (focus, expected) =
+        if plan.is_focused || profile_for(canary).is_some_and(Profile::is_deployment) {
+            (Focus::of(canary), properties::catching(canary))
+        } else {
+            (Focus::NONE, None)
+        };
     let template = template_for(canary, &plan.template);
     let duration_us = focus.duration_us.min(template.duration_us);
     let is_suitable = |seed: &u64| condition::all_hold(focus.conditions, *seed, template.profile);
@@ -280,7 +281,7 @@ fn template_for(canary: Canary, template: &RunOptions) -> RunOptions {
     }
 }
 
-/// Returns the profile that a mistake of sharding, slowness, regions or deployments needs.
+/// Returns the profile that a mistake of sharding, slowness, regions, deployments or sidecars needs.
 fn profile_for(canary: Canary) -> Option<Profile> {
     match canary {
         Canary::LargeTransferResent
@@ -290,6 +291,7 @@ fn profile_for(canary: Canary) -> Option<Profile> {
         _ if matches!(canary.row(), 93 | 94) => Some(Profile::Slow),
         Canary::MoveFinishesEarly => Some(Profile::All),
         _ if canary.row() == 104 => Some(Profile::All),
+        _ if canary.row() == 105 => Some(Profile::Sidecars),
         Canary::DemotionEndsBound => Some(Profile::Switchover),
         _ if canary.row() == 102 => Some(Profile::Failover),
         _ if canary.row() == 101 => None,
