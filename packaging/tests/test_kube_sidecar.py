@@ -3,10 +3,9 @@
 import re
 
 import yaml  # type: ignore[import-untyped]
-from support import DOCS
-
 from kube.addons import DOMAIN
 from kube.release import TAINT, Release
+from support import DOCS
 
 
 class Sidecar(Release):

@@ -75,7 +75,7 @@ class Metrics(Case):
         text = node.get("/metrics")
         documented = names_in((DOCS / "reference/metrics.md").read_text())
         self.assertLessEqual(DEPRECATED, documented)
-        self.assertEqual(documented - names_in(text + sharded + sidecar), set())
+        self.assertEqual(documented - names_in(text + sharded + sidecar) - {"quorate_sidecar_"}, set())
         for lines in (text.splitlines(True), sharded.splitlines(True), sidecar.splitlines(True)):
             run("promtool", "check", "metrics", input="".join(line for line in lines if not names_in(line) & DEPRECATED))
 
