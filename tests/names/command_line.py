@@ -23,7 +23,7 @@ def names(program: Path, source: Path) -> set[tuple[str, str]]:
     for flag in re.findall(r"^ +--([\w-]+)", output(program, "sidecar", "--help"), re.M):
         # The sidecar names the variable when it refuses this value, which only a password can have.
         variable = "QUORATE_SIDECAR_" + flag.upper().replace("-", "_")
-        given = {"QUORATE_SIDECAR_CLUSTER": "node:1", variable: "\x01"}
+        given = {"QUORATE_SIDECAR_CLUSTER": "node:1", variable: "~\x01"}
         if variable in output(program, "sidecar", "--check", **given) or flag == "pass":
             found.add(("variables", variable))
     return found | {("variables", name) for name in re.findall(r'"((?:QUORATE|REDISCLI|AWS)_[A-Z_]+|NO_COLOR)"', tools)}
