@@ -405,7 +405,7 @@ impl Status {
         {
             let progress = match member.matched {
                 _ if leader.voters.contains(id) => String::new(),
-                0 => format!(
+                0 if member.address.is_none() => format!(
                     ": it was not started yet, it is expected at {}",
                     member.peer_addr
                 ),

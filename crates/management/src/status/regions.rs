@@ -165,14 +165,27 @@ impl Status {
                 "Give standbys as much memory as the voters have. Then",
                 "quorate status --wait standby",
             )),
-            those(&is_ignored).map(|nodes| Severity::Warning.problem(
-                format!("the setting region is not in force on {nodes}"),
-                "It needs feature level 8, allows two regions, and cannot change while there are standbys. For the level",
-                "quorate finish-upgrade",
-            )),
+            those(&is_ignored).map(|nodes| self.ignored_region(&nodes)),
         ];
         let learners = self.leader_info().into_iter().flat_map(voteless_nodes);
         problems.into_iter().flatten().chain(learners).collect()
+    }
+
+    /// Only a leader with a region records those of the others.
+    fn ignored_region(&self, nodes: &str) -> Problem {
+        let has_none = |it: &&NodeInfo| it.region().is_none_or(|it| it.configured.is_empty());
+        let (advice, command) = match self.leader_info().filter(has_none) {
+            Some(_) => (
+                "The leader needs a region too. Set it on all members, and restart one at a time. After each",
+                "quorate status --wait caught-up",
+            ),
+            None => (
+                "It needs feature level 8, allows two regions, and cannot change while there are standbys. For the level",
+                "quorate finish-upgrade",
+            ),
+        };
+        let text = format!("the setting region is not in force on {nodes}");
+        Severity::Warning.problem(text, advice, command)
     }
 
     /// Describes a leader that has not heard of a later failover.
@@ -270,6 +283,28 @@ mod tests {
         ] {
             assert_eq!(commands(fields, vec![down(4)]), advised, "{fields}");
         }
+    }
+
+    #[test]
+    fn a_leader_without_a_region_is_no_reason_to_finish_an_upgrade() {
+        let advised = |leader: &str| {
+            let rows = vec![
+                node(1, leader),
+                node(2, "region:node=2,configured=main"),
+                node(3, ""),
+            ];
+            Vec::from_iter(
+                Status::new(rows)
+                    .problems()
+                    .into_iter()
+                    .map(|it| it.command),
+            )
+        };
+        assert_eq!(advised(""), ["quorate status --wait caught-up"]);
+        assert_eq!(
+            advised("region:node=1,configured=main"),
+            ["quorate finish-upgrade"]
+        );
     }
 
     #[test]

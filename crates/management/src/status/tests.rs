@@ -532,6 +532,13 @@ fn a_terminal_gets_no_line_that_it_would_break() {
 }
 
 #[test]
+fn a_learner_that_was_heard_has_started_also_without_entries() {
+    let text = |client| three(&format!("member_4:peer=d:1,{client}intent=votes"), "").to_text();
+    assert!(text("").contains("node 4 votes: it was not started yet"));
+    assert!(text("client=d:2,").contains("node 4 votes: it has 0 of 10 entries"));
+}
+
+#[test]
 fn the_obstacle_names_the_node() {
     let obstacle = |status: Status| status.obstacle(10).unwrap_or_default();
     assert_eq!(obstacle(three("", "")), "");
