@@ -219,7 +219,7 @@ fn describe(arguments: &InviteArguments, outcome: &Outcome) -> String {
     let mut steps = Vec::new();
     if !outcome.updates.is_empty() {
         steps.push(format!(
-            "These members first need a new setting. `join` adds it and restarts the node, so take one after the other:\n{}",
+            "These members first need a new setting, and this release's package. `join` adds the setting and restarts the node, so take one after the other:\n{}",
             commands(&outcome.updates, "")
         ));
     }

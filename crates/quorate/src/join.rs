@@ -112,10 +112,12 @@ fn enter(
         let stage = Stage::new(invitation)?;
         if !is_installed {
             checks::surroundings(&stage, machine)?;
+            checks::source(&stage.config, machine)?;
         }
         let charter = match invitation.kind {
             Kind::Join => {
                 let seeds = checks::cluster(invitation, &stage.config)?;
+                checks::password(invitation, &stage.config, &seeds)?;
                 machine.prepare(&data_dir)?;
                 Some(ask_for_id(invitation, &stage.config, seeds)?)
             }

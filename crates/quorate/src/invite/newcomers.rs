@@ -185,6 +185,11 @@ fn standby_region<'a>(
     newcomers: &[Newcomer],
 ) -> Result<Option<&'a str>, Failure> {
     let (given, home) = (task.arguments.region.as_deref(), cluster.home());
+    if given.is_some_and(|it| it != home && it.eq_ignore_ascii_case(home)) {
+        return Err(refusal(format!(
+            "the voters' region is spelled {home}: write that for voters, or a different name for standbys"
+        )));
+    }
     let mut regions = BTreeSet::from_iter(given);
     for newcomer in newcomers {
         let kept = newcomer

@@ -13,10 +13,11 @@ use server::{
     config::{Address, Config},
 };
 
-use super::{machine::Machine, refusal};
+use super::{ASK_TIMEOUT, machine::Machine, refusal};
 use crate::{
+    client::{ClientError, Connection},
     failure::Failure,
-    invitation::{Invitation, stage::Stage},
+    invitation::{Invitation, settings, stage::Stage},
 };
 
 /// Refuses a host that is neither this machine's name nor one of its addresses.
@@ -62,6 +63,26 @@ pub(super) fn surroundings(stage: &Stage, machine: &Machine) -> Result<(), Failu
         }
     }
     Ok(())
+}
+
+/// Refuses a backup or a directory from which the node could not restore.
+pub(super) fn source(config: &Config, machine: &Machine) -> Result<(), Failure> {
+    let Some(path) = config.restore_from.as_ref().and_then(|it| it.directory()) else {
+        return Ok(());
+    };
+    let fault = if machine.service.hides(path) {
+        "the service cannot see that folder: move it to one such as /srv, and run `quorate invite` again"
+    } else if !path.exists() {
+        "this machine lacks it: copy it to that path"
+    } else if !machine.may_read(path) {
+        "the user quorate cannot read it: correct its permissions"
+    } else {
+        return Ok(());
+    };
+    Err(refusal(format!(
+        "the node restores {}, but {fault}",
+        path.display()
+    )))
 }
 
 fn ports(config: &Config) -> Vec<(&'static str, Address)> {
@@ -111,6 +132,28 @@ pub(super) fn cluster(invitation: &Invitation, config: &Config) -> Result<Vec<Ad
         ))),
         false => Ok(seeds),
     }
+}
+
+/// Refuses an invitation from before a change of the administrator's password.
+pub(super) fn password(
+    invitation: &Invitation,
+    config: &Config,
+    seeds: &[Address],
+) -> Result<(), Failure> {
+    let login = settings::login(config)?;
+    for seed in seeds {
+        match Connection::open(seed, &login, ASK_TIMEOUT) {
+            Ok(_) => break,
+            Err(ClientError::Refused { reason, .. }) if reason.starts_with("WRONGPASS") => {
+                return Err(refusal(format!(
+                    "the invitation is outdated, because {} refuses its administrator's password: run `quorate invite` for {} again",
+                    seed.host, invitation.host
+                )));
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a machine without data whose node has run before, and the successor of a member that is gone.

@@ -102,6 +102,20 @@ impl Machine {
         }
     }
 
+    /// Returns false if the user of the service certainly cannot read a path.
+    pub(super) fn may_read(&self, path: &Path) -> bool {
+        self.owner.is_none_or(|(user, group)| {
+            let mut test = Command::new("setpriv");
+            test.args([format!("--reuid={user}"), format!("--regid={group}")]);
+            let output = test
+                .args(["--init-groups", "test", "-r"])
+                .arg(path)
+                .output();
+            // Only a failure of `test` is silent.
+            !output.is_ok_and(|it| !it.status.success() && it.stderr.is_empty())
+        })
+    }
+
     /// Creates the folders, so that a fault shows before the cluster changes.
     pub(super) fn prepare(&self, data_dir: &Path) -> Result<(), Failure> {
         private::create_dir(&self.dir)?;

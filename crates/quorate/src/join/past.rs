@@ -6,6 +6,7 @@ use std::{
 };
 
 use server::{Certificate, config::Config};
+use vfs::StdVfs;
 use wal::Charter;
 
 use super::{ASK_TIMEOUT, machine::Machine, refusal};
@@ -33,15 +34,15 @@ impl Past {
         sets_aside: bool,
     ) -> Result<Past, Failure> {
         if machine.has_settings_of(invitation) {
-            return Ok(match has_data(data_dir)? {
-                true => Past::Member,
-                false => Past::Free { aside: Vec::new() },
-            });
+            return match has_data(data_dir)? {
+                true => Past::member(invitation, data_dir),
+                false => Ok(Past::Free { aside: Vec::new() }),
+            };
         }
         let mut aside = Vec::new();
         if let Some(config) = machine.config() {
             if is_member(invitation, &config)? {
-                return Ok(Past::Member);
+                return Past::member(invitation, &config.data_dir);
             }
             check_earlier_node(invitation, &config, sets_aside)?;
             let is_kept = !config.serves_peers() || config.data_dir == data_dir;
@@ -59,6 +60,17 @@ impl Past {
                 data_dir.display()
             ))),
             _ => Ok(Past::Free { aside }),
+        }
+    }
+
+    /// Refuses a node that has left its cluster. A start reports all other faults of its identity.
+    fn member(invitation: &Invitation, data_dir: &Path) -> Result<Past, Failure> {
+        match wal::data_dir::read_identity(&StdVfs, data_dir) {
+            Ok(Some(identity)) if identity.is_removed => Err(refusal(format!(
+                "the invitation is outdated, because {0} was removed from the cluster: to add it again, run `quorate invite {0}=ZONE` on a member",
+                invitation.host
+            ))),
+            _ => Ok(Past::Member),
         }
     }
 }

@@ -32,6 +32,11 @@ impl Service {
         self == Service::Systemd && State::read().is_ok_and(|it| !it.has_ended())
     }
 
+    /// Returns true if the unit's sandbox keeps the node from seeing a path.
+    pub(super) fn hides(self, path: &Path) -> bool {
+        self == Service::Systemd && State::read().is_ok_and(|it| it.hides(path))
+    }
+
     pub(super) fn stop(self) -> Result<(), Failure> {
         match self {
             Service::Systemd => systemctl(&["stop"]).map(drop),
@@ -73,7 +78,7 @@ impl Service {
 
 impl State {
     fn read() -> Result<State, Failure> {
-        let properties = "--property=LoadState,ActiveState,SubState,Job,Result,StatusText";
+        let properties = "--property=LoadState,ActiveState,SubState,Job,Result,StatusText,ProtectHome,PrivateTmp";
         let text = systemctl(&["show", properties])?;
         let pairs = text.lines().filter_map(|it| it.split_once('='));
         Ok(State(
@@ -85,6 +90,12 @@ impl State {
 
     fn of(&self, property: &str) -> &str {
         self.0.get(property).map_or("", String::as_str)
+    }
+
+    fn hides(&self, path: &Path) -> bool {
+        let is_in = |dirs: &[&str]| dirs.iter().any(|it| path.starts_with(it));
+        (self.of("ProtectHome") == "yes" && is_in(&["/root", "/home", "/run/user"]))
+            || (self.of("PrivateTmp") == "yes" && is_in(&["/tmp", "/var/tmp"]))
     }
 
     fn has_ended(&self) -> bool {
@@ -121,4 +132,27 @@ fn last_error() -> Option<String> {
         .rev()
         .find_map(|it| it.strip_prefix("quorate: "));
     line.map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sandbox_hides_homes_and_temporary_folders() {
+        let state = |value: &str| {
+            State(
+                ["ProtectHome", "PrivateTmp"]
+                    .map(|it| (it.to_owned(), value.to_owned()))
+                    .into(),
+            )
+        };
+        for path in ["/root/a", "/home/ann/a", "/tmp/a", "/var/tmp/a"].map(Path::new) {
+            assert!(
+                state("yes").hides(path) && !state("no").hides(path),
+                "{path:?}"
+            );
+        }
+        assert!(!state("yes").hides(Path::new("/rooted/a")));
+    }
 }

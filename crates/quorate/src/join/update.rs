@@ -1,10 +1,14 @@
 //! Gives a member the settings that a shard or a standby region needs, and restarts it.
 
-use procedures::{admin::Admin, survey};
+use procedures::{
+    admin::{Admin, Member},
+    survey,
+};
 use server::config::Config;
 
 use super::{ASK_TIMEOUT, Done, machine::Machine, refusal, service::Service, waiting};
 use crate::{
+    client::{Connection, text},
     failure::Failure,
     invitation::{
         Invitation,
@@ -14,6 +18,9 @@ use crate::{
     invite::cluster::has_direct_port,
     login::Login,
 };
+
+/// The name of the connection by which a `join` claims the turn to restart its node.
+const TURN: &str = "quorate-join-restarts-a-node";
 
 pub(super) fn install(invitation: &Invitation, machine: &Machine) -> Result<Done, Failure> {
     let before = machine.member(invitation)?;
@@ -33,9 +40,10 @@ pub(super) fn install(invitation: &Invitation, machine: &Machine) -> Result<Done
     added.retain(|key, _| !present.contains_key(key));
     let host = &invitation.host;
     let needs_restart = !added.is_empty() || !is_in_force(&before, &login);
-    if needs_restart && server::is_running(&before) {
-        check_others(&before, &login)?;
-    }
+    let _turn = match needs_restart && server::is_running(&before) {
+        true => Some(take_turn(&before, &login)?),
+        false => None,
+    };
     if !added.is_empty() {
         for (key, value) in added {
             settings.set(&key, value);
@@ -75,14 +83,72 @@ fn is_in_force(config: &Config, login: &Login) -> bool {
         && direct.is_none_or(|it| has_direct_port(&address.host, it.port, login))
 }
 
-/// Refuses a restart while another voter is down.
-fn check_others(config: &Config, login: &Login) -> Result<(), Failure> {
-    let members = Admin::new(vec![config.client_address()], login).members()?;
-    match (members.members.iter()).find(|it| it.is_voter && !it.is_alive) {
-        Some(down) => Err(refusal(format!(
-            "this node must restart, but the voter at {} is down: first start or replace that one",
-            down.peer_addr
-        ))),
-        None => Ok(()),
+/// Refuses a restart while another voter cannot serve, or is about to restart too. The turn lasts
+/// as long as the returned connection.
+fn take_turn(config: &Config, login: &Login) -> Result<Connection, Failure> {
+    let own = config.client_address();
+    let members = Admin::new(vec![own.clone()], login).members()?.members;
+    let voters = Vec::from_iter(members.iter().filter(|it| it.is_voter));
+    // All machines choose the same voter. Its own restart ends a turn, but then it is not ready.
+    let first = voters.iter().min_by_key(|it| it.id);
+    let arbiter = first.and_then(|it| it.client_addr.as_ref()).unwrap_or(&own);
+    let turn = Connection::open(arbiter, login, ASK_TIMEOUT).and_then(|mut turn| {
+        turn.call(&["CLIENT", "SETNAME", TURN], ASK_TIMEOUT)?;
+        let clients = text(&turn.call(&["CLIENT", "LIST"], ASK_TIMEOUT)?);
+        Ok((turn, clients.matches(&format!(" name={TURN} ")).count()))
+    });
+    let own_peer = config.reached_at().to_string();
+    for voter in voters.iter().filter(|it| it.peer_addr != own_peer) {
+        let ask = |address| survey::ask(address, login, ASK_TIMEOUT).ok();
+        let node = voter.client_addr.as_ref().and_then(ask);
+        check_voter(voter, node.as_ref().and_then(|it| it.state()))?;
+    }
+    match turn.map_err(refusal)? {
+        (turn, 1) => Ok(turn),
+        _ => Err(refusal(
+            "this node must restart, but `quorate join` is restarting another one: take one machine after the other",
+        )),
+    }
+}
+
+/// `state` is the voter's own word, or `None` if it does not answer.
+fn check_voter(voter: &Member, state: Option<&str>) -> Result<(), Failure> {
+    let fault = match state.filter(|_| voter.is_alive) {
+        Some("ready") => return Ok(()),
+        Some(state) => {
+            format!("is not ready ({state}): wait with `quorate status --wait caught-up`")
+        }
+        None => "is down: first start or replace that one".to_owned(),
+    };
+    Err(refusal(format!(
+        "this node must restart, but the voter at {} {fault}",
+        voter.peer_addr
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_that_only_answers_allows_no_restart() {
+        let voter = Member {
+            id: 2,
+            peer_addr: "db2:7379".to_owned(),
+            client_addr: None,
+            is_voter: true,
+            is_alive: true,
+            matched: 1,
+            intent: String::new(),
+        };
+        let line = |state| check_voter(&voter, state).map_err(Failure::into_line);
+        assert_eq!(line(Some("ready")), Ok(()));
+        for (state, fault) in [
+            (Some("disk hangs"), "db2:7379 is not ready (disk hangs)"),
+            (Some("catching up"), "db2:7379 is not ready (catching up)"),
+            (None, "db2:7379 is down"),
+        ] {
+            assert!(line(state).is_err_and(|it| it.contains(fault)), "{state:?}");
+        }
     }
 }

@@ -1,7 +1,9 @@
 //! Starts the installed node, and shows its progress until it has caught up.
 
 use std::{
+    fs,
     net::TcpStream,
+    path::Path,
     thread,
     time::{Duration, Instant},
 };
@@ -11,10 +13,11 @@ use server::{config::Config, status::NodeInfo};
 
 use super::{ASK_TIMEOUT, Done, checks, machine::Machine, service::Service};
 use crate::{
+    client::ClientError,
     failure::Failure,
     invitation::{Invitation, Kind, settings},
     login::Login,
-    progress::{Progress, grouped},
+    progress::{Progress, bytes_text, grouped},
 };
 
 /// The time for which a node without systemd may hold no port, between two phases of its start.
@@ -93,9 +96,19 @@ pub(super) fn watch(
                 "the node has exited, and its output says why; its files are installed, so start it again and repeat the command",
             ));
         }
-        progress.show(|| match &node {
-            Ok(node) => progress_text(node, config, login),
-            Err(error) => activity.unwrap_or_else(|| format!("waiting for the node: {error}")),
+        progress.show(|| match (snapshot_text(&config.data_dir), &node) {
+            (Some(text), _) => text,
+            (None, Ok(node)) => progress_text(node, config, login),
+            // A node holds logins back until it has the users. Its word to systemd is "serving" by then.
+            (None, Err(ClientError::TimedOut { .. })) if activity.as_deref() == Some("serving") => {
+                format!(
+                    "waiting for the data from the leader, which must reach {}",
+                    config.reached_at()
+                )
+            }
+            (None, Err(error)) => activity
+                .filter(|it| it != "serving")
+                .unwrap_or_else(|| format!("waiting for the node: {error}")),
         });
         thread::sleep(members::POLL_INTERVAL);
     }
@@ -122,19 +135,40 @@ fn has_caught_up(node: &NodeInfo) -> bool {
     node.state() == Some("ready") && !node.is_changing && own.is_some_and(|it| it.intent.is_empty())
 }
 
+/// Describes the snapshot that the node receives or loads. The node takes no login meanwhile.
+fn snapshot_text(data_dir: &Path) -> Option<String> {
+    let entries = fs::read_dir(data_dir.join(wal::data_dir::SNAPSHOTS_NAME)).ok()?;
+    let partial = entries.flatten().filter_map(|it| {
+        let (index, _, total, _) = snapshot::format::receiving_file(it.file_name().to_str()?)?;
+        Some((index, it.metadata().ok()?.len(), total))
+    });
+    let (_, done, total) = partial.max()?;
+    Some(match done < total {
+        true => format!(
+            "receiving the data: {} of {}",
+            bytes_text(done),
+            bytes_text(total)
+        ),
+        false => format!("loading the data: {}", bytes_text(total)),
+    })
+}
+
 fn progress_text(node: &NodeInfo, config: &Config, login: &Login) -> String {
+    if node.leader.is_none() {
+        let own = config.reached_at();
+        return format!("waiting for a leader, which must reach {own}");
+    }
+    // The node may not have applied the entry with the leader's address yet.
     let leader = node.raft.leader_addr.parse().ok();
-    match leader.and_then(|it| survey::ask(&it, login, ASK_TIMEOUT).ok()) {
+    let leader = leader.and_then(|it| survey::ask(&it, login, ASK_TIMEOUT).ok());
+    let state = node.state().unwrap_or("catching up");
+    let applied = grouped(node.raft.applied);
+    match leader {
         Some(leader) => format!(
-            "{}: {} of {} entries",
-            node.state().unwrap_or("catching up"),
-            grouped(node.raft.applied),
+            "{state}: {applied} of {} entries",
             grouped(leader.raft.commit)
         ),
-        None => format!(
-            "waiting for a leader, which must reach {}",
-            config.reached_at()
-        ),
+        None => format!("{state}: {applied} entries"),
     }
 }
 
@@ -172,8 +206,54 @@ fn finish(
         None if node.voters.contains(&node.id) => "a voter".to_owned(),
         None => "a learner".to_owned(),
     };
+    if invitation.kind == Kind::Join && has_lost_others(invitation, config, node) {
+        farewell += "\nOther members have left since this invitation, so its file for the balancer is outdated. Run `quorate invite` without a machine for a new one.";
+    }
     Ok(format!(
         "{} has caught up, and is {role} of {}.{farewell}",
         invitation.host, invitation.cluster_name
     ))
+}
+
+/// Returns true if the invitation lists a member that is gone, apart from the one that it replaces.
+fn has_lost_others(invitation: &Invitation, config: &Config, node: &NodeInfo) -> bool {
+    let stayers = || {
+        node.members
+            .iter()
+            .filter(|it| Some(*it.0) != invitation.replaces)
+    };
+    let listed = invitation.members.iter();
+    let gone = listed.filter(|at| stayers().all(|it| it.1.peer_addr != at.to_string()));
+    let is_move =
+        invitation.replaces.is_some() && !invitation.members.contains(&config.reached_at());
+    gone.count() > usize::from(is_move)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_shows_its_bytes() {
+        let dir = tempfile::tempdir().expect("a folder");
+        assert_eq!(snapshot_text(dir.path()), None);
+        let id = snapshot::FileId {
+            cluster: 1,
+            group: 1,
+            index: 9,
+            term: 1,
+            bytes: 4096,
+            checksum: 7,
+        };
+        let folder = dir.path().join(wal::data_dir::SNAPSHOTS_NAME);
+        fs::create_dir(&folder).expect("a folder");
+        for (bytes, text) in [
+            (1024, "receiving the data: 1.0 KiB of 4.0 KiB"),
+            (4096, "loading the data: 4.0 KiB"),
+        ] {
+            let file = folder.join(snapshot::format::receiving_name(&id));
+            fs::write(file, vec![0; bytes]).expect("written");
+            assert_eq!(snapshot_text(dir.path()).as_deref(), Some(text));
+        }
+    }
 }

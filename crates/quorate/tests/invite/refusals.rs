@@ -1,6 +1,8 @@
 //! Mistakes that are refused before they change anything.
 
-use std::{fs, net::TcpListener};
+use std::{fs, net::TcpListener, process::Stdio};
+
+use harness::wait_until;
 
 use super::{Site, at, join};
 
@@ -17,6 +19,7 @@ fn invite_refuses_a_mistake_and_writes_nothing() {
         ("@2=a --replace @9", "@9 is not a member"),
         ("@2=a @3=b --replace @1", "takes one new machine"),
         ("@2=a --replace @1 --region west", "keeps the region"),
+        ("@2=a --region Main", "the voters' region is spelled main"),
         ("@2=a --authority ../other", "does not trust the authority"),
         ("@2=a --authority ../absent", "name the folder with ca.crt"),
         (
@@ -95,6 +98,43 @@ fn join_refuses_a_mistake_and_changes_nothing() {
     site.ok(&format!("{} --set-data-aside", join(1)));
     site.join_all(&[1]);
     site.refuses(&join(2), "now belongs to another cluster", "2");
+}
+
+#[test]
+fn an_invitation_with_a_retired_password_is_outdated() {
+    let site = Site::running(1);
+    site.at(1, "invite @2=b");
+    site.at(1, "cli acl setuser default resetpass >new");
+    let reason = "refuses its administrator's password: run `quorate invite` for @2 again; nothing was changed";
+    site.refuses(&join(2), reason, "2");
+}
+
+#[test]
+fn only_one_join_at_a_time_restarts_its_node() {
+    let site = Site::older();
+    site.at(1, "invite @2=w --region west");
+    // This client holds the name as a `join` on another machine would.
+    let script = site.path("script");
+    fs::write(
+        &script,
+        "client setname quorate-join-restarts-a-node\nblpop absent 0\n",
+    )
+    .expect("written");
+    let mut command = site.command(&at(1, "cli"));
+    command
+        .stdin(fs::File::open(&script).expect("a file"))
+        .stdout(Stdio::null());
+    let mut other = command.spawn().expect("a client");
+    let is_held = || {
+        site.at(1, "cli client list")
+            .contains("quorate-join-restarts")
+    };
+    wait_until("the other's turn", is_held);
+    site.refuses(&join(1), "is restarting another one", "1");
+    other.kill().expect("killed");
+    other.wait().expect("ended");
+    wait_until("the end of that turn", || !is_held());
+    assert!(site.ok(&join(1)).contains("now has the setting region"));
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
+use harness::wait_until;
+
 use super::{Site, at, contents, join};
 
 /// Returns the lines of the servers that carry connections.
@@ -42,7 +44,7 @@ fn a_lost_machine_returns_under_its_name_and_never_by_itself() {
     site.at(3, "invite @3");
     site.refuses(&join(3), "if the data is good, just start the node", "3");
     site.ok(&format!("{} --set-data-aside", join(3)));
-    site.join_all(&[3]);
+    assert!(site.join_all(&[3]).ends_with("is a voter of orders."));
     assert_eq!(site.members(1, "voter"), [1, 2, 3]);
     assert_eq!(site.at(3, "cli get k"), "v\n");
     assert!(site.read("3/quorate.toml").contains("zone = \"z3\""));
@@ -112,8 +114,18 @@ fn machines_are_added_moved_and_removed_by_their_names() {
         "{steps}"
     );
     let moved = site.join_all(&[4]);
-    assert!(moved.contains("switch its machine off"), "{moved}");
+    assert!(moved.ends_with("switch its machine off."), "{moved}");
     assert_eq!(site.nodes.get_mut(&1).expect("a node").wait(), 3);
+    let line = format!("{} --set-data-aside", join(1));
+    site.refuses(
+        &line,
+        "@1 was removed from the cluster: to add it again",
+        "1",
+    );
+    // The invitation of this machine still lists the first one.
+    wait_until("the note", || {
+        site.ok(&join(2)).contains("balancer is outdated")
+    });
     assert_eq!(site.members(4, "voter"), [2, 3, 4]);
     let after = site.read("setup/haproxy.cfg");
     assert!(
@@ -225,6 +237,10 @@ fn other_machines_restore_the_cluster_from_the_setup_alone() {
     site.refuses(&join(2), "this machine runs a node", "2");
     site.nodes.clear();
     site.refuses(&join(2), "add --set-data-aside", "2");
+    fs::rename(site.path("saved"), site.path("elsewhere")).expect("moved");
+    let line = format!("{} --set-data-aside", join(2));
+    site.refuses(&line, "saved, but this machine lacks it", "2");
+    fs::rename(site.path("elsewhere"), site.path("saved")).expect("moved");
     site.ok(&format!("{} --set-data-aside", join(2)));
     site.join_all(&[2, 3]);
     assert_eq!(site.at(3, "cli get k"), "v\n");
