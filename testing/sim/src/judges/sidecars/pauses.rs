@@ -35,7 +35,6 @@ pub struct Circumstances {
 /// The state of a connection that has got its first error, or was closed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Victim {
-    pub opened_us: u64,
     /// The sending of its oldest open request.
     pub asked: Option<Moment>,
     /// True if one of its open requests writes.
@@ -77,7 +76,7 @@ impl Circumstances {
                     && (lacks_session(asked.us) || self.snapshot_index > asked.commit))
         };
         let explains_subscriber = |from: Moment| {
-            lacks_session(victim.opened_us)
+            lacks_session(from.us)
                 || self.snapshot_index > from.commit
                 || self.users_changed_us >= from.us
                 || self.now_us >= from.us + SESSION_US_MIN
@@ -122,7 +121,6 @@ mod tests {
     #[test]
     fn each_limit_excuses_only_its_own_victims() {
         let reader = Victim {
-            opened_us: 1,
             asked: Some(ASKED),
             ..Victim::default()
         };

@@ -170,7 +170,7 @@ impl Deployment<'_> {
         let is_new = client.connection.is_none();
         let connection = client.connection.get_or_insert_with(|| {
             all.connection_count += 1;
-            Connection::new(all.connection_count, process.accept(), now.us)
+            Connection::new(all.connection_count, process.accept())
         });
         let (is_idle, has_failed) = (connection.open.is_empty(), connection.has_failed);
         let mut pen = Pen {

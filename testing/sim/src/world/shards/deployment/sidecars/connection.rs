@@ -37,7 +37,6 @@ pub(super) struct Connection {
     /// Its process in the history.
     pub(super) number: u32,
     pub(super) socket: Socket,
-    pub(super) opened_us: u64,
     pub(super) buffer: ReplyBuffer,
     pub(super) open: VecDeque<Asked>,
     /// True once it has got an error. It then asks no more.
@@ -109,11 +108,10 @@ impl Ledger {
 }
 
 impl Connection {
-    pub(super) fn new(number: u32, socket: Socket, opened_us: u64) -> Connection {
+    pub(super) fn new(number: u32, socket: Socket) -> Connection {
         Connection {
             number,
             socket,
-            opened_us,
             buffer: ReplyBuffer::new(),
             open: VecDeque::new(),
             has_failed: false,
@@ -227,7 +225,6 @@ impl Connection {
             _ => false,
         };
         Victim {
-            opened_us: self.opened_us,
             asked: self.open.front().map(|it| it.sent),
             writes: self.open.iter().any(writes),
             listens_from: self.listens_from,
