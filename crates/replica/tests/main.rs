@@ -44,6 +44,7 @@ mod search;
 mod sentinel;
 mod sessions;
 mod shards;
+mod sidecar;
 mod snapshots;
 mod spill_settings;
 mod stopping;

@@ -1,5 +1,5 @@
 //! Scans the source for I/O, clocks, threads and unordered maps, which `replica`, `gateway`, `group`,
-//! `archive`, `relay`, `shards` and `search` must not use.
+//! `archive`, `relay`, `shards`, `search` and `sidecar` must not use.
 
 use std::path::{Path, PathBuf};
 
@@ -27,6 +27,7 @@ fn source_names_nothing_outside_the_replica() {
         "relay/src",
         "shards/src",
         "search/src",
+        "sidecar/src",
     ];
     let files = folders.map(|folder| sources(&crates.join(folder))).concat();
     assert!(files.len() > 30, "{files:?}");

@@ -58,7 +58,7 @@ fn ask(world: &mut World, id: u64, line: &str) -> String {
 }
 
 /// Repeats a request while another change is under way.
-fn change(world: &mut World, line: &str) {
+pub(crate) fn change(world: &mut World, line: &str) {
     world.run_until(line, |world| {
         let leader = world.leader();
         !ask(world, leader, line).starts_with('-')
@@ -79,7 +79,7 @@ fn await_role(world: &mut World, id: u64, role: RegionRole) {
 }
 
 /// Both regions have the key `kept`.
-fn two_regions() -> World {
+pub(crate) fn two_regions() -> World {
     let mut world = World::new(1);
     world.region = |id| if WEST.contains(&id) { "west" } else { "east" };
     restart(&mut world, &[1]);
@@ -95,6 +95,12 @@ fn two_regions() -> World {
     assert_eq!(ask(&mut world, 1, "SET kept 1"), "OK");
     world.run_ms(1_000);
     world
+}
+
+/// Stops the east, and lets the west take over.
+pub(crate) fn lose_the_east(world: &mut World) {
+    world.crash(1);
+    fail_over(&mut operator(world)).expect("a majority");
 }
 
 /// Cuts the east off, lets it write `late`, and seals the west. Returns the era.

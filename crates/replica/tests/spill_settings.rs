@@ -19,6 +19,11 @@ struct Machines {
     total_bytes: [u64; 3],
 }
 
+/// Returns a cluster that has spilled some of the keys `k0` to `k99`, each of 10,000 bytes.
+pub(crate) fn spilled_world() -> World {
+    Machines::spilled().world
+}
+
 impl Machines {
     fn new() -> Self {
         let mut world = World::new(3);

@@ -1,0 +1,201 @@
+//! Resuming grants no right.
+
+use raft::Random;
+
+use super::limits::{lose_replies, random_bytes, writer};
+use super::{Bed, Fault, encode};
+use crate::common::Client;
+
+/// Returns a bed with two users. The second may use only the keys that begin with `open`.
+fn with_users() -> Bed {
+    let mut bed = Bed::new();
+    let all = "ACL SETUSER u on >secret allkeys allchannels +@all";
+    let some = "ACL SETUSER v on >other ~open* +@all";
+    assert_eq!(bed.direct(all), "OK");
+    let client = bed.world().client(1);
+    let words = Vec::from_iter(some.split(' '));
+    assert_eq!(bed.world().show(client, &words), "OK");
+    bed
+}
+
+/// Sends requests to a node, and returns the bytes that it answers.
+fn raw(bed: &mut Bed, client: Client, requests: &str) -> String {
+    bed.world().receive(client, &encode(requests));
+    bed.run_ms(20);
+    let bytes = bed.world().node(client.node).sent.remove(&client.id);
+    String::from_utf8_lossy(&bytes.unwrap_or_default()).replace("\r\n", " ")
+}
+
+/// Opens a session of the user `u` with the secret 5, and returns its client and its id.
+fn open(bed: &mut Bed) -> (Client, u64) {
+    let client = bed.world().client(1);
+    let reply = raw(bed, client, "AUTH u secret; @open 5");
+    let id = reply["+OK :".len()..].trim().parse().expect("an id");
+    assert_eq!(raw(bed, client, &format!("@attach {id} 5 0")), "+OK ");
+    (client, id)
+}
+
+#[test]
+fn only_the_owner_with_the_secret_resumes_a_session() {
+    let bed = &mut with_users();
+    let (owner, id) = open(bed);
+    assert_eq!(raw(bed, owner, "@number 1 0 1; INCR n"), ":1 ");
+    for (login, secret) in [("AUTH v other", 5), ("PING", 5), ("AUTH u secret", 6)] {
+        let client = bed.world().client(2);
+        raw(bed, client, login);
+        let reply = raw(bed, client, &format!("@resume {id} {secret} 1"));
+        assert!(reply.starts_with("-NOSESSION"), "{reply}");
+        assert_eq!(
+            raw(bed, client, &format!("@attach {id} {secret} 0")),
+            "@lost "
+        );
+    }
+    assert_eq!(raw(bed, owner, "@number 2 0 1; INCR n"), ":2 ");
+
+    let client = bed.world().client(2);
+    let resume = format!("AUTH u secret; @resume {id} 5 1; @attach {id} 5 1");
+    assert_eq!(raw(bed, client, &resume), "+OK +OK +OK ");
+    assert_eq!(raw(bed, owner, "@number 3 0 1; INCR n"), "@lost ");
+    assert_eq!(raw(bed, client, "@number 2 0 2; INCR n; INCR n"), ":2 :3 ");
+    let requests = "AUTH v other; @number 2 0 1; INCR open";
+    assert_eq!(raw(bed, client, requests), "+OK @lost ");
+}
+
+#[test]
+fn a_kept_reply_passes_the_rules_again() {
+    let bed = &mut with_users();
+    let app = bed.connect();
+    bed.ask(app, "AUTH u secret; SET k hidden");
+    let requests = "GET k; MULTI; GET k; INCR n; EXEC; INCR n";
+    lose_replies(bed, app, requests, Fault::Cut);
+    let client = bed.world().client(1);
+    bed.world().call(client, &["ACL", "SETUSER", "u", "-get"]);
+    let replies = bed.take(app, 6);
+    assert!(
+        !replies.contains("hidden") && replies.ends_with("; 2"),
+        "{replies}"
+    );
+    assert_eq!(replies.matches("-UNCERTAIN").count(), 2, "{replies}");
+}
+
+#[test]
+fn other_nodes_make_a_reply_with_the_rights_of_its_user() {
+    let bed = &mut with_users();
+    bed.direct("SET closed hidden");
+    let app = bed.connect();
+    bed.ask(app, "AUTH v other; DEL open");
+    let requests = "EVAL_RO return~redis.call('get','closed') 0; GET closed; INCR open";
+    lose_replies(bed, app, requests, Fault::Kill);
+    let replies = bed.take(app, 3);
+    assert!(
+        replies.starts_with("-") && replies.contains("; -NOPERM"),
+        "{replies}"
+    );
+    assert!(
+        !replies.contains("hidden") && replies.ends_with("; 1"),
+        "{replies}"
+    );
+}
+
+#[test]
+fn no_replay_reaches_behind_its_session_or_a_change_of_rights() {
+    let bed = &mut with_users();
+    let applied = |bed: &mut Bed| bed.world().replica(1).metrics().applied_index;
+    let replay = |bed: &mut Bed, client, index: u64| {
+        raw(
+            bed,
+            client,
+            &format!("@hold; SUBSCRIBE c; @replay {index} 0 0"),
+        )
+    };
+    let (early, _) = open(bed);
+    let index = applied(bed) + 1;
+    bed.direct("PUBLISH c hidden");
+    let (late, _) = open(bed);
+    let reply = replay(bed, late, index);
+    assert!(
+        reply.contains("-NOSESSION") && !reply.contains("hidden"),
+        "{reply}"
+    );
+    assert!(replay(bed, early, index).contains("hidden"));
+    bed.direct("ACL SETUSER v allchannels");
+    let reply = replay(bed, early, index);
+    assert!(
+        reply.contains("-NOSESSION") && !reply.contains("hidden"),
+        "{reply}"
+    );
+}
+
+#[test]
+fn a_revoked_password_and_client_kill_close_the_connection() {
+    let bed = &mut with_users();
+    let [killed, revoked] = [writer(bed), bed.connect()];
+    let id = bed.ask(killed, "CLIENT ID");
+    assert_eq!(
+        bed.ask(revoked, &format!("AUTH u secret; CLIENT KILL ID {id}")),
+        "OK; 1"
+    );
+    assert!(bed.is_closed(killed));
+    bed.direct("ACL SETUSER u resetpass >new");
+    bed.strike(Fault::Cut);
+    let reply = bed.ask(revoked, "INCR n");
+    assert!(
+        reply.starts_with("-NOQUORUM") && reply.contains("WRONGPASS"),
+        "{reply}"
+    );
+    assert!(bed.is_closed(revoked));
+    assert_eq!(
+        bed.direct("GET n"),
+        "nil",
+        "it has not run as the default user"
+    );
+}
+
+#[test]
+fn the_clients_of_a_sidecar_cannot_send_controls() {
+    let bed = &mut Bed::new();
+    let app = writer(bed);
+    let replies = bed.ask(
+        app,
+        "@number 1 0 1; @detach; MULTI; @hold; INCR n; EXEC; INCR n",
+    );
+    assert_eq!(
+        replies.matches("-ERR unknown command").count(),
+        3,
+        "{replies}"
+    );
+    assert!(
+        replies.contains("-EXECABORT") && replies.ends_with("; 1"),
+        "{replies}"
+    );
+}
+
+#[test]
+fn random_controls_harm_no_other_client() {
+    let (bed, random) = (&mut with_users(), &mut Random::new(97));
+    let app = writer(bed);
+    let most = u64::MAX;
+    for count in 1..=150 {
+        let (client, id) = open(bed);
+        let words = format!(
+            "@number 1 0 3; @number 2 1 1; @number 9 2 {most}; @number {} 0 1; @number 0 0 0; \
+             @number 20 19 50; @attach {id} 5 0; @attach {id} 5 1; @resume {id} 5 1; @open 1; \
+             @resume {id} 5 {most}; @hold; @detach; @replay {most} {most} {most}; @versions 1; \
+             @replay {} 0 1; @state; @; MULTI; EXEC; WATCH k; SUBSCRIBE c; RESET; INCR k; GET k; \
+             BLPOP l 0.01; RPUSH l x; XREAD BLOCK 1 STREAMS s $; CLIENT REPLY SKIP; HELLO 3; \
+             ACL SETUSER w; FT._LIST; CLIENT UNBLOCK 1; CONFIG SET maxmemory 0; PUBLISH c m",
+            most - 1,
+            (id >> 20) + 1,
+        );
+        for _ in 0..6 {
+            bed.world().receive(client, &random_bytes(random, &words));
+            (0..random.next_u64() % 8).for_each(|_| _ = bed.step());
+        }
+        bed.world().replica(1).client_disconnected(client.id);
+        assert_eq!(bed.ask(app, "INCR n"), count.to_string());
+    }
+    assert_eq!(bed.counts().links_lost, 0);
+    bed.run_ms(200);
+    let hashes = [1, 2, 3].map(|id| bed.world().replica(id).state_hash());
+    assert_eq!(hashes, [hashes[0]; 3]);
+}
