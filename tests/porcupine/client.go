@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// replyTimeout exceeds the nodes' request-timeout, so a running node gives its own error first.
-const replyTimeout = 2 * time.Second
+// replyTimeout must exceed the nodes' request-timeout, so that a running node gives its own error first.
+var replyTimeout = 2 * time.Second
 
 var ctx = context.Background()
 

@@ -3,7 +3,7 @@
 import contextlib
 import os
 import subprocess
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +15,10 @@ from nodes import Connection, Failure, await_leader, serve_command, wait_until
 ROUND_TRIP_MS, GUEST_ROUND_TRIP_MS = 2, 20
 # Keys that no client uses. They give the shards a size to level.
 BALLAST_KEYS = 1000
-# A short timeout lets short faults cause errors. Small logs let a returning node need a snapshot.
-FLAGS = ["--request-timeout=1s", "--snapshot-log-size-min=256KiB", "--log-tail-size=16KiB"]
+# A short timeout lets short faults cause errors.
+SHORT_TIMEOUT = "--request-timeout=1s"
+# Small logs let a returning node need a snapshot.
+FLAGS = ["--snapshot-log-size-min=256KiB", "--log-tail-size=16KiB"]
 # A lease that outlasts an election leaves a deposed leader the most time for a stale read.
 LEASE = "1s"
 
@@ -30,11 +32,14 @@ class Node(nodes.Node):
 
 
 class Deployment:
-    """One or two shards of three nodes, which the clients use. With shards, a further shard of one node, the guest, comes and goes."""
+    """One or two shards of three nodes, which the clients use. With shards, a further shard of one node, the guest, comes and goes.
 
-    def __init__(self, bed: Bed, folder: Path, has_leases: bool, has_shards: bool) -> None:
+    With sidecars, the clients use those. One follows the leader, and each of the two others prefers the zone of one node.
+    """
+
+    def __init__(self, bed: Bed, folder: Path, has_leases: bool, has_shards: bool, has_sidecars: bool) -> None:
         self.bed, self.folder, self.has_shards = bed, folder, has_shards
-        self.flags = [*FLAGS, *([f"--read-lease={LEASE}"] if has_leases else [])]
+        self.flags = [*FLAGS, *([f"--read-lease={LEASE}"] if has_leases else []), *([] if has_sidecars else [SHORT_TIMEOUT])]
         self.shards: list[list[Node]] = []
         self.guest: list[Node] = []
         # The numbers of the shards that have slots once all moves have ended.
@@ -51,12 +56,24 @@ class Deployment:
             wait_until("the ballast to be written", lambda: self.members[0].ask("MSET", *ballast), lambda reply: reply == "+OK")
             self.order("add-shard", self.shards[1][0].peer_address, "--force")
             self.await_rest()
+        self.sidecars = [self.start_sidecar(zone) for zone in (None, 1, 2) if has_sidecars]
+        # The servers to which the clients connect.
+        self.endpoints: Sequence[nodes.Node] = self.sidecars or self.members
+
+    def start_sidecar(self, zone: int | None) -> nodes.Node:
+        name, port = f"sidecar-{zone or 'leader'}", self.bed.free_port()
+        flags = ["--cluster", ",".join(f"127.0.0.1:{node.port}" for node in self.members), "--bind", f"127.0.0.1:{port}"]
+        command: list[object] = ["setsid", os.environ["QUORATE"], "sidecar", *flags, *([f"--zone=zone-{zone}"] if zone else [])]
+        sidecar = nodes.Node(name, command, self.folder / f"{name}.log", port)
+        sidecar.start()
+        return sidecar
 
     def start_shard(self, size: int) -> list[Node]:
         self.last_number += 1
         shard = [Node(self.bed, self.folder, f"node-{self.last_number}-{node_id}") for node_id in range(1, size + 1)]
         for node_id, node in enumerate(shard, 1):
             flags = [*self.flags, f"--peer-bind=127.0.0.1:{node.peer_port}", f"--advertise-peer={node.peer_address}"]
+            flags.append(f"--zone=zone-{node_id}")
             if self.has_shards:
                 flags.append(f"--direct-bind=127.0.0.1:{self.bed.free_port()}")
             if self.shards:
@@ -71,7 +88,7 @@ class Deployment:
         return self.members + self.guest
 
     def check(self) -> None:
-        for node in self.nodes():
+        for node in (*self.nodes(), *self.sidecars):
             node.check()
 
     def cut(self, senders: Collection[Node], receivers: Collection[Node], both_ways: bool = True) -> None:
@@ -84,6 +101,10 @@ class Deployment:
         for node in self.nodes():
             if not node.process:
                 node.start()
+
+    def await_catch_up(self) -> None:
+        command = [os.environ["QUORATE"], "status", "--wait", "caught-up", "--cluster", f"127.0.0.1:{self.members[0].port}"]
+        wait_until("all nodes to catch up", lambda: subprocess.run(command, capture_output=True, text=True), lambda it: it.returncode == 0)
 
     def total(self, section: str, field: str) -> int:
         return sum(int(node.info(section).get(field, 0)) for node in self.members)

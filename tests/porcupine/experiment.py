@@ -13,7 +13,7 @@ import deployment
 from bed import Bed
 from deployment import Deployment
 from libraries import REDIS
-from nemesis import FAULTS, Fault, Nemesis
+from nemesis import FAULTS, MINORITY_FAULTS, Fault, Nemesis
 from nodes import Failure, await_leader, wait_until
 from recording import Recording, address, require_linearizable, verdicts
 
@@ -22,23 +22,29 @@ QUICK_FAULTS: dict[str, list[tuple[Fault, str]]] = {
     "plain": [(Nemesis.cut, "leader"), (Nemesis.freeze, "leader"), (Nemesis.kill, "leader")],
     "leases": [(Nemesis.cut, "follower"), (Nemesis.wake_cut_off, "leader"), (Nemesis.kill, "leader")],
     "shards": [(Nemesis.cut, "leader"), (Nemesis.kill, "leader")],
+    "sidecars": [(Nemesis.freeze, "leader"), (Nemesis.kill, "leader")],
 }
 # The mean time between a client's requests.
 PAUSE_MS, QUICK_PAUSE_MS = 20, 120
+# A sidecar gives up after four seconds, so its clients see its own error first.
+SIDECAR_TIMEOUT_SECONDS = 10
 
 
 def judge_quorate(bed: Bed, folder: Path, setup: str, seed: int, seconds: float) -> str:
     """With zero seconds, it runs the short form."""
     chance, has_leases, has_shards = random.Random(seed), "leases" in setup, "shards" in setup
-    cluster = Deployment(bed, folder, has_leases, has_shards)
-    clients = Recording(folder, cluster.members, cluster.members, seed, PAUSE_MS if seconds else QUICK_PAUSE_MS, cluster.check)
-    clients.await_service(clients.now(), cluster.members)
+    cluster = Deployment(bed, folder, has_leases, has_shards, has_sidecars="sidecars" in setup)
+    clients = Recording(folder, cluster.endpoints, cluster.endpoints, seed, PAUSE_MS if seconds else QUICK_PAUSE_MS, cluster.check,
+                        *([SIDECAR_TIMEOUT_SECONDS] if cluster.sidecars else []))
+    clients.await_service(clients.now(), cluster.endpoints)
     if has_leases:
-        wait_until("a read by a lease at each node", lambda: all(int(it.info("stats").get("reads_leased", 0)) for it in cluster.members))
+        readers = cluster.members[:2] if cluster.sidecars else cluster.members
+        wait_until(f"a read by a lease at {readers}", lambda: all(int(it.info("stats").get("reads_leased", 0)) for it in readers))
     if has_shards:
         wait_until("an operation across shards", lambda: cluster.total("status", "loan_crossings"))
 
-    faults = iter(QUICK_FAULTS[setup.split("+")[0]]) if not seconds else random_faults(chance, has_shards, seconds)
+    kinds = MINORITY_FAULTS if cluster.sidecars else FAULTS + [Nemesis.separate_shards] * has_shards
+    faults = iter(QUICK_FAULTS[setup.split("+")[0]]) if not seconds else random_faults(chance, kinds, seconds)
     fault_count = move_count = 0
     # With shards, further kills follow until one fault has met a moving slot.
     while drawn := next(faults, (Nemesis.kill, "leader") if has_shards and not move_count and fault_count < 20 else None):
@@ -51,22 +57,30 @@ def judge_quorate(bed: Bed, folder: Path, setup: str, seed: int, seconds: float)
         fault(Nemesis(cluster, clients, success_count=chance.choice([2, 50]) if seconds else 2), victim)
         print(f"{time.monotonic():.3f}: healed")
         cluster.heal()
-        clients.await_service(clients.now(), cluster.members)
+        clients.await_service(clients.now(), cluster.endpoints)
+        if cluster.sidecars:
+            # Otherwise the next fault could leave no majority.
+            cluster.await_catch_up()
+            clients.require_no_error()
         if has_shards:
             cluster.await_rest()
         fault_count, move_count = fault_count + 1, move_count + is_moving
     if has_shards and not move_count:
         raise Failure("no fault has met a moving slot")
+    if cluster.sidecars and seconds:
+        print(f"{time.monotonic():.3f}: kill_all, after which operations may fail")
+        Nemesis(cluster, clients, success_count=2).kill_all(cluster.members[0])
+        cluster.heal()
+        clients.await_service(clients.now(), cluster.sidecars)
 
     clients.finish()
     during_moves = f" ({move_count} while slots moved)" if has_shards else ""
     return f"{require_linearizable(clients.path)} histories are linearizable; {fault_count} faults{during_moves}; {clients.summary()}"
 
 
-def random_faults(chance: random.Random, has_shards: bool, seconds: float) -> Iterator[tuple[Fault, str]]:
+def random_faults(chance: random.Random, faults: list[Fault], seconds: float) -> Iterator[tuple[Fault, str]]:
     """Draws each fault at least once, and goes on until the time is over."""
     deadline = time.monotonic() + seconds
-    faults = FAULTS + [Nemesis.separate_shards] * has_shards
     while True:
         for fault in chance.sample(faults, len(faults)):
             yield fault, chance.choice(["leader", "leader", "follower"])

@@ -41,6 +41,7 @@ func record(arguments []string) error {
 	readers := flags.String("readers", "", "addresses of the nodes that get reads, with commas")
 	flags.Uint64Var(&r.seed, "seed", 0, "seed of the clients' choices")
 	flags.DurationVar(&r.pause, "pause", 0, "mean time between a client's requests")
+	flags.DurationVar(&replyTimeout, "timeout", replyTimeout, "time for which a client waits for a reply")
 	flags.Parse(arguments)
 	if *writers == "" || *readers == "" || flags.NArg() != 1 {
 		return errors.New("record needs -writers, -readers and a file")

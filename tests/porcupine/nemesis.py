@@ -31,7 +31,8 @@ class Nemesis:
         self.cluster.cut([victim], self.cluster.nodes())
         moment = self.clients.now()
         self.await_loss(victim)
-        self.clients.await_refusal(moment, [victim])
+        if not self.cluster.sidecars:
+            self.clients.await_refusal(moment, [victim])
 
     def cut_outgoing(self, victim: Node) -> None:
         self.cluster.cut([victim], self.cluster.nodes(), both_ways=False)
@@ -53,7 +54,7 @@ class Nemesis:
             send(node, signal.SIGKILL)
         for node in self.cluster.nodes():
             node.kill()
-        self.clients.await_error(moment, [victim])
+        self.clients.await_error(moment, self.cluster.sidecars or [victim])
 
     def separate_shards(self, victim: Node) -> None:
         shard = self.shard_of(victim)
@@ -61,9 +62,11 @@ class Nemesis:
         self.clients.await_refusal(self.clients.now(), shard)
 
     def await_loss(self, victim: Node, errors_since: int | None = None) -> None:
-        """Waits until the other nodes serve without the victim, and until its own clients fail."""
+        """Waits until the other nodes serve without the victim, and until its own clients fail. Those of sidecars must go on."""
         moment = self.clients.now()
         await_leader([node for node in self.shard_of(victim) if node is not victim], pause_seconds=0.2)
+        if self.cluster.sidecars:
+            return self.clients.await_service(moment, self.cluster.sidecars, self.success_count)
         self.clients.await_service(moment, [node for node in self.cluster.members if node is not victim], self.success_count)
         self.clients.await_error(errors_since or moment, [victim])
         if any(it.is_write and it.outcome == "done" and it.called_at > moment for it in self.clients.since(moment, [victim])):
@@ -74,8 +77,9 @@ class Nemesis:
 
 
 Fault = Callable[[Nemesis, Node], None]
-FAULTS: list[Fault] = [Nemesis.kill, Nemesis.freeze, Nemesis.cut, Nemesis.cut_outgoing, Nemesis.cut_incoming, Nemesis.wake_cut_off,
-                       Nemesis.kill_all]
+# A majority outlives these faults, so a sidecar must hide them.
+MINORITY_FAULTS: list[Fault] = [Nemesis.kill, Nemesis.freeze, Nemesis.cut, Nemesis.cut_outgoing, Nemesis.cut_incoming, Nemesis.wake_cut_off]
+FAULTS: list[Fault] = [*MINORITY_FAULTS, Nemesis.kill_all]
 
 
 def send(node: Node, number: signal.Signals) -> None:

@@ -35,14 +35,15 @@ def address(node: Node) -> str:
 
 class Recording:
     def __init__(self, folder: Path, writers: Collection[Node], readers: Collection[Node], seed: int, pause_ms: int,
-                 check_nodes: Callable[[], None]) -> None:
+                 check_nodes: Callable[[], None], timeout_seconds: int = 2) -> None:
         self.path, self.writers, self.readers, self.check_nodes = folder / "history.jsonl", writers, readers, check_nodes
         self.operations: list[Operation] = []
         self.line_counts: dict[int, int] = {}
         self.path.touch()
         self.file, self.unfinished_line = self.path.open(), ""
         self.process = Process([PROGRAM, "record", "-writers", ",".join(map(address, writers)), "-readers", ",".join(map(address, readers)),
-                                "-seed", seed, "-pause", f"{pause_ms}ms", self.path], folder / "clients.log")
+                                "-seed", seed, "-pause", f"{pause_ms}ms", "-timeout", f"{timeout_seconds}s", self.path],
+                               folder / "clients.log")
 
     def now(self) -> int:
         """Returns a moment for the methods below."""
@@ -86,6 +87,10 @@ class Recording:
         """Waits until one of these nodes has said that a write had no effect."""
         wait_until(f"{list(nodes)} to refuse a write",
                    lambda: any(it.is_write and it.outcome == "refused" for it in self.since(moment, nodes)), pause_seconds=0.2)
+
+    def require_no_error(self) -> None:
+        if failed := [it for it in self.since(0, self.readers) if it.outcome not in ("done", "aborted")]:
+            raise Failure(f"{len(failed)} operations have failed although a majority lived, such as {failed[0]}")
 
     def finish(self) -> None:
         """Stops the clients once each kind of request has succeeded often enough. They then read all keys again."""
