@@ -11,6 +11,8 @@ from typing import NamedTuple
 START, RESTART, REMOVAL, KILL = "start", "rolling restart", "removal", "kill -9"
 POWER_LOSS, FREEZE, CUT, RETURN = "power loss", "freeze", "cut", "return"
 MACHINE_FAULTS = (POWER_LOSS, FREEZE, CUT)
+# The phases of a run through sidecars. Each repeats its fault.
+DEATHS = KILLS, FREEZES, POWER_LOSSES, CUTS, STOPS = "kills", "freezes", "power losses", "cuts", "planned stops"
 # The rounds and all probes must work again within this time after the fault of a machine.
 RECOVERY_SECONDS = 15
 # A longer time without a success is an outage, even without an error.
@@ -18,7 +20,7 @@ STALL_SECONDS = 4
 # These probes pass this long after they have reached a node.
 OWN_SECONDS = {"wait": 4, "watch": 4, "idle-subscriber": 4}
 KINDS = ("ok", "error", "doubled", "wrong", "probe", "passed", "failed")
-# Pairs of a phase and a kind of line.
+# Pairs of a phase and a kind of line, or of a phase and the text of a probe's error.
 Faults = Collection[tuple[str, str]]
 
 
@@ -63,6 +65,7 @@ class Outcome:
     def problem(self, tolerated: Faults) -> str | None:
         for phase, tally in self.phases.items():
             kinds = {"wrong": tally.wrong, "doubled": tally.doubled, "error": tally.errors, "failed": tally.probe_errors}
+            kinds["failed"] = [text for text in tally.probe_errors if (phase, text) not in tolerated]
             if texts := [text for kind, texts in kinds.items() if (phase, kind) not in tolerated for text in texts]:
                 return f"{phase}: {texts[0]}"
         late = (f"{phase}: the {tally.recovery.part} did not work again within {RECOVERY_SECONDS} s"

@@ -2,10 +2,11 @@
 
 import re
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 from libraries import HERE
 from nodes import Failure
-from outcomes import KILL, RESTART, Outcome, Tally
+from outcomes import DEATHS, KILL, RESTART, Outcome, Tally
 from setups import FAULTS
 from writers import WRITERS
 
@@ -16,6 +17,8 @@ RESTARTS_HEADER = [
     "|---|---|--:|--:|--:|--:|--:|--:|--:|",
 ]
 FAULTS_HEADER = ["| library | setup | power loss | freeze | cut from the peers |", "|---|---|--:|--:|--:|"]
+SIDECAR_PAGE = HERE.parents[1] / "docs/reference/libraries.md"
+SIDECAR_SETUPS = ["sidecar", "sidecar+held"]
 
 
 def restart_cells(outcome: Outcome) -> str:
@@ -29,18 +32,32 @@ def fault_cell(tally: Tally) -> str:
     return f"{tally.recovery.seconds:.1f} s"
 
 
-def write_part(name: str, lines: Iterable[str]) -> None:
+def sidecar_lines(outcomes: Mapping[str, Outcome]) -> list[str]:
+    """Returns a table whose cells have the errors, the doubled writes and the longest pause."""
+
+    def cell(tally: Tally) -> str:
+        lost = f", {len(tally.wrong)} lost" if tally.wrong else ""
+        return f"{len(tally.errors) + len(tally.probe_errors)} / {len(tally.doubled)} / {tally.pause_seconds:.1f} s{lost}"
+
+    rows = [f"| {name} | {' | '.join(cell(outcomes[name].phases[phase]) for phase in DEATHS)} |" for name in WRITERS]
+    return [f"| library | {' | '.join(DEATHS)} |", "|---|" + "--:|" * len(DEATHS), *rows]
+
+
+def write_part(name: str, lines: Iterable[str], page: Path = PAGE) -> None:
     begin, end = f"<!-- tests/apps/run writes this part: {name} -->", "<!-- /tests/apps/run -->"
-    text, count = re.subn(f"{begin}.*?{end}", "\n".join([begin, "", *lines, "", end]), PAGE.read_text(), flags=re.DOTALL)
+    text, count = re.subn(f"{re.escape(begin)}.*?{end}", "\n".join([begin, "", *lines, "", end]), page.read_text(), flags=re.DOTALL)
     if count != 1:
-        raise Failure(f"{PAGE} lacks its table: it needs the lines {begin} and {end} once")
-    PAGE.write_text(text)
+        raise Failure(f"{page} lacks its table: it needs the lines {begin} and {end} once")
+    page.write_text(text)
 
 
 def write_tables(results: Mapping[tuple[str, str], Mapping[str, Outcome]]) -> None:
     """Takes the outcomes by setup, part and writer. Writes each table whose parts have all run."""
     pairs = [(name, setup) for name, writer in WRITERS.items() for setup in TABLE_SETUPS if setup in writer.recommended]
     parts = {part for _, part in results}
+    for setup in SIDECAR_SETUPS:
+        if (setup, "deaths") in results:
+            write_part(setup, sidecar_lines(results[setup, "deaths"]), SIDECAR_PAGE)
     if "restarts" in parts:
         rows = [f"| {name} | {setup} | {restart_cells(results[setup, 'restarts'][name])} |" for name, setup in pairs]
         write_part("restarts", [*RESTARTS_HEADER, *rows])

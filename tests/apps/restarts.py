@@ -1,6 +1,7 @@
 """Runs writers side by side in one setup: through planned stops and a kill of the leader, or through the fault of a machine."""
 
 import contextlib
+import math
 import os
 import subprocess
 import time
@@ -11,7 +12,7 @@ import outcomes
 from nodes import PATIENCE_SECONDS, Failure, Node, wait_until
 from outages import suffering
 from outcomes import KILL, RECOVERY_SECONDS, REMOVAL, RESTART, RETURN, START, Outcome
-from servers import Control, Deployment
+from servers import OWN_SESSION, Control, Deployment
 from setups import Setup
 from suites import start_loopback
 from writers import WRITERS
@@ -28,8 +29,9 @@ class Running:
     def __init__(self, name: str, folder: Path, variables: Mapping[str, str]) -> None:
         self.output, self.log = folder / f"{name}.out", folder / f"{name}.log"
         self.failure: str | None = None
+        self.finished_at = math.inf
         with open(self.output, "ab") as output, open(self.log, "wb") as log:
-            command = WRITERS[name].command(name)
+            command = [*(OWN_SESSION if variables["ROUTE"] == "sidecar" else []), *WRITERS[name].command(name)]
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=log, env={**os.environ, **variables})
 
     def await_round(self, after: float, step: str) -> None:
@@ -57,13 +59,16 @@ class Running:
 
     def finish(self) -> None:
         assert self.process.stdin
+        self.finished_at = time.time()
         self.process.stdin.close()
         self.wait("the final checks", lambda: self.process.poll() is not None, since=time.time())
         if not self.failure and (self.process.returncode != 0 or b"\nend\n" not in self.output.read_bytes()):
             self.failure = f"exited with code {self.process.returncode} in its final checks: see {self.log.name}"
 
     def events(self) -> list[outcomes.Event]:
-        return outcomes.parse(self.output.read_text(errors="replace"))
+        """A writer that finishes closes the clients of its probes, so their errors then do not count."""
+        events = outcomes.parse(self.output.read_text(errors="replace"))
+        return [event for event in events if event.kind != "failed" or event.time < self.finished_at]
 
     def wait(self, what: str, is_done: Callable[[], bool], since: float) -> None:
         if self.failure:

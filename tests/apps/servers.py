@@ -14,6 +14,12 @@ from setups import Setup
 # The ports that `quorate init` chooses, and ours for cluster clients.
 CLIENT, PEER, SENTINEL, DIRECT = 6379, 7379, 26379, 9379
 EXIT_CODE_REMOVED = 3
+# The addresses of the sidecars of two application machines.
+SIDECARS = ["127.0.0.1", "127.0.0.2"]
+# The last feature level without sessions.
+HELD_LEVEL = 9
+# Linux shares the processors among sessions. In one session on a busy machine, a process can starve for longer than a default timeout.
+OWN_SESSION = ["setsid"]
 
 
 def quorate(*words: object) -> None:
@@ -42,6 +48,10 @@ class Files:
         """Returns the variables of an application. Without `addresses`, it uses the balancer or the Sentinels of its environment."""
         variables = self.environment | {"ROUTE": setup.route, "CA_FILE": str(self.authority)}
         login, balancer = variables["REDIS_URL"].split("@")
+        if setup.way == "sidecar":
+            urls = (f"{login.replace('rediss:', 'redis:')}@{address}" for address in addresses)
+            variables |= {"SESSIONS": "yes"} if setup.has_sessions else {}
+            return variables | dict(zip(("REDIS_URL", "OTHER_REDIS_URL"), urls, strict=True)) | {"ADDRESSES": addresses[0]}
         if addresses:
             variables |= {"REDIS_SENTINELS": ",".join(addresses)} if setup.way == "sentinel" else {"REDIS_URL": f"{login}@{addresses[0]}"}
         own = variables["REDIS_SENTINELS"] if setup.way == "sentinel" else balancer
@@ -107,7 +117,7 @@ class Control:
 
 
 class Deployment:
-    """The nodes of one or two shards, and their balancer if the setup has one.
+    """The nodes of one or two shards, and their balancer or sidecars if the setup has them.
 
     With `has_faults`, each node runs in its own group, which needs root, and keeps its default `request-timeout`.
     """
@@ -131,12 +141,21 @@ class Deployment:
         if setup.way == "balancer":
             self.balancer = Process(["haproxy", "-db", "-f", self.files.root / "balancer/haproxy.cfg"], folder / "haproxy.log")
             await_listener(self.balancer, "HAProxy", "127.0.0.1", CLIENT)
+        self.sidecars = [self.start_sidecar(host) for host in SIDECARS if setup.way == "sidecar"]
+
+    def start_sidecar(self, host: str) -> Process:
+        cluster = ",".join(f"{node.host}:{CLIENT}" for node in self.shards[0])
+        flags = ["--cluster", cluster, "--tls", "--cacert", self.files.authority, "--bind", f"{host}:{CLIENT}"]
+        sidecar = Process([*OWN_SESSION, os.environ["QUORATE"], "sidecar", *flags], self.folder / f"sidecar-{host}.log")
+        await_listener(sidecar, "a sidecar", host, CLIENT)
+        return sidecar
 
     def variables(self) -> dict[str, str]:
         """Returns the variables of an application. A follower's clients use the last node."""
         addresses = {
             "follower": [f"{self.nodes[-1].host}:{CLIENT}"],
             "balancer": [],
+            "sidecar": [f"{host}:{CLIENT}" for host in SIDECARS],
             "sentinel": [f"{node.host}:{SENTINEL}" for node in self.shards[0]] if self.has_shards else [],
             "cluster": [f"{node.host}:{DIRECT if self.has_direct_ports else CLIENT}" for node in self.shards[0]],
         }[self.setup.way]
@@ -185,6 +204,8 @@ class Deployment:
             node.check()
         if self.balancer:
             self.balancer.check("HAProxy")
+        for sidecar in self.sidecars:
+            sidecar.check("a sidecar")
 
     def await_balancer(self, node: Node, state: str) -> None:
         name = f"node-{self.node_id(node.host)}"
@@ -202,6 +223,8 @@ class Deployment:
             flags += ["--request-timeout", "60s"]
         if "default-mode" in self.setup.options or (self.setup.way == "cluster" and not self.has_shards):
             flags += ["--redis-mode", "cluster"]
+        if "held" in self.setup.options:
+            flags += ["--feature-level-max", HELD_LEVEL]
         if self.has_direct_ports:
             flags += ["--direct-bind", f"{host}:{DIRECT}"]
         if self.has_shards:
@@ -209,6 +232,8 @@ class Deployment:
         if self.files.hosts[0] not in shard:
             flags += ["--shard-of", f"{self.files.hosts[0]}:{PEER}"]
         launcher = ["setpriv", "--regid", self.group(host), "--clear-groups"] if self.has_faults else []
+        if self.setup.way == "sidecar":
+            launcher += OWN_SESSION
         return Node(f"node {host}", [*launcher, os.environ["QUORATE"], "serve", *flags], self.folder / f"node-{host}.log", CLIENT, host)
 
     def group(self, host: str) -> int:

@@ -6,11 +6,11 @@ from nodes import Failure
 from outcomes import MACHINE_FAULTS
 
 # Each way, and the value of ROUTE that an application gets for it.
-ROUTES = {"follower": "direct", "balancer": "direct", "sentinel": "sentinel", "cluster": "cluster"}
-OPTIONS = ("redis", "shards", "default-mode", "removal")
+ROUTES = {"follower": "direct", "balancer": "direct", "sentinel": "sentinel", "cluster": "cluster", "sidecar": "sidecar"}
+OPTIONS = ("redis", "shards", "default-mode", "removal", "held")
 # The parts of a run. Each gets its own cluster. The name of a machine's fault leads to its phase.
 FAULTS = {fault.replace(" ", "-"): fault for fault in MACHINE_FAULTS}
-PARTS = ["restarts", *FAULTS]
+PARTS = ["restarts", *FAULTS, "deaths"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -26,11 +26,20 @@ class Setup:
             raise Failure(f"no setup is named {name}: choose from {', '.join(ROUTES)}, and append any of +{', +'.join(OPTIONS)}")
         if "redis" in options and len(options) > 1:
             raise Failure(f"no setup is named {name}: +redis takes no other option")
+        if way == "sidecar" and not set(options) <= {"held", "shards"}:
+            raise Failure(f"no setup is named {name}: sidecar takes only +held and +shards")
         return Setup(way, frozenset(options))
 
     @property
     def route(self) -> str:
         return ROUTES[self.way]
+
+    @property
+    def has_sessions(self) -> bool:
+        return self.way == "sidecar" and not self.options
+
+    def has_part(self, part: str) -> bool:
+        return (self.way == "sidecar") == (part == "deaths")
 
 
 # A full run. The controls come first.
@@ -42,6 +51,8 @@ SETUPS = [
     "balancer",
     "sentinel",
     "cluster",
+    "sidecar",
+    "sidecar+held",
     "balancer+shards",
     "sentinel+shards",
     "cluster+shards",

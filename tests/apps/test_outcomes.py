@@ -7,7 +7,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-from outcomes import FREEZE, KILL, RESTART, RETURN, START, Outcome, awaited_probes, count, parse  # noqa: E402
+from outcomes import FREEZE, KILL, KILLS, RESTART, RETURN, START, Outcome, awaited_probes, count, parse  # noqa: E402
 from setups import Setup  # noqa: E402
 from writers import WRITERS  # noqa: E402
 
@@ -49,6 +49,22 @@ class Judge(unittest.TestCase):
     def test_only_a_queue_or_a_setup_that_is_not_recommended_may_double(self) -> None:
         pairs = (("celery", "balancer"), ("ioredis", "cluster"), ("ioredis", "balancer"))
         self.assertEqual([problem(*pair, "doubled 22 job") for pair in pairs], [None, None, "kill -9: job"])
+
+    def test_a_sidecar_must_hide_every_fault_and_at_a_held_level_must_double_no_write(self) -> None:
+        def fails(writer: str, setup: str, kind: str) -> bool:
+            phases = count(parse(f"{kind} 11 text\n"), {START: 0, KILLS: 10})
+            return bool(Outcome(phases, None).problem(WRITERS[writer].tolerated(Setup.parse(setup))))
+
+        kinds = ("error", "failed", "doubled", "wrong")
+        self.assertTrue(all(fails(writer, "sidecar", kind) for writer in WRITERS for kind in kinds))
+        self.assertEqual([fails("redis-py", "sidecar+held", kind) for kind in kinds], [False, False, True, True])
+
+    def test_only_the_wait_of_glide_may_time_out_at_a_sidecar(self) -> None:
+        def fails(writer: str, probe: str) -> bool:
+            phases = count(parse(f"failed 11 {probe}: TimeoutError('timed out')\n"), {START: 0, KILLS: 10})
+            return bool(Outcome(phases, None).problem(WRITERS[writer].tolerated(Setup.parse("sidecar"))))
+
+        self.assertEqual([fails("glide", "wait"), fails("glide", "watch"), fails("redis-py", "wait")], [False, True, True])
 
     def test_a_probe_must_pass_after_the_last_fault(self) -> None:
         self.assertEqual(awaited_probes(parse("probe 0 wait\nprobe 0 cache\npassed 1 wait\npassed 3 cache\n"), 2), ["wait"])

@@ -3,15 +3,16 @@
 import dataclasses
 
 from libraries import GO_PROGRAM, HERE, java_command
-from outcomes import KILL, MACHINE_FAULTS, REMOVAL, RESTART, RETURN, Faults
+from outcomes import DEATHS, KILL, MACHINE_FAULTS, REMOVAL, RESTART, RETURN, Faults
 from setups import Setup
 
 
 @dataclasses.dataclass(frozen=True)
 class Writer:
     language: str
-    # The ways that the manual recommends. They run the probes, and must have no silent fault.
+    # The ways that the manual recommends, apart from the sidecar. They run the probes, and must have no silent fault.
     recommended: tuple[str, ...]
+    # The routes apart from the sidecar's, which every writer has.
     routes: tuple[str, ...] = ("direct", "sentinel", "cluster")
     # The options of a setup that the application does not support.
     lacks: tuple[str, ...] = ()
@@ -23,6 +24,8 @@ class Writer:
     checks_connections: bool = False
     # The recommended ways in which the library leaves a silent machine in time. The manual warns of its other ways.
     recovers: tuple[str, ...] = ("balancer",)
+    # The errors of probes that come from a timeout below three seconds, which no setting raises.
+    early_timeouts: tuple[str, ...] = ()
 
     def command(self, name: str) -> list[str]:
         return {
@@ -31,25 +34,25 @@ class Writer:
             "python": ["python", str(HERE / "python/probes.py")],
             "node": ["node", str(HERE / "node/probes.js")],
             "php": ["php", str(HERE / "php/probe.php")],
-            "ruby": ["ruby", str(HERE / "ruby/probe.rb")],
+            "ruby": ["ruby", str(HERE / ("ruby/sidekiq_probe.rb" if name == "sidekiq" else "ruby/probe.rb"))],
         }[self.language] + [name]
 
     def runs_in(self, setup: Setup) -> bool:
-        return setup.route in self.routes and setup.options.isdisjoint(self.lacks)
+        return setup.route in (*self.routes, "sidecar") and setup.options.isdisjoint(self.lacks)
 
     def is_recommended(self, setup: Setup) -> bool:
-        return setup.way in self.recommended or (setup.way == "follower" and "balancer" in self.recommended)
+        return setup.way in (*self.recommended, "sidecar") or (setup.way == "follower" and "balancer" in self.recommended)
 
     def tolerated(self, setup: Setup) -> Faults:
-        """Returns the faults that are only counted. A follower's own node never stops, so its clients may see none."""
-        if setup.way == "follower":
-            return set()
+        """Returns the faults that are only counted. A follower's own node never stops, and a session hides every fault."""
+        if setup.way == "follower" or setup.has_sessions:
+            return {(phase, text) for phase in DEATHS for text in self.early_timeouts}
         kinds = ["error", "failed", *(["doubled"] if self.is_queue or not self.is_recommended(setup) else [])]
-        faults = {(phase, kind) for phase in (RESTART, REMOVAL, KILL, *MACHINE_FAULTS, RETURN) for kind in kinds}
+        faults = {(phase, kind) for phase in (RESTART, REMOVAL, KILL, *MACHINE_FAULTS, RETURN, *DEATHS) for kind in kinds}
         if self.checks_connections and self.is_recommended(setup) and "redis" not in setup.options:
             faults -= {(RESTART, "error"), (REMOVAL, "error")}
         # Redis has no drain, so its restart is a crash for its clients.
-        crashes = [RESTART] if "redis" in setup.options else [KILL, *MACHINE_FAULTS]
+        crashes = [RESTART] if "redis" in setup.options else [KILL, *MACHINE_FAULTS, *DEATHS]
         return faults | {(crash, "wrong") for crash in crashes if self.loses_in_crash}
 
 
@@ -67,12 +70,19 @@ WRITERS = {
     "redsync": Writer("go", BALANCER, NO_CLUSTER),
     "redis-py": Writer("python", BOTH, recovers=BOTH),
     "celery": Writer("python", BOTH, NO_CLUSTER, is_queue=True, loses_in_crash=True),
-    "glide": Writer("python", BALANCER, ("direct", "cluster"), lacks=("default-mode",)),
+    # GLIDE gives a blocking command only half a second beyond its own timeout.
+    "glide": Writer("python", BALANCER, ("direct", "cluster"), lacks=("default-mode",),
+                    early_timeouts=("wait: TimeoutError('timed out')",)),
     "ioredis": Writer("node", BOTH, recovers=BOTH),
     "node-redis": Writer("node", BALANCER),
     "predis": Writer("php", BALANCER, ("direct",)),
     "redis-rb": Writer("ruby", BOTH, NO_CLUSTER),
+    # These run only through sidecars.
+    "channels": Writer("python", (), (), is_queue=True, loses_in_crash=True, recovers=()),
+    "bullmq": Writer("node", (), (), is_queue=True, recovers=()),
+    "sidekiq": Writer("ruby", (), (), is_queue=True, loses_in_crash=True, recovers=()),
 }
 QUICK_WRITERS = ["jedis", "go-redis"]
 # The faults of a machine run beside the restarts in a quick run, so their writer must need little processor time.
 QUICK_FAULT_WRITERS = ["go-redis"]
+QUICK_SIDECAR_WRITERS = ["go-redis", "channels"]

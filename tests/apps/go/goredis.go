@@ -37,10 +37,14 @@ func connect() redis.UniversalClient {
 		})
 		return client
 	}
-	return redis.NewClient(balancerOptions())
+	return redis.NewClient(addressOptions())
 }
 
-func balancerOptions() *redis.Options {
+// addressOptions returns the options for one address: that of a sidecar, a balancer or a node.
+func addressOptions() *redis.Options {
+	if route == "sidecar" {
+		return &redis.Options{Addr: addresses[0], Username: user, Password: password}
+	}
 	options := &redis.Options{
 		Addr:        addresses[0],
 		Username:    user,
@@ -87,10 +91,10 @@ func probeGoRedis(client redis.UniversalClient) {
 	repeat("wait", func(ctx context.Context, _ int64) error {
 		return except(client.BLPop(ctx, longWait, key("empty")).Err(), redis.Nil)
 	})
-	if route != "direct" {
+	if route != "direct" && route != "sidecar" {
 		return
 	}
-	options := balancerOptions()
+	options := addressOptions()
 	// New connections would hide a cache that outlives its connection.
 	options.ConnMaxLifetime, options.ClientSideCacheConfig = 0, &redis.ClientSideCacheConfig{}
 	cached := redis.NewClient(options)

@@ -20,6 +20,9 @@ func connectRueidis() (rueidis.Client, error) {
 	if route == "sentinel" {
 		option.Sentinel = rueidis.SentinelOption{MasterSet: "mymaster", TLSConfig: tlsConfig}
 	}
+	if route == "sidecar" {
+		option.TLSConfig = nil
+	}
 	return rueidis.NewClient(option)
 }
 

@@ -61,4 +61,4 @@ function watch(client, commits) {
 
 const wait = (pop) => repeat("wait", () => pop(key("empty"), LONG_SECONDS));
 
-module.exports = { report, key, subscriber, cache, pipeline, watch, wait };
+module.exports = { PATIENCE_MS, report, key, subscriber, cache, pipeline, watch, wait };

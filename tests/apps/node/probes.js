@@ -17,6 +17,8 @@ function connectIoredis(more) {
   const options = { tls, maxRetriesPerRequest: 0 };
   Object.assign(options, more);
   switch (env.ROUTE) {
+    case "sidecar":
+      return new Redis(env.REDIS_URL).on("error", log);
     case "direct":
       return new Redis(env.REDIS_URL, options).on("error", log);
     case "sentinel":
@@ -56,6 +58,8 @@ function connectNodeRedis(more) {
   const options = { url: env.REDIS_URL, socket, maintNotifications: "disabled" };
   Object.assign(options, more);
   switch (env.ROUTE) {
+    case "sidecar":
+      return createClient({ url: env.REDIS_URL, ...more }).on("error", log).connect();
     case "direct":
       return createClient(options).on("error", log).connect();
     case "sentinel":
@@ -90,11 +94,36 @@ async function nodeRedis() {
   return connectNodeRedis();
 }
 
+// A round adds a job, and ends when the worker has run it.
+function bullmq() {
+  const { EventEmitter, once } = require("node:events");
+  const { Queue, Worker } = require("bullmq");
+  const Redis = require("ioredis");
+  // BullMQ refuses a worker's connection without this option.
+  const connection = new Redis(env.REDIS_URL, { maxRetriesPerRequest: null }).on("error", log);
+  const [queue, done, news] = [new Queue("jobs", { connection }), new Set(), new EventEmitter()];
+  const perform = async ({ data }) => {
+    if (done.has(data)) report("doubled", `job ${data} ran twice`);
+    done.add(data);
+    news.emit(`${data}`);
+  };
+  new Worker("jobs", perform, { connection }).on("error", (error) => report("failed", `worker: ${error}`));
+  let count = 0;
+  return async () => {
+    const job = ++count;
+    await queue.add("job", job);
+    if (!done.has(job)) await once(news, `${job}`, { signal: AbortSignal.timeout(checks.PATIENCE_MS) });
+    return "";
+  };
+}
+
+const counting = (connect) => () => connect().then((client) => () => client.incr(key("count")));
+
 async function main(name) {
-  const client = await { ioredis, "node-redis": nodeRedis }[name]();
+  const round = await { ioredis: counting(ioredis), "node-redis": counting(nodeRedis), bullmq }[name]();
   process.stdin.resume();
   while (!process.stdin.readableEnded) {
-    await client.incr(key("count")).then(
+    await round().then(
       (count) => report("ok", count),
       (error) => report("error", error),
     );

@@ -14,6 +14,9 @@ function report(string $kind, $text): void
 
 function connect(): Predis\Client
 {
+    if (getenv('ROUTE') === 'sidecar') {
+        return new Predis\Client(getenv('REDIS_URL'));
+    }
     $options = ['ssl' => ['cafile' => getenv('CA_FILE')], 'read_write_timeout' => 10];
     return new Predis\Client(Predis\Connection\Parameters::parse(getenv('REDIS_URL')) + $options);
 }

@@ -1,4 +1,4 @@
-"""Celery as the manual recommends it. probes.py submits the jobs, and starts the worker."""
+"""Celery as the manual recommends it, or with its defaults at a sidecar. probes.py submits the jobs, and starts the worker."""
 
 import os
 import ssl
@@ -27,6 +27,12 @@ if env["ROUTE"] == "sentinel":
 # A job whose delivery was cut returns after an hour by default.
 app.conf.broker_transport_options |= {"visibility_timeout": 10, "unacked_restore_interval": 1, "unacked_restore_throttle": 1,
                                       "unacked_mutex_expire": 5}
+
+if env["ROUTE"] == "sidecar":
+    app = Celery(broker=env["REDIS_URL"])
+    if "SESSIONS" not in env:
+        # The worker would exit at its first UNCERTAIN.
+        app.conf.broker_channel_error_retry = True
 
 
 def perform(number: int) -> None:

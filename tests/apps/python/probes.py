@@ -28,6 +28,9 @@ def connect_redis_py(**more: object) -> Any:
     from redis.cluster import ClusterNode
     from redis.retry import Retry
 
+    if ROUTE == "sidecar":
+        # Unlike the constructor, `from_url` turns the retries off.
+        return redis.Redis(*NODES[0], username=env["REDIS_USER"], password=env["REDIS_PASSWORD"], **more)
     options = {"ssl_ca_certs": env["CA_FILE"], "socket_timeout": 10, "retry": Retry(NoBackoff(), 0)}
     options |= more
     if ROUTE == "direct":
@@ -99,7 +102,9 @@ def celery() -> Round:
     from celery_probe import DONE, job
 
     DONE.touch()
-    worker = "-m celery -A celery_probe worker --concurrency 2 --without-mingle --without-gossip --without-heartbeat"
+    worker = "-m celery -A celery_probe worker --concurrency 2"
+    if ROUTE != "sidecar":
+        worker += " --without-mingle --without-gossip --without-heartbeat"
     subprocess.Popen([sys.executable, *worker.split()], stdin=subprocess.DEVNULL, stdout=sys.stderr)
     numbers, accepted, runs, lines = itertools.count(), set[int](), collections.Counter[int](), DONE.open()
     times: dict[int, float] = {}
@@ -141,6 +146,10 @@ def connect_glide() -> Any:
     login = glide.ServerCredentials(username=env["REDIS_USER"], password=env["REDIS_PASSWORD"])
     nodes = [glide.NodeAddress(host, port) for host, port in NODES]
     options = {"use_tls": True, "credentials": login, "request_timeout": 10_000}
+    if ROUTE == "sidecar":
+        advanced = glide.AdvancedGlideClientConfiguration(connection_timeout=3_000)
+        return glide.GlideClient.create(glide.GlideClientConfiguration(nodes, credentials=login, request_timeout=3_000,
+                                                                       advanced_config=advanced))
     if ROUTE != "cluster":
         advanced = glide.AdvancedGlideClientConfiguration(connection_timeout=10_000, tls_config=tls)
         client = glide.GlideClient.create(glide.GlideClientConfiguration(nodes, advanced_config=advanced, **options))
@@ -183,8 +192,16 @@ def glide() -> Round:
     return lambda: counter.incr(key("count"))
 
 
+def channels() -> Round:
+    from channels_probe import Site
+
+    site = Site([env["REDIS_URL"], env["OTHER_REDIS_URL"]])
+    FINAL_CHECKS.append(site.find_lost_messages)
+    return site.do_round
+
+
 def main(name: str) -> None:
-    do_round = {"redis-py": redis_py, "celery": celery, "glide": glide}[name]()
+    do_round = {"redis-py": redis_py, "celery": celery, "glide": glide, "channels": channels}[name]()
     while not select.select([sys.stdin], [], [], 0.05)[0]:
         try:
             report("ok", do_round())

@@ -11,6 +11,9 @@ ERRORS = [Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError, *(RedisClie
 def report(kind, text) = $stdout.write("#{kind} #{Time.now.to_f} #{text}\n")
 
 def connect
+  # From release 5, the default timeout is one second.
+  return Redis.new(url: ENV["REDIS_URL"], **(Redis::VERSION.to_i < 5 ? {} : { timeout: 3 })) if ENV.fetch("ROUTE") == "sidecar"
+
   options = { ssl: true, ssl_params: { ca_file: ENV["CA_FILE"] }, timeout: 10, reconnect_attempts: 0 }
   if ENV.fetch("ROUTE") == "sentinel"
     nodes = ENV["REDIS_SENTINELS"].split(",").map { |node| { host: node.split(":").first, port: node.split(":").last.to_i } }

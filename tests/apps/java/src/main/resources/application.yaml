@@ -3,7 +3,7 @@ spring.main.web-application-type: none
 spring.cache.type: redis
 spring.data.redis.repositories.enabled: false
 ---
-spring.config.activate.on-profile: direct
+spring.config.activate.on-profile: direct | sidecar
 spring.data.redis.url: ${REDIS_URL}
 ---
 spring.config.activate.on-profile: sentinel

@@ -74,6 +74,11 @@ final class JedisApplication implements Application {
     private static UnifiedJedis connect(Settings settings, CacheConfig cache) {
         String user = settings.user();
         String password = settings.password();
+        if (settings.route() == Settings.Route.SIDECAR) {
+            var config = DefaultJedisClientConfig.builder().user(user).password(password).timeoutMillis(3_000);
+            return RedisClient.builder().hostAndPort(HostAndPort.from(settings.addresses().get(0)))
+                    .clientConfig((cache == null ? config : config.resp3()).build()).cacheConfig(cache).build();
+        }
         var tls = SslOptions.defaults();
         var config = DefaultJedisClientConfig.builder().sslOptions(tls).user(user).password(password).socketTimeoutMillis(10_000);
         var pool = new ConnectionPoolConfig();

@@ -33,18 +33,25 @@ final class LettuceApplication implements Application {
             RedisClusterClient client = RedisClusterClient.create(RedisClusterURIUtil.toRedisURIs(URI.create(url)));
             this.client = client;
             redis = client.connect().sync();
+        } else if (settings.route() == Settings.Route.SIDECAR) {
+            RedisClient client = RedisClient.create(settings.scheme() + hosts);
+            this.client = client;
+            redis = client.connect().sync();
+            probe(new Probes(prefix), client, client);
         } else {
             RedisClient client = RedisClient.create(url);
             client.setOptions(ClientOptions.builder().disconnectedBehavior(DisconnectedBehavior.REJECT_COMMANDS).build());
             this.client = client;
             redis = client.connect().sync();
             if (Probes.ARE_WANTED) {
-                probe(new Probes(prefix), client, url);
+                RedisClient transactions = RedisClient.create(client.getResources(), url);
+                transactions.setOptions(ClientOptions.builder().autoReconnect(false).build());
+                probe(new Probes(prefix), client, transactions);
             }
         }
     }
 
-    private static void probe(Probes probes, RedisClient client, String url) {
+    private static void probe(Probes probes, RedisClient client, RedisClient transactions) {
         var shared = client.connect();
         var news = client.connectPubSub();
         news.sync().subscribe(probes.channel());
@@ -62,8 +69,6 @@ final class LettuceApplication implements Application {
             }
             return total;
         });
-        RedisClient transactions = RedisClient.create(client.getResources(), url);
-        transactions.setOptions(ClientOptions.builder().autoReconnect(false).build());
         probes.watch(shared.sync()::set, (key, interfere) -> {
             try (var own = transactions.connect()) {
                 own.sync().watch(key);

@@ -60,6 +60,7 @@ final class RedissonApplication implements Application {
         String password = settings.password();
         Config config = new Config().setUsername(user).setPassword(password);
         switch (settings.route()) {
+            case SIDECAR -> config.useSingleServer().setAddress(urls[0]);
             case DIRECT -> {
                 String balancerUrl = urls[0];
                 config.useSingleServer().setAddress(balancerUrl).setRetryAttempts(0)

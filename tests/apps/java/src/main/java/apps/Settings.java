@@ -14,7 +14,7 @@ import java.util.Objects;
 
 /** The way to the servers, as the harness gives it. */
 record Settings(Route route, List<String> addresses, String user, String password) {
-    enum Route { DIRECT, SENTINEL, CLUSTER }
+    enum Route { DIRECT, SIDECAR, SENTINEL, CLUSTER }
 
     /** Reads the variables, and makes the JVM trust {@code CA_FILE}. */
     static Settings fromEnvironment() throws IOException, GeneralSecurityException {
@@ -31,7 +31,11 @@ record Settings(Route route, List<String> addresses, String user, String passwor
 
     /** Returns the addresses as URLs, without the user and the password. */
     List<String> urls() {
-        return addresses.stream().map(address -> "rediss://" + address).toList();
+        return addresses.stream().map(address -> scheme() + address).toList();
+    }
+
+    String scheme() {
+        return route == Route.SIDECAR ? "redis://" : "rediss://";
     }
 
     private static String required(String variable) {

@@ -16,6 +16,7 @@ import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Profile;
 import org.springframework.data.redis.cache.RedisCacheWriter;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.data.redis.core.RedisCallback;
@@ -49,6 +50,8 @@ final class SpringShop implements Application {
     }
 
     private void probe(Probes probes) {
+        // The first connection is slow on a busy machine, and must not count against the subscriber.
+        redis.hasKey(prefix);
         Consumer<String> hear = probes.subscriber(redis::convertAndSend);
         var news = new RedisMessageListenerContainer();
         news.setConnectionFactory(redis.getRequiredConnectionFactory());
@@ -129,6 +132,7 @@ final class SpringShop implements Application {
     @EnableAutoConfiguration
     @EnableCaching
     static class Beans {
+        @Profile("!sidecar")
         @Bean
         LettuceClientOptionsBuilderCustomizer repeatNothing() {
             return options -> options.disconnectedBehavior(DisconnectedBehavior.REJECT_COMMANDS);
