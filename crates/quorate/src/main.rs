@@ -31,6 +31,7 @@ mod init;
 mod invitation;
 mod invite;
 mod join;
+mod joining;
 mod largest;
 mod local;
 mod login;

@@ -1,7 +1,5 @@
 //! `quorate serve`: runs one node.
 
-pub(crate) mod joining;
-
 use std::{
     io::{Read, Write},
     os::unix::process::CommandExt as _,
@@ -11,10 +9,10 @@ use std::{
 
 use rustix::process::{Signal, getpid, kill_process};
 
-use self::joining::Prepared;
 use crate::{
     convert_config::advice,
     failure::Failure,
+    joining::Prepared,
     restore::at_start,
     serve_arguments::{ServeArguments, explain},
 };

@@ -8,9 +8,7 @@ use std::{
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 use server::config::{Config, ConfigError, Origin, Problem, Setting};
 
-use crate::{
-    container, failure::Failure, invitation::settings::Settings, serve::joining::JoinArguments,
-};
+use crate::{container, failure::Failure, invitation::settings::Settings, joining::JoinArguments};
 
 /// Arguments of `quorate serve`. Each row of the settings table becomes a flag.
 #[derive(Debug, Default, Clone)]
