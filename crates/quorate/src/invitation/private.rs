@@ -46,7 +46,14 @@ pub(crate) fn replace(path: &Path, text: impl AsRef<[u8]>, access: Access) -> Re
     let dir = path.parent().filter(|it| !it.as_os_str().is_empty());
     let dir = dir.unwrap_or(Path::new("."));
     let write = || -> io::Result<()> {
-        let mut new = tempfile::NamedTempFile::new_in(dir)?;
+        // A killed run may have left its secrets under this prefix.
+        let prefix = format!(".{}.new", path.file_name().unwrap_or_default().display());
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(&prefix) {
+                _ = fs::remove_file(entry.path());
+            }
+        }
+        let mut new = tempfile::Builder::new().prefix(&prefix).tempfile_in(dir)?;
         new.write_all(text.as_ref())?;
         let file = new.as_file();
         fchown(file, access.user, access.group)?;
@@ -63,4 +70,21 @@ pub(crate) fn unwritable(path: &Path, error: &io::Error) -> Failure {
         "cannot write {}: {error}; fix that, and repeat the command",
         path.display()
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repetition_removes_the_copy_of_a_killed_run() {
+        let dir = tempfile::tempdir().expect("a folder");
+        fs::write(dir.path().join(".password.newAbCdEf"), "secret").expect("a file");
+        replace(&dir.path().join("password"), "secret", Access::OWNER).expect("written");
+        let entries = fs::read_dir(dir.path()).expect("a folder").flatten();
+        assert_eq!(
+            Vec::from_iter(entries.map(|it| it.file_name())),
+            ["password"]
+        );
+    }
 }
