@@ -165,7 +165,7 @@ impl Status {
             }
             Severity::Warning.problem(
                 format!("node {id} does not answer"),
-                "Start it, or read its log. If its data is lost",
+                "Start it, or read its log. `quorate invite` replaces a machine from `init`. If its data is lost",
                 format!("quorate replace-node {id}"),
             )
         })
