@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
@@ -61,6 +62,12 @@ pub fn boot_id() -> io::Result<[u8; BOOT_ID_BYTES]> {
 
 /// Does nothing, because POSIX would lower the priority of the whole process.
 pub fn lower_thread_priority() -> io::Result<()> {
+    Ok(())
+}
+
+/// Does nothing, so only TCP's own, longer limit applies.
+#[doc(hidden)]
+pub fn limit_unacknowledged(_socket: BorrowedFd<'_>, _limit: Option<Duration>) -> io::Result<()> {
     Ok(())
 }
 

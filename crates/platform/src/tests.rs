@@ -9,6 +9,21 @@ macro_rules! tests_of {
             use $($form)+ as form;
 
             #[test]
+            fn a_connection_works_with_a_limit_on_unacknowledged_bytes() -> io::Result<()> {
+                use std::io::{Read, Write};
+                let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+                let mut socket = std::net::TcpStream::connect(listener.local_addr()?)?;
+                for limit in [Some(std::time::Duration::from_secs(9)), None] {
+                    form::limit_unacknowledged(std::os::fd::AsFd::as_fd(&socket), limit)?;
+                }
+                socket.write_all(b"sent")?;
+                let mut received = [0; 4];
+                listener.accept()?.0.read_exact(&mut received)?;
+                assert_eq!(&received, b"sent");
+                Ok(())
+            }
+
+            #[test]
             fn a_file_has_what_was_written_in_pieces() -> io::Result<()> {
                 let stored = tempfile::NamedTempFile::new()?;
                 let file = stored.as_file();

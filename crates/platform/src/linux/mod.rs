@@ -5,6 +5,7 @@ mod huge_pages;
 mod memory;
 mod process;
 mod quota;
+mod sockets;
 mod uncached;
 
 pub use files::{allocate, forget_cached, is_locked, make_writable, write_vectored_at};
@@ -19,4 +20,6 @@ pub use process::{
 };
 #[doc(hidden)]
 pub use quota::{may_hide_quota, quota_free_bytes};
+#[doc(hidden)]
+pub use sockets::limit_unacknowledged;
 pub use uncached::UncachedReads;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -225,7 +226,7 @@ impl Stream {
         if std::mem::replace(&mut self.is_held, is_held) != is_held && self.route.is_some() {
             let limit = Some(UNACKNOWLEDGED_MAX).filter(|_| !is_held);
             // A broken socket fails its next read too.
-            let _ = limit_unacknowledged(self.transport.socket(), limit);
+            let _ = platform::limit_unacknowledged(self.transport.socket().as_fd(), limit);
         }
     }
 
@@ -264,17 +265,5 @@ pub(super) fn set_link_options(socket: &TcpStream, node: SocketAddr) -> io::Resu
     // A link that the logic has dropped ends with a reset. Its unsent requests then never arrive, and
     // its port does not stay in TIME_WAIT, where short-lived clients would use up all ports.
     SockRef::from(socket).set_linger(Some(Duration::ZERO))?;
-    limit_unacknowledged(socket, Some(UNACKNOWLEDGED_MAX))
-}
-
-/// Ends a connection whose sent bytes stay unacknowledged for this long.
-#[cfg(target_os = "linux")]
-fn limit_unacknowledged(socket: &TcpStream, limit: Option<Duration>) -> io::Result<()> {
-    SockRef::from(socket).set_tcp_user_timeout(limit)
-}
-
-/// Other systems have only TCP's own, longer limit.
-#[cfg(not(target_os = "linux"))]
-fn limit_unacknowledged(_: &TcpStream, _: Option<Duration>) -> io::Result<()> {
-    Ok(())
+    platform::limit_unacknowledged(socket.as_fd(), Some(UNACKNOWLEDGED_MAX))
 }
