@@ -346,7 +346,7 @@ fn damage(node: &NodeInfo) -> Option<Problem> {
                 "node {} has found damaged files on its disk{repair}",
                 node.id
             ),
-            "Replace the disk, then the node",
+            "Replace the disk, then the node. `quorate invite` does that for a machine from `init`. Otherwise",
             format!("quorate replace-node {}", node.id),
         )
     })
@@ -527,7 +527,7 @@ fn unspread_voters(node: &NodeInfo) -> Option<Problem> {
             node.voters.len(),
             node_list(ids.iter().copied())?
         ),
-        "Spread the voters over three zones. Add a node in another zone, then remove one of these",
+        "Spread the voters over three zones. Add a node in another zone, then remove one of these. `quorate invite` does that for machines from `init`. Otherwise",
         "quorate serve --join HOST:PORT --zone NAME",
     ))
 }

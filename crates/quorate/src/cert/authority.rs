@@ -23,7 +23,7 @@ impl Authority {
     pub(crate) fn read(dir: &Path) -> Result<Authority, Failure> {
         Authority::load(dir).map_err(|reason| {
             Failure::usage(format!(
-                "{reason}; name the folder with ca.crt and ca.key, which is `authority` in the setup of `quorate init`; nothing was written"
+                "{reason}; name the folder with ca.crt and ca.key by --authority: it is `authority` in the setup of `quorate init`; nothing was written"
             ))
         })
     }
