@@ -177,11 +177,13 @@ impl Connection {
     }
 
     /// Gives a request a second attempt if its node cannot serve. Returns true if it has.
+    ///
+    /// While no node serves, the attempts go on until the sidecar's own deadline. A node can give up sooner.
     #[cold]
     fn bounces(&mut self, frame: &[u8], context: &mut Context) -> bool {
         let codes: [&[u8]; 3] = [b"NOQUORUM", b"UNCERTAIN", b"LOADING"];
         let bounces = frames::error_code(frame).is_some_and(|it| codes.contains(&it))
-            && !self.requests[0].has_bounced
+            && (!self.requests[0].has_bounced || context.nodes.outage_us.is_some())
             && !self.is_tied()
             && self.doubtful_request().is_none();
         if let Some(link) = self.link.as_ref().filter(|_| bounces) {
