@@ -54,7 +54,11 @@ def invented(seed):
     def tail():
         return [{"p99_ms": {"GET": value(), "SET": value()}, "longest_ms": rounds(), "stolen_percent": it} for it in (0, 0, 4)]
 
+    def sides(label):
+        return [{"rate": 100 * value(), "time": value()} | ({"syncs": value()} if label == "Quorate" else {}) for _ in range(5)]
+
     figures = {
+        "applications": {work: {label: sides(label) for label in ("Quorate", "Redis", "Valkey")} for work in ("sessions", "a queue")},
         "tail": {"stolen_percent_max": 3, "rows": {row: {it: tail() for it in tails.STORES if it != "against"} for row in tails.ROWS}},
         "churn": {event: {system: outcomes() for system in SYSTEMS[:2]} for event in churn.EVENTS},
         "clusters": {work: {name: [turn() for _ in range(9)] for name in SYSTEMS + clusters.SLOW_STARTERS} for work in ("set-1", "get-50")},
@@ -129,8 +133,8 @@ class Pages(unittest.TestCase):
         for seed in range(20):
             page, node_page, _ = rendered(invented(seed))
             self.assertEqual(reader.mistakes(page + node_page), [], f"seed {seed}")
-            # The tail, three nodes and memory. Then processor time, the peaks and threads.
-            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 12 + 16 + 11)
+            # The tail, three nodes, applications and memory. Then processor time, the peaks and threads.
+            self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 12 + 16 + 8 + 11)
             self.assertEqual(len(list(reader.claims(node_page))), 8 + 4 + 24)
 
     def test_figures_whose_ranges_overlap_are_equal(self):

@@ -17,7 +17,7 @@ import sys
 from comparison.machine import ROOT
 from nodes import Failure
 
-PARTS = ["tail", "compare", "zones --publish", "across", "capacity --publish", "shards", "memory --publish"]
+PARTS = ["tail", "compare", "applications", "zones --publish", "across", "capacity --publish", "shards", "memory --publish"]
 
 
 def main() -> None:

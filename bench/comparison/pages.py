@@ -8,7 +8,7 @@ from typing import Any, TypedDict
 
 from nodes import Failure
 
-from . import churn, clusters, cpu, failover, memory, plots, report, summary, tails, threads
+from . import churn, clusters, cpu, failover, memory, plots, report, sides, summary, tails, threads
 from .machine import ROOT
 
 PAGE, NODE_PAGE, README = summary.PAGE, "docs/reference/bench/node.md", "README.md"
@@ -18,6 +18,7 @@ RESULTS = "docs/reference/bench/results.json"
 TABLES: dict[str, tuple[str, Callable[[Any], list[str]]]] = {
     "tail": (PAGE, tails.lines),
     "clusters": (PAGE, clusters.lines),
+    "applications": (PAGE, sides.lines),
     "failover": (PAGE, failover.lines),
     "memory": (PAGE, memory.lines),
     "cpu": (NODE_PAGE, cpu.lines),
@@ -80,11 +81,12 @@ def publish(parts: Results) -> None:
 
 
 def finish(name: str, part: Part, table: list[str], is_published: bool) -> None:
-    """Prints a part that writes its own table, and publishes it if asked."""
+    """Prints a part with its table, and publishes it if asked."""
     lines = with_method(part, table)
     print(*report.paragraph(report.setting([part["machine"]])), *lines, sep="\n")
     if is_published:
-        replace_parts(ROOT / PAGE, {name: lines})
+        if name not in TABLES:
+            replace_parts(ROOT / PAGE, {name: lines})
         publish({name: part})
 
 
