@@ -59,6 +59,7 @@ def invented(seed):
 
     figures = {
         "applications": {work: {label: sides(label) for label in ("Quorate", "Redis", "Valkey")} for work in ("sessions", "a queue")},
+        **{part: {part: {label: sides(label) for label in ("Quorate", "Redis")}} for part in ("start", "copy")},
         "tail": {"stolen_percent_max": 3, "rows": {row: {it: tail() for it in tails.STORES if it != "against"} for row in tails.ROWS}},
         "churn": {event: {system: outcomes() for system in SYSTEMS[:2]} for event in churn.EVENTS},
         "clusters": {work: {name: [turn() for _ in range(9)] for name in SYSTEMS + clusters.SLOW_STARTERS} for work in ("set-1", "get-50")},
@@ -133,9 +134,9 @@ class Pages(unittest.TestCase):
         for seed in range(20):
             page, node_page, _ = rendered(invented(seed))
             self.assertEqual(reader.mistakes(page + node_page), [], f"seed {seed}")
-            # The tail, three nodes, applications and memory. Then processor time, the peaks and threads.
+            # The tail, three nodes, applications and memory. Then processor time, the peaks, threads, starts and copies.
             self.assertEqual(len(list(reader.claims(page.partition("## Shards")[0]))), 12 + 16 + 8 + 11)
-            self.assertEqual(len(list(reader.claims(node_page))), 8 + 4 + 24)
+            self.assertEqual(len(list(reader.claims(node_page))), 8 + 4 + 24 + 2 + 2)
 
     def test_figures_whose_ranges_overlap_are_equal(self):
         self.assertEqual([ratios.compared("100 ±5%", other) for other in ("110 ±5%", "112 ±5%", "94")], ["equal", "0.89", "1.06"])

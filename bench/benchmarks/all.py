@@ -17,7 +17,8 @@ import sys
 from comparison.machine import ROOT
 from nodes import Failure
 
-PARTS = ["tail", "compare", "applications", "zones --publish", "across", "capacity --publish", "shards", "memory --publish"]
+PARTS = ["tail", "compare", "applications", "zones --publish", "across", "capacity --publish", "shards", "memory --publish",
+         "start sessions copy"]
 
 
 def main() -> None:

@@ -25,6 +25,8 @@ TABLES: dict[str, tuple[str, Callable[[Any], list[str]]]] = {
     "peaks": (NODE_PAGE, memory.peak_lines),
     "churn": (NODE_PAGE, churn.lines),
     "threads": (NODE_PAGE, threads.lines),
+    "start": (NODE_PAGE, sides.lines),
+    "copy": (NODE_PAGE, sides.lines),
 }
 PLOTS: dict[str, tuple[str, Callable[[Any], str]]] = {
     "tail": (tails.PLOT, tails.plot),
