@@ -21,8 +21,7 @@ use std::{
 use bucket::{Address, AddressError};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use replica::report::{Field, lines};
-use replica::{BACKUP_PIECE_BYTES_MAX, RaftReport};
+use replica::BACKUP_PIECE_BYTES_MAX;
 use resp::Value;
 use serde_json::json;
 use snapshot::{Report, format::finished_name, verify};
@@ -34,25 +33,22 @@ use self::{
     stored::{Found, Name},
 };
 use crate::{
-    client::{ClientError, Cluster, Connection, has_code, text},
+    client::{ClientError, Cluster, Connection, has_code},
     failure::Failure,
     outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped, per_second},
+    save::{self, BUSY_PAUSE, LOOK_INTERVAL, PATIENCE, Purpose},
     status,
     target::ClusterArguments,
 };
 
-/// The timeout for finding a node and for short requests.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// The timeout for asking a node about its script.
 const SCRIPT_PATIENCE: Duration = Duration::from_secs(5);
-/// The delay when the node is busy with a script or another snapshot.
-const BUSY_PAUSE: Duration = Duration::from_millis(100);
-/// The interval between progress updates while the node writes the snapshot.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The ACL rules that a backup needs.
-const RIGHTS: &str = "%R~* +exists +info +save +cluster|nodes +quorate|backup";
+const BACKING_UP: Purpose = Purpose {
+    action: "take a backup",
+    rights: "%R~* +exists +info +save +cluster|nodes +quorate|backup",
+};
 
 /// The suffix of an incomplete file.
 const PARTIAL_SUFFIX: &str = ".partial";
@@ -420,7 +416,7 @@ fn obtain_between_scripts(cluster: &mut Cluster) -> Result<Obtained, Failure> {
             Ok(offer) => return Ok(offer),
             Err(failure) => failure,
         };
-        let mut was_busy = matches!(&failure, Failure::Running(line) if line.contains(": BUSY "));
+        let mut was_busy = save::is_busy(&failure);
         // A request that has timed out may still get its reply.
         cluster.close();
         let (address, login) = (cluster.address(), cluster.login());
@@ -470,55 +466,19 @@ fn obtain(connection: &mut Connection) -> Result<Obtained, Failure> {
         return Ok(Obtained::Shard(seen));
     }
     accepted(connection, "EXISTS", read)?;
-    let info = connection.call(&["INFO", "raft"], PATIENCE);
-    let info = text(&accepted(connection, "INFO", info)?);
-    let applied = RaftReport::read("", &lines(&info))
-        .map(|raft| raft.applied)
-        .ok_or_else(|| {
-            Failure::running(format!("{} is not a Quorate node", connection.address()))
-        })?;
-    let mut progress = Progress::new();
-    let mut offer = None;
-    loop {
-        // The cluster may also have become sharded while the snapshot was written.
-        match (cut::describe(connection)?, offer) {
-            (Some(seen), _) => return Ok(Obtained::Shard(seen)),
-            (None, Some(offer)) => return Ok(Obtained::Snapshot(offer)),
-            (None, None) => {}
-        }
-        if save(connection, &mut progress)? {
-            offer = begin(connection)?.filter(|offer| offer.index >= applied);
-        }
-        if offer.is_none() {
-            // Another snapshot is in progress, and it may have started too early for this backup.
-            std::thread::sleep(BUSY_PAUSE);
-        }
+    if let Some(seen) = cut::describe(connection)? {
+        return Ok(Obtained::Shard(seen));
     }
-}
-
-/// Asks for a snapshot and waits until it is durable. `false` if the node is busy with another.
-fn save(connection: &mut Connection, progress: &mut Progress) -> Result<bool, Failure> {
-    let started = Instant::now();
-    let mut request = Vec::new();
-    resp::encode_request(&mut request, &["SAVE"]);
-    connection.send(&request).map_err(Failure::running)?;
-    let reply = loop {
-        match connection.receive(Some(LOOK_INTERVAL), None) {
-            Ok(Value::Push(_)) => {}
-            Err(ClientError::TimedOut { .. }) => {
-                let seconds = started.elapsed().as_secs();
-                let address = connection.address();
-                progress.show(|| format!("{address} is writing a snapshot: {seconds} s"));
-            }
-            other => break other,
+    let offer = loop {
+        let index = save::obtain(connection, &BACKING_UP)?.snapshot_index;
+        // The node may have lost that snapshot since, or may not offer it yet.
+        match begin(connection)? {
+            Some(offer) if offer.index >= index => break offer,
+            _ => std::thread::sleep(BUSY_PAUSE),
         }
     };
-    if let Ok(Value::Error(error)) = &reply
-        && error.ends_with(b"already in progress")
-    {
-        return Ok(false);
-    }
-    accepted(connection, "SAVE", reply).map(|_| true)
+    // The cluster may have become sharded while the snapshot was written.
+    Ok(cut::describe(connection)?.map_or(Obtained::Snapshot(offer), Obtained::Shard))
 }
 
 fn begin(connection: &mut Connection) -> Result<Option<Offer>, Failure> {
@@ -608,25 +568,7 @@ fn accepted(
     what: &str,
     reply: Result<Value, ClientError>,
 ) -> Result<Value, Failure> {
-    let reply = reply.map_err(Failure::running)?;
-    match reply.as_error() {
-        None => Ok(reply),
-        Some(error) if error.starts_with(b"NOAUTH") => {
-            Err(Failure::running(ClientError::NeedsPassword {
-                address: connection.address().clone(),
-            }))
-        }
-        Some(error) if error.starts_with(b"NOPERM") => Err(Failure::running(format!(
-            "{} does not let this user take a backup: choose another --user, or allow it with \
-             ACL SETUSER NAME {RIGHTS}",
-            connection.address()
-        ))),
-        Some(error) => Err(Failure::running(format!(
-            "{} refused {what}: {}",
-            connection.address(),
-            String::from_utf8_lossy(error)
-        ))),
-    }
+    BACKING_UP.accepted(connection, what, reply)
 }
 
 /// A temporary file that is removed on drop.

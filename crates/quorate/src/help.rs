@@ -19,7 +19,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Monitoring", "status health largest"),
     (
         "Nodes and upgrades",
-        "invite join add-node remove-node replace-node promote demote transfer finish-upgrade",
+        "invite join add-node remove-node replace-node promote demote transfer save finish-upgrade",
     ),
     ("Shards", "shard-check add-shard remove-shard"),
     ("Regions", "switchover failover rejoin"),

@@ -43,6 +43,7 @@ mod progress;
 mod recover;
 mod regions;
 mod restore;
+mod save;
 mod saved;
 mod search;
 mod serve;
@@ -118,6 +119,8 @@ enum Command {
     Demote(members::TakeArguments),
     /// Make another voter the leader, like Redis's FAILOVER. No write is lost.
     Transfer(members::NodeArguments),
+    /// Make the local node write a snapshot, so that its next start is short.
+    Save(save::SaveArguments),
     /// Move all votes to the standby region while both regions run. No write is lost.
     Switchover(regions::SwitchoverArguments),
     /// Let the standby region replace a lost region. This LOSES the latest writes.
@@ -197,6 +200,7 @@ fn main() -> ExitCode {
         Command::Promote(arguments) => members::promote(&arguments),
         Command::Demote(arguments) => members::demote(&arguments),
         Command::Transfer(arguments) => members::transfer(&arguments),
+        Command::Save(arguments) => save::run(&arguments),
         Command::Switchover(arguments) => regions::switch_over(&arguments),
         Command::Failover(arguments) => regions::fail_over(&arguments),
         Command::Rejoin(arguments) => regions::rejoin(&arguments),

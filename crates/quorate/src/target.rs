@@ -82,21 +82,42 @@ impl ClusterArguments {
         }
     }
 
+    /// Returns the node that the flags name, or else the local node, also if that is down. The environment's list of
+    /// nodes does not count.
+    pub(crate) fn resolve_one(&self) -> Result<(Address, Login), Failure> {
+        let (addresses, mut login) = self.named(false)?;
+        login.database = 0;
+        match &addresses[..] {
+            [] => Ok((local::node(self.config(), &mut login)?, login)),
+            [address] => {
+                self.warn_of_unread_config();
+                Ok((address.clone(), login))
+            }
+            _ => Err(Failure::usage(
+                "this command works on one node: give only one address, or none for the node of this machine",
+            )),
+        }
+    }
+
     /// Without addresses, takes the node of the local settings, or another member if that node does not answer.
     fn or_local_node(
         &self,
         addresses: Vec<Address>,
         mut login: Login,
     ) -> Result<(Vec<Address>, Login), Failure> {
-        if let (Some(file), false) = (self.config(), addresses.is_empty()) {
+        if addresses.is_empty() {
+            return Ok((vec![local::any_member(self.config(), &mut login)?], login));
+        }
+        self.warn_of_unread_config();
+        Ok((addresses, login))
+    }
+
+    fn warn_of_unread_config(&self) {
+        if let Some(file) = self.config() {
             eprintln!(
                 "quorate: warning: {} is not read, because a flag or {ADDRESSES_VARIABLE} names the nodes",
                 file.display()
             );
-        }
-        match addresses.is_empty() {
-            true => Ok((vec![local::any_member(self.config(), &mut login)?], login)),
-            false => Ok((addresses, login)),
         }
     }
 

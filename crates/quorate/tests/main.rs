@@ -49,6 +49,7 @@ mod pressure;
 mod quotas;
 mod regions;
 mod restore_point;
+mod save;
 mod search_threads;
 mod search_transfer;
 mod sentinel;

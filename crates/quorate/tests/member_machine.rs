@@ -53,6 +53,13 @@ fn the_tools_use_another_member_unless_they_concern_the_local_node() {
     cluster.await_ready(&[id]);
     await_known(cluster.node(id), 3);
     assert_eq!(run_at(&cluster, id, "cli set k v").stderr, "");
+    let other = format!("127.0.0.1:{}", cluster.node(1).port);
+    let mut save = on_machine(&cluster, id, "");
+    let saved = output(save.arg("save").env("QUORATE_CLUSTER_ADDRESSES", other));
+    assert!(
+        saved.stdout.starts_with(&format!("node {id} ")),
+        "{saved:?}"
+    );
 
     cluster.node(id).freeze();
     assert_eq!(run_at(&cluster, id, "cli get k").stdout, "v\n");
@@ -76,6 +83,7 @@ fn the_tools_use_another_member_unless_they_concern_the_local_node() {
         "status --wait ready --timeout 1ms",
         "cli ping",
         "cli shutdown",
+        "save",
         &named,
     ] {
         assert_eq!(run_at(&cluster, id, line).code, 1, "{line}");

@@ -1,4 +1,4 @@
-//! The status and backups during a long script.
+//! The status, backups and `quorate save` during a long script.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -56,10 +56,13 @@ fn the_status_names_a_long_script_and_a_backup_waits_for_it() {
 
     let file = cluster.directory().join("backup");
     let mut backup = Running::start(quorate().args(["backup", "--cluster", &address]).arg(&file));
+    let mut save = Running::start(quorate().args(["save", "--cluster", &address]));
     backup.wait_for(NAME);
+    save.wait_for("runs a script");
     assert!(!file.exists());
     node.connect().call(&["SCRIPT", "KILL"]);
     assert_eq!(backup.wait(), 0, "{:#?}", backup.lines());
+    assert_eq!(save.wait(), 0, "{:#?}", save.lines());
     assert_eq!(
         output(quorate().args(["backup", "verify"]).arg(&file)).code,
         0
