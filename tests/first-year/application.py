@@ -1,52 +1,71 @@
-"""The application. It writes through the balancer, over TLS and as its own user, and remembers what the cluster has acknowledged."""
+"""The application. It writes as its own user, through the balancer and through a sidecar, and remembers what the cluster has acknowledged."""
 
 import contextlib
+import ctypes
 import itertools
 import select
 import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 from nodes import Connection, Failure, wait_until
 
-# The manual asks for this timeout.
-TIMEOUT_SECONDS = 10
+# The manual asks for these timeouts.
+TIMEOUT_SECONDS, SIDECAR_TIMEOUT_SECONDS = 10, 3
+
+
+def enter_network(namespace: Path) -> None:
+    """Moves the calling thread into a machine's network."""
+    with namespace.open() as file:
+        if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), 0) != 0:
+            raise OSError(ctypes.get_errno(), f"cannot enter {namespace}")
 
 
 class Application:
-    """One writer keeps its connection. The other connects for each write, so it notices a lost password or certificate at once."""
+    """On each way, one writer keeps its connection. The other connects anew, so it notices a lost password or certificate at once."""
 
     def __init__(self, url: str, authority: Path) -> None:
         self.url, self.authority = urlsplit(url), authority
         self.password = self.url.password
         self.acknowledged: list[str] = []
         self.errors: list[str] = []
-        self.counts = {"pool": 0, "fresh": 0}
-        for name, pause_seconds in (("pool", 0.05), ("fresh", 0.25)):
-            threading.Thread(target=self.write, args=(name, pause_seconds), daemon=True).start()
+        self.counts: dict[str, int] = {}
+        self.start_writers("balancer", self.url, None)
 
-    def connect(self) -> Connection:
-        connection = Connection(self.url.port or 6379, "the cluster", host=self.url.hostname or "", seconds=TIMEOUT_SECONDS,
-                                authority=self.authority)
-        connection.call("AUTH", self.url.username, self.password)
+    def start_writers(self, way: str, url: SplitResult, namespace: Path | None) -> None:
+        for kind, pause_seconds in (("pool", 0.05), ("fresh", 0.25)):
+            self.counts[f"{way}:{kind}"] = 0
+            threading.Thread(target=self.write, args=(f"{way}:{kind}", pause_seconds, url, namespace), daemon=True).start()
+
+    def use_sidecar(self, url: str, machine: str) -> None:
+        """Starts two more writers, on the sidecar's machine."""
+        self.start_writers("sidecar", urlsplit(url), Path("/run/netns", machine))
+
+    def connect(self, url: SplitResult | None = None) -> Connection:
+        url = url or self.url
+        seconds, authority = (TIMEOUT_SECONDS, self.authority) if url == self.url else (SIDECAR_TIMEOUT_SECONDS, None)
+        connection = Connection(url.port or 6379, "the cluster", host=url.hostname or "", seconds=seconds, authority=authority)
+        connection.call("AUTH", url.username, self.password)
         return connection
 
     def call(self, *words: object) -> object:
         with contextlib.closing(self.connect()) as connection:
             return connection.call(*words)
 
-    def write(self, name: str, pause_seconds: float) -> None:
+    def write(self, name: str, pause_seconds: float, url: SplitResult, namespace: Path | None) -> None:
         """Never sends a write again. Like a library's pool, it only replaces a connection that the node has closed while it was idle."""
+        if namespace:
+            enter_network(namespace)
         connection: Connection | None = None
         for number in itertools.count():
             key = f"{name}:{number}"
-            if connection and (name == "fresh" or select.select([connection.socket], [], [], 0)[0]):
+            if connection and (name.endswith("fresh") or select.select([connection.socket], [], [], 0)[0]):
                 connection.close()
                 connection = None
             try:
-                connection = connection or self.connect()
+                connection = connection or self.connect(url)
                 connection.call("SET", key, key)
                 self.acknowledged.append(key)
                 self.counts[name] += 1
@@ -62,12 +81,12 @@ class Application:
                    lambda _: all(self.counts[name] > count + 1 for name, count in before.items()))
 
     @contextlib.contextmanager
-    def outage(self) -> Iterator[None]:
-        """Allows errors, for a time in which the manual announces them."""
+    def outage(self, *, of_all_nodes: bool = False) -> Iterator[None]:
+        """Allows errors, for a time in which the manual announces them. A sidecar must hide the loss of one node."""
         self.check_errors()
         yield
         self.await_writes()
-        self.errors.clear()
+        self.errors[:] = [it for it in self.errors if "SET sidecar:" in it and not of_all_nodes]
 
     def check_errors(self) -> None:
         if self.errors:

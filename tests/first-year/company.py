@@ -15,10 +15,11 @@ from steps import Operator
 
 SETUP = "orders-setup"
 HAPROXY = "/etc/haproxy/haproxy.cfg"
+SIDECAR_AUTHORITY = "etc/quorate-sidecar/ca.crt"
 
 
 class Company:
-    """The setup's folder stays on the operator's desk, which runs no node."""
+    """The setup's folder stays on the operator's desk, which runs the sidecar but no node."""
 
     application: Application
 
@@ -81,9 +82,11 @@ class Company:
         self.application = Application(url, WORK / "ca.crt")
 
     def trust(self, authorities: str) -> None:
-        """Gives the application a new ca.crt."""
+        """Gives the application and its sidecar a new ca.crt."""
         (WORK / "ca.new").write_text(authorities)
         (WORK / "ca.new").rename(WORK / "ca.crt")
+        if (self.desk.root / SIDECAR_AUTHORITY).exists():
+            (self.desk.root / SIDECAR_AUTHORITY).write_text(authorities)
 
     def status(self, machine: Machine) -> dict[str, Any]:
         output = machine.attempt("quorate status --json 2>/dev/null").stdout

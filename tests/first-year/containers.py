@@ -263,10 +263,10 @@ class Machine:
         return self.run(f"dpkg --install {package.name} && rm {package.name}")
 
 
-def build_package(program: Path, repository: Path = REPOSITORY) -> Path:
+def build_package(program: Path, repository: Path = REPOSITORY, flags: Sequence[str] = ()) -> Path:
     """Packs a program with the repository's script. Compression would take longer than all else."""
-    built = subprocess.run([repository / "packaging/debian/build", program, tempfile.mkdtemp(dir=WORK)], text=True, stdout=subprocess.PIPE,
-                           env=os.environ | {"COMPRESSION": "none", "TMPDIR": str(WORK)})
+    built = subprocess.run([repository / "packaging/debian/build", *flags, program, tempfile.mkdtemp(dir=WORK)], text=True,
+                           stdout=subprocess.PIPE, env=os.environ | {"COMPRESSION": "none", "TMPDIR": str(WORK)})
     if built.returncode != 0:
         raise Failure(f"could not pack {program}, see above")
     return Path(built.stdout.strip())

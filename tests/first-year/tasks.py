@@ -11,9 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from company import SETUP, Company
-from containers import ADDRESSES, OPERATOR, STORE, WORK, Machine
+from containers import ADDRESSES, OPERATOR, STORE, WORK, Machine, build_package
 from guides import Section
 from nodes import Connection, Failure, Process, Refusal, wait_until
+from suites import find_program
 
 SETTINGS, ENVIRONMENT = "/etc/quorate/quorate.toml", "/etc/quorate/environment"
 FIRST = ["db1", "db2", "db3"]
@@ -55,6 +56,17 @@ def set_up(company: Company) -> None:
         operator.type(company.desk, start.command("scp").replace("db1", name))
         operator.type(company[name], start.command("quorate join").replace("db1", name))
     open_for_business(company)
+    with operator.uncounted():
+        start_sidecar(company)
+
+
+def start_sidecar(company: Company) -> None:
+    desk, guide = company.desk, Section("production.md", "Connect the application")
+    desk.install(build_package(find_program(), flags=["--sidecar"]))
+    start, test = guide.blocks("sh")
+    company.operator.type(desk, f"cd {SETUP}; {start}")
+    expect("the guide's test of the sidecar", desk.run(f"cd {SETUP}; {test}"), "OK\n")
+    company.application.use_sidecar(desk.run(f". {SETUP}/sidecar/application.env; echo $REDIS_URL").strip(), OPERATOR)
 
 
 def open_for_business(company: Company) -> None:
@@ -86,7 +98,8 @@ def set_up_and_upgrade(company: Company, old_repository: Path, package: Path) ->
 
 def replace(company: Company) -> None:
     db1 = company["db1"]
-    # A request that is under way at the loss of a machine may fail.
+    db1.run("quorate transfer db3")
+    # At the balancer, a request that is under way at the loss of a machine may fail.
     with company.application.outage():
         company.scrap("db3")
         wait_until("the loss to show", lambda: company.status(db1), lambda it: it.get("writable") and it.get("voters_up") == 2)
@@ -217,7 +230,7 @@ def restore(company: Company) -> None:
     command = re.sub(r"\d{4}-\S+Z", time.strftime("%FT%TZ", time.gmtime(point)), guide.command("quorate invite"))
     with company.setup_at(db1):
         expect("the invited machines", invited(company.operator.type(db1, command)), names)
-        with application.outage():
+        with application.outage(of_all_nodes=True):
             for machine in company.members():
                 company.operator.type(machine, guide.command("systemctl stop"))
             application.acknowledged[:] = kept
