@@ -1,4 +1,4 @@
-"""The application. It writes as its own user, through the balancer and through a sidecar, and remembers what the cluster has acknowledged."""
+"""The application. It writes as its own user, through the balancer and through a sidecar, and remembers the acknowledged writes."""
 
 import contextlib
 import ctypes
