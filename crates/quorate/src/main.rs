@@ -36,6 +36,7 @@ mod largest;
 mod local;
 mod login;
 mod members;
+mod orphan;
 mod outcome;
 mod paths;
 mod point;

@@ -1,18 +1,12 @@
 //! `quorate serve`: runs one node.
 
-use std::{
-    io::{Read, Write},
-    os::unix::process::CommandExt as _,
-    process::ExitCode,
-    time::Duration,
-};
-
-use rustix::process::{Signal, getpid, kill_process};
+use std::{io::Write, os::unix::process::CommandExt as _, process::ExitCode, time::Duration};
 
 use crate::{
     convert_config::advice,
     failure::Failure,
     joining::Prepared,
+    orphan,
     restore::at_start,
     serve_arguments::{ServeArguments, explain},
 };
@@ -47,7 +41,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     server::check_ownership(&config.data_dir).map_err(Failure::usage)?;
     if arguments.exit_with_parent {
         let deadline = config.shutdown_timeout + ORPHAN_GRACE;
-        std::thread::spawn(move || stop_when_input_ends(deadline));
+        std::thread::spawn(move || orphan::stop_when_input_ends(deadline));
     }
     at_start::check_unfinished(&config)?;
     at_start::remove_unfinished(&config)?;
@@ -155,16 +149,4 @@ fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure
 
 fn texts(errors: Vec<server::ServeError>) -> Vec<String> {
     errors.iter().map(ToString::to_string).collect()
-}
-
-/// Stops this process when standard input closes, which happens however the parent dies. Tries a
-/// graceful stop first.
-pub(crate) fn stop_when_input_ends(deadline: Duration) {
-    let mut input = std::io::stdin().lock();
-    let mut ignored = [0; 64];
-    while !matches!(input.read(&mut ignored), Ok(0) | Err(_)) {}
-    if kill_process(getpid(), Signal::TERM).is_ok() {
-        std::thread::sleep(deadline);
-    }
-    std::process::exit(1);
 }

@@ -15,7 +15,7 @@ use server::{
     sidecar::{KEYS, Key, Settings},
 };
 
-use crate::{failure::Failure, local::variable};
+use crate::{failure::Failure, local::variable, orphan};
 
 const CONFIG_VARIABLE: &str = "QUORATE_SIDECAR_CONFIG";
 
@@ -93,7 +93,7 @@ pub(crate) fn run(arguments: &SidecarArguments) -> Result<ExitCode, Failure> {
         _ => Failure::running(error),
     };
     if arguments.exit_with_parent {
-        std::thread::spawn(|| crate::serve::stop_when_input_ends(ORPHAN_GRACE));
+        std::thread::spawn(|| orphan::stop_when_input_ends(ORPHAN_GRACE));
     }
     if !arguments.check {
         server::sidecar::run(&settings).map_err(failure)?;
