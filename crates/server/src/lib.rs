@@ -76,8 +76,6 @@ pub use self::archive::own_objects;
 pub use config::Config;
 pub use config::reload::Loader;
 pub use data_dir::identity::{begin_charter, is_in_use, read_charter, write_charter};
-#[doc(hidden)]
-pub use data_dir::known_members::KnownMembers;
 pub use data_dir::ownership::check_ownership;
 #[doc(hidden)]
 pub use data_dir::rejoin::finish_rejoin;
@@ -107,6 +105,8 @@ pub use server::{Options, Server, check, check_archive, check_certificate_files,
 pub use snapshots::{ParallelLoader, SnapshotStartError};
 #[doc(hidden)]
 pub use spill::SpillDirectory;
+#[doc(hidden)]
+pub use status::known_members::KnownMembers;
 
 /// The only Raft group. Messages and records name it so that later releases can add more.
 pub const GROUP: raft::GroupId = raft::GroupId(1);

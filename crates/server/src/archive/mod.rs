@@ -22,7 +22,7 @@ use replica::{Now, Replica};
 use tracing::warn;
 
 use self::jobs::Outcome;
-pub(crate) use self::rehearsal::Rehearsal;
+pub(crate) use self::rehearsal::{Rehearsal, try_store};
 use crate::config::Config;
 use crate::error::ServeError;
 use crate::snapshots::Snapshots;

@@ -2,6 +2,7 @@
 //!
 //! A try costs three small requests. It runs at the start and then once an hour, or sooner after a failure.
 
+use std::io;
 use std::thread::{self, JoinHandle};
 
 use bucket::Bucket;
@@ -9,7 +10,8 @@ use tracing::{info, warn};
 
 use super::open_bucket;
 use crate::config::Config;
-use crate::server::try_store;
+use crate::data_dir::ownership::check_writable;
+use crate::error::ServeError;
 
 const INTERVAL_US: u64 = 3_600_000_000;
 
@@ -79,4 +81,25 @@ impl Rehearsal {
         };
         self.fault = fault;
     }
+}
+
+/// Lists, writes and deletes an object. Without `must_delete`, the store may refuse the last.
+pub(crate) fn try_store(bucket: &Bucket, must_delete: bool) -> Result<(), ServeError> {
+    // A folder that root's check created would lock the node out.
+    if let Some(path) = bucket.address().directory() {
+        let with_path =
+            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+        // A broken mount would otherwise look absent, and the folder above it would be judged.
+        return (path.try_exists())
+            .and_then(|_| check_writable(path))
+            .map_err(with_path)
+            .map_err(ServeError::system("write into the archive"));
+    }
+    (bucket.page_after("check", "check/"))
+        .and_then(|_| bucket.put("check/probe", "probe"))
+        .and_then(|()| match bucket.delete(&["check/probe"]) {
+            Err(_) if !must_delete => Ok(()),
+            deleted => deleted,
+        })
+        .map_err(ServeError::Archive)
 }

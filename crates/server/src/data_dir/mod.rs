@@ -3,7 +3,6 @@
 pub(crate) mod crash_marker;
 pub(crate) mod free_space;
 pub(crate) mod identity;
-pub(crate) mod known_members;
 pub(crate) mod last_backup;
 pub(crate) mod ownership;
 pub(crate) mod receipt;

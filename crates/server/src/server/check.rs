@@ -8,7 +8,7 @@ use bucket::Bucket;
 use wal::{DataDir, DataDirError};
 
 use super::{Bound, Options};
-use crate::archive::open_bucket;
+use crate::archive::{open_bucket, try_store};
 use crate::audit::AuditLog;
 use crate::config::Config;
 use crate::data_dir::identity::Identity;
@@ -124,27 +124,6 @@ impl ServeError {
             _ => false,
         }
     }
-}
-
-/// Lists, writes and deletes an object. Without `must_delete`, the store may refuse the last.
-pub(crate) fn try_store(bucket: &Bucket, must_delete: bool) -> Result<(), ServeError> {
-    // A folder that root's check created would lock the node out.
-    if let Some(path) = bucket.address().directory() {
-        let with_path =
-            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-        // A broken mount would otherwise look absent, and the folder above it would be judged.
-        return (path.try_exists())
-            .and_then(|_| check_writable(path))
-            .map_err(with_path)
-            .map_err(ServeError::system("write into the archive"));
-    }
-    (bucket.page_after("check", "check/"))
-        .and_then(|_| bucket.put("check/probe", "probe"))
-        .and_then(|()| match bucket.delete(&["check/probe"]) {
-            Err(_) if !must_delete => Ok(()),
-            deleted => deleted,
-        })
-        .map_err(ServeError::Archive)
 }
 
 /// Returns the reasons why certificates and keys cannot be loaded.

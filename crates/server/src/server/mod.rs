@@ -67,8 +67,8 @@ use crate::status::{Observer, Published};
 use crate::{GROUP, VERSION};
 
 use self::check::Checked;
+pub(crate) use self::check::check_first;
 pub use self::check::{check, check_archive, check_certificate_files, is_running};
-pub(crate) use self::check::{check_first, try_store};
 use self::recover::{Storage, choose_vfs, open_storage};
 
 /// The minimum idle timeout of a peer connection.

@@ -4,6 +4,7 @@
 //! Each node describes itself in a [`NodeInfo`]. [`Status`] judges and prints a list of [`Row`]s with those.
 //! The crate `management` has that model. This module feeds it in the reactor, and hands the result to the admin port.
 
+pub(crate) mod known_members;
 mod probes;
 pub(crate) mod progress;
 mod published;

@@ -7,11 +7,11 @@ use management::status::{self as model, Network, PeerLink, Readings};
 use replica::report::Deferred;
 use replica::{BackupAnswer, ClientId, Now, Replica};
 
+use super::known_members::MembersFile;
 use super::{NodeInfo, Snapshot};
 use crate::archive::Rehearsal;
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
-use crate::data_dir::known_members::MembersFile;
 use crate::data_dir::last_backup::LastBackup;
 use crate::disk::DiskMetrics;
 use crate::peer::Peers;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::{fmt, fs, io};
 
+use super::NodeInfo;
 use crate::config::Address;
-use crate::status::NodeInfo;
 
 const NAME: &str = "MEMBERS";
 
