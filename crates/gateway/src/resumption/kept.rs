@@ -167,6 +167,7 @@ mod tests {
             last: number - 1,
             until_ms: 0,
             wait: None,
+            returned: (0, 0),
         };
         let numbered = Numbered {
             id,

@@ -192,23 +192,17 @@ impl Store {
         is_stale
     }
 
-    /// Returns true if a node may put back the elements of a pop. For a session, that takes the
-    /// request back. It is too late once the session is resumed, because another node then hands
-    /// out the kept reply.
+    /// Returns true if a node may put back the elements of a pop. See [`ClientSession::takes_back`].
     pub(super) fn takes_pop_back(&mut self, record: &[u8]) -> bool {
         let Some(id) = Record::decode(record).and_then(|it| it.request_id) else {
             return true;
         };
         let session = self.sessions.records.get_mut(&id.session);
-        let Some(session) = session.filter(|it| it.generation == id.generation) else {
-            return false;
-        };
-        // A later write has run only if the client has got an error for the pop.
-        if session.last == id.number {
-            (session.last, session.wait) = (id.number - 1, None);
+        let is_taken = session.is_some_and(|it| it.takes_back(id));
+        if is_taken {
+            self.store_session(id.session);
         }
-        self.store_session(id.session);
-        true
+        is_taken
     }
 
     fn open_session(&mut self, user: u64, secret: u64, out: &mut Encoder<'_>) {
@@ -227,6 +221,7 @@ impl Store {
             last: 0,
             until_ms: self.time_ms() + SESSION_LIFE_MS,
             wait: None,
+            returned: (0, 0),
         };
         self.sessions.insert(id, session);
         self.store_session(id);

@@ -64,11 +64,27 @@ pub struct ClientSession {
     pub until_ms: u64,
     /// The wait that the last write has begun, until it is answered.
     pub wait: Option<WaitId>,
+    /// The generation and the number of the last pop whose elements have gone back.
+    pub returned: (u32, u64),
 }
 
 impl ClientSession {
-    /// `u64 user | u64 secret | u64 generation | u64 last | u64 until_ms | u64 wait or 0`
-    pub(crate) fn encode(&self) -> [[u8; 8]; 6] {
+    /// Returns true if a node may put back the elements of a pop, and then takes that request back. It is too late
+    /// once the session is resumed, because another node then hands out the kept reply. A large pop goes back in
+    /// several notes, of which the first decides.
+    pub(crate) fn takes_back(&mut self, pop: RequestId) -> bool {
+        if self.generation == pop.generation {
+            self.returned = (pop.generation, pop.number);
+            // A later write has run only if the client has got an error for the pop.
+            if self.last == pop.number {
+                (self.last, self.wait) = (pop.number - 1, None);
+            }
+        }
+        self.returned == (pop.generation, pop.number)
+    }
+
+    /// Eight `u64`: `user | secret | generation | last | until_ms | wait or 0 | returned generation | returned number`
+    pub(crate) fn encode(&self) -> [[u8; 8]; 8] {
         let wait = self.wait.map_or(0, |it| it.0);
         let generation = self.generation.into();
         [
@@ -78,6 +94,8 @@ impl ClientSession {
             self.last,
             self.until_ms,
             wait,
+            self.returned.0.into(),
+            self.returned.1,
         ]
         .map(u64::to_le_bytes)
     }
@@ -91,6 +109,7 @@ impl ClientSession {
             last: fields.u64()?,
             until_ms: fields.u64()?,
             wait: Some(WaitId(fields.u64()?)).filter(|it| it.0 > 0),
+            returned: (fields.u64()?.try_into().ok()?, fields.u64()?),
         })
     }
 }
@@ -171,7 +190,7 @@ mod tests {
         assert_eq!(RequestId::decode(&bytes), Some(id));
         assert_eq!(RequestId::decode(&bytes[..20]), None);
 
-        let bytes = [1_u64, 2, 3, 4, 5, 6].map(u64::to_le_bytes);
+        let bytes = [1_u64, 2, 3, 4, 5, 6, 7, 8].map(u64::to_le_bytes);
         let session = ClientSession::decode(bytes.as_flattened()).expect("whole");
         assert_eq!((session.user, session.secret, session.last), (1, 2, 4));
         assert_eq!(session.encode(), bytes);
@@ -195,5 +214,27 @@ mod tests {
             assert_eq!(SessionNote::of_args(&[&kind, &bytes[1..]]), None);
             assert_eq!(crate::WaitNote::of_args(&[&kind, &bytes]), None);
         }
+    }
+
+    #[test]
+    fn a_pop_goes_back_whole_or_not_at_all() {
+        let pop = |generation, number| RequestId {
+            session: 1,
+            generation,
+            number,
+            protocol: Protocol::Resp2,
+        };
+        let mut session = ClientSession::decode(&[0; 64]).expect("a session");
+        session.last = 5;
+        assert!(session.takes_back(pop(0, 5)));
+        assert_eq!(session.last, 4);
+        // The session is resumed between two notes, and the pop runs again.
+        session = ClientSession::decode(session.encode().as_flattened()).expect("a session");
+        (session.generation, session.last) = (1, 5);
+        assert!(session.takes_back(pop(0, 5)));
+        assert!(!session.takes_back(pop(0, 3)));
+        session.generation = 2;
+        assert!(!session.takes_back(pop(1, 5)));
+        assert_eq!(session.last, 5);
     }
 }
