@@ -162,7 +162,7 @@ mod tests {
         let text = Status::new(vec![node(1, RICH), node(2, RICH), down(3)]).to_screen(80);
         let lines = Vec::from_iter(text.lines());
         assert_eq!(lines[1], "WARNING: node 3 does not answer");
-        assert!(lines[2].ends_with("quorate replace-node 3"), "{text}");
+        assert!(lines[3].ends_with("quorate replace-node 3"), "{text}");
 
         let faults = "node_disk_full:1\nnode_memory_full:1\nnode_damage_found:1\nnode_audit_failed:1\n\
                       node_tls_optional:1\nclock_off_ms:9000\nnode_reload_failed_users:1";
