@@ -59,6 +59,18 @@ fn no_answer_sends_clients_to_a_node_whose_disk_hangs() {
 }
 
 #[test]
+fn a_leader_gives_way_if_its_disk_hangs_at_the_receipt_of_a_pop() {
+    let (mut world, [leader, one, other]) = started();
+    let worker = world.client(leader);
+    world.node(leader).disk_stalled = true;
+    world.replica(leader).delay_receipt(true);
+    world.send(worker, &[&["BLPOP", "jobs", "0"]]);
+    world.run_ms(3_000);
+    let successor = world.replica(one).group().raft().leader();
+    assert!([one, other].map(|it| Some(NodeId(it))).contains(&successor));
+}
+
+#[test]
 fn a_leader_that_commits_nothing_is_not_ready() {
     let (mut world, ids @ [leader, one, other]) = started();
     world.node(one).disk_stalled = true;
