@@ -18,7 +18,7 @@ use snapshot::{Answer, Directory, FileId, ReceiveError, Received, Receiver, Snap
 use tracing::{info, warn};
 
 use super::channel::{Channel, Stop, TransferError, reading_patience};
-use super::{Completion, MEASURE_INTERVAL, Outbox, position};
+use super::{Completion, MEASURE_INTERVAL, Outbox, ParallelLoader, position};
 use crate::peer::Detached;
 use crate::peer::codec::Scope;
 use crate::peer::transfer::{Offer, Transfer};
@@ -243,7 +243,7 @@ impl Receiving {
             received.discard();
             return Ok(());
         }
-        let begin = |meta: &_| SnapshotLoader::begin_with(meta, &self.spill);
+        let begin = |meta: &_| ParallelLoader::begin_with(meta, &self.spill);
         let loaded = match received.load_with(begin, &mut goes_on) {
             Ok((loaded, _)) => Box::new(loaded),
             Err(ReceiveError::File(SnapshotError::Stopped)) => return Err(TransferError::Stopped),
