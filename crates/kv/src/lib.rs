@@ -125,7 +125,7 @@ pub use store::{
 #[allow(deprecated)]
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
 #[doc(hidden)]
-pub use store::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX};
+pub use store::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX, Section, SectionBuilder};
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};

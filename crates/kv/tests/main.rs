@@ -40,6 +40,7 @@ mod shards;
 mod sharing;
 mod skew;
 mod snapshot;
+mod snapshot_sections;
 mod sort;
 mod sorted_sets;
 mod spill;

@@ -3,8 +3,8 @@
 use crate::allocations::Meter;
 use crate::support::Replica;
 
-/// Memory for blocks and other buffers while a snapshot loads.
-const BUFFER_BYTES: u64 = 600_000;
+/// Memory for a job of two blocks and for other buffers while a snapshot loads.
+const BUFFER_BYTES: u64 = 700_000;
 
 /// The commands that add element `#` to each kind of collection, and those that change a copy.
 const COLLECTIONS: [(&str, &[&str]); 8] = [

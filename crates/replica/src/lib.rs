@@ -82,7 +82,9 @@ pub use kv::{
     compression, following, is_panic_caught,
 };
 #[doc(hidden)]
-pub use kv::{FileRange, SPILL_FILE_BYTES, Spill, SpillDisk, SpillHealth, SpillState};
+pub use kv::{
+    FileRange, SPILL_FILE_BYTES, Section, SectionBuilder, Spill, SpillDisk, SpillHealth, SpillState,
+};
 
 pub use apply_position::ApplyPosition;
 pub use output::Output;

@@ -114,18 +114,21 @@ impl Replica {
 
     /// Returns a replica that starts from a snapshot of this one, which must have the default secret.
     pub fn reloaded(&self) -> Self {
-        self.reloaded_with(Spill::in_memory())
+        self.reloaded_in_jobs(Spill::in_memory(), &[2, 1])
     }
 
     pub fn reloaded_with(&self, spill: Arc<Spill>) -> Self {
+        self.reloaded_in_jobs(spill, &[1])
+    }
+
+    /// See [`load_in_jobs`].
+    pub fn reloaded_in_jobs(&self, spill: Arc<Spill>, job_sizes: &[usize]) -> Self {
         let frozen = self.store.freeze();
-        let mut loader =
+        let loader =
             kv::SnapshotLoader::with_spill(SECRET, frozen.applied(), frozen.time_ms(), spill);
-        for block in frozen.blocks() {
-            loader.block(&block).expect("our own block");
-        }
+        let store = load_in_jobs(loader, frozen.blocks(), job_sizes).expect("our own blocks");
         Replica {
-            store: loader.finish().with_commands(&TABLE),
+            store: store.with_commands(&TABLE),
             index: self.index,
             time_ms: self.time_ms,
             ..Replica::new()
@@ -309,4 +312,19 @@ pub fn commands_in(mut bytes: &[u8]) -> Vec<Vec<Vec<u8>>> {
 
 pub fn spec_of(args: &[&[u8]]) -> &'static CommandSpec {
     kv::lookup_request(args).unwrap_or_else(|| panic!("{args:?} is no command"))
+}
+
+/// Loads blocks as a node's workers do. The numbers of blocks in the jobs repeat.
+pub fn load_in_jobs(
+    mut loader: kv::SnapshotLoader,
+    blocks: impl Iterator<Item = Vec<u8>>,
+    job_sizes: &[usize],
+) -> Result<Store, kv::LoadError> {
+    let (mut blocks, mut sizes) = (blocks.peekable(), job_sizes.iter().cycle());
+    while let Some((_, size)) = blocks.peek().zip(sizes.next()) {
+        for section in (loader.section_builder()).build(blocks.by_ref().take(*size))? {
+            loader.section(section)?;
+        }
+    }
+    Ok(loader.finish())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv::export::{CutError, LentValues};
-use kv::{DecodedBlock, Frozen, LoadError, Spill};
+use kv::{DecodedBlock, Frozen, LoadError, Section, SectionBuilder, Spill};
 use raft::SnapshotMeta;
 use snapshot::Unloadable;
 
@@ -230,6 +230,19 @@ impl SnapshotLoader {
     pub fn decoded_block(&mut self, block: DecodedBlock) -> Result<(), SnapshotError> {
         self.bytes += block.uncompressed_bytes() as u64;
         Ok(self.keys.decoded_block(block)?)
+    }
+
+    /// Returns a builder for some of the blocks that are still to come. It can work on another thread.
+    #[doc(hidden)]
+    pub fn section_builder(&self) -> SectionBuilder {
+        self.keys.section_builder()
+    }
+
+    /// Adds the next section.
+    #[doc(hidden)]
+    pub fn section(&mut self, section: Section) -> Result<(), SnapshotError> {
+        self.bytes += section.uncompressed_bytes() as u64;
+        Ok(self.keys.section(section)?)
     }
 
     /// Returns the state. Fails if the number of keys differs from the head's.

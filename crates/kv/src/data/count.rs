@@ -66,6 +66,11 @@ impl Count {
         self.change(entry, counter, |sum, bytes| *sum -= bytes);
     }
 
+    /// Adds the entries of another count.
+    pub(crate) fn join(&mut self, other: Count) {
+        self.combine(other, |sum, bytes| *sum += bytes);
+    }
+
     /// Returns the bytes that count at a feature level.
     pub(crate) fn at_level(self, feature_level: u32) -> u64 {
         match feature_level {
@@ -116,15 +121,29 @@ impl Count {
                 return apply(&mut self.bytes, bytes);
             }
         };
-        apply(&mut self.bytes, count.bytes);
-        apply(&mut self.whole_bytes, count.bytes);
-        apply(&mut self.spillable_bytes, count.spillable_bytes);
-        apply(&mut self.baled_bytes, count.baled_bytes);
-        apply(&mut self.loose_bytes, count.loose_bytes);
-        apply(&mut self.overhead_bytes, count.overhead_bytes);
-        apply(&mut self.loan_bytes, count.loan_bytes);
-        apply(&mut self.rationed_bytes, count.rationed_bytes);
-        apply(&mut self.volatile_bytes, count.volatile_bytes);
+        let whole_bytes = count.bytes;
+        self.combine(
+            Count {
+                whole_bytes,
+                ..count
+            },
+            apply,
+        );
+    }
+
+    #[inline]
+    fn combine(&mut self, other: Count, apply: impl Fn(&mut u64, u64)) {
+        apply(&mut self.bytes, other.bytes);
+        apply(&mut self.overhead_bytes, other.overhead_bytes);
+        apply(&mut self.rationed_bytes, other.rationed_bytes);
+        apply(&mut self.volatile_bytes, other.volatile_bytes);
+        apply(&mut self.loan_bytes, other.loan_bytes);
+        apply(&mut self.small_count, other.small_count);
+        apply(&mut self.small_volatile_count, other.small_volatile_count);
+        apply(&mut self.spillable_bytes, other.spillable_bytes);
+        apply(&mut self.whole_bytes, other.whole_bytes);
+        apply(&mut self.baled_bytes, other.baled_bytes);
+        apply(&mut self.loose_bytes, other.loose_bytes);
     }
 
     fn of_whole(entry: EntryRef<'_>) -> Count {

@@ -116,6 +116,17 @@ impl ExpiriesBuilder {
         }
     }
 
+    /// Sorts the keys so far, which spares [`ExpiriesBuilder::finish`] that work.
+    pub(crate) fn sort(&mut self) {
+        self.volatile.close_run();
+        self.persistent.close_run();
+    }
+
+    pub(crate) fn append(&mut self, other: ExpiriesBuilder) {
+        self.volatile.append(other.volatile);
+        self.persistent.append(other.persistent);
+    }
+
     pub(crate) fn finish(self) -> Expiries {
         meter::free(|| Expiries {
             volatile: self.volatile.finish(),

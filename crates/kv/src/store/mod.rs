@@ -72,8 +72,8 @@ pub use self::read::{Read, ReadResult, Sequel};
 pub use self::sessions::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX};
 pub use self::shards::{LoanFigures, LoanView, RangeCopy};
 pub use self::snapshot::{
-    BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError,
-    SnapshotLoader,
+    BLOCK_BYTES_TARGET, BlockKeys, Blocks, DecodedBlock, Frozen, KeyReader, LoadError, Section,
+    SectionBuilder, SnapshotLoader,
 };
 pub use self::stamps::ReadStamp;
 pub use self::waits::{UnblockReply, WaitNote};

@@ -102,6 +102,17 @@ fn a_load_holds_little_more_than_it_had_when_the_memory_became_critical() {
 }
 
 #[test]
+fn jobs_bale_their_values_once_the_memory_has_been_short() {
+    let replica = filled(&["SET k# @"], 2_000, 8_000);
+    let meter = Meter::start();
+    let store = replica.reloaded_in_jobs(critical_after(2).1, &[8]).store;
+    let peak_bytes = meter.peak_bytes();
+    assert!(peak_bytes < 2_000 * 8_000 / 3, "{peak_bytes} bytes");
+    assert_eq!(store.rolling_hash(), replica.store.rolling_hash());
+    assert!(store.freeze().blocks().eq(replica.store.freeze().blocks()));
+}
+
+#[test]
 fn a_load_that_cannot_fit_stops() {
     let replica = filled(&["SADD set @"], 300, 1_000);
     let (disk, spill) = critical_after(1);

@@ -1,14 +1,16 @@
-//! Loads a snapshot on several threads, for a node that is starting and for a restore.
+//! Loads a snapshot on several threads, for a start, a catch-up and a restore.
 //!
-//! Most of the time goes into fresh memory for values. Workers therefore decompress and decode the
-//! blocks. The calling thread reads and checks the file, and adds the decoded keys in order.
+//! Workers turn blocks into [`Section`]s of the store. The calling thread reads and checks the file, and adds the
+//! sections in order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-use replica::{DecodedBlock, LoadedSnapshot, SnapshotError, SnapshotLoader, Spill};
+use replica::{
+    DecodedBlock, LoadedSnapshot, Section, SectionBuilder, SnapshotError, SnapshotLoader, Spill,
+};
 use snapshot::{Load, Meta, Unloadable};
 
 /// More workers would only wait for the calling thread.
@@ -22,21 +24,19 @@ const JOB_BYTES_MAX: usize = 1 << 20;
 /// ahead, whose values are not shared yet.
 const PENDING_BYTES_MAX: usize = 4 * WORKERS_MAX * JOB_BYTES_MAX;
 
-type Decoded = Result<Vec<DecodedBlock>, SnapshotError>;
+type Built = Result<Vec<Section>, SnapshotError>;
 
 struct Job {
     blocks: Vec<Vec<u8>>,
-    result: Sender<Decoded>,
+    builder: SectionBuilder,
+    result: Sender<Built>,
 }
 
 impl Job {
     fn run(self) {
-        let decoded = self
-            .blocks
-            .into_iter()
-            .map(|block| DecodedBlock::new(&block).map_err(SnapshotError::from));
+        let built = self.builder.build(self.blocks.into_iter());
         // The loader is gone if an earlier block has failed.
-        let _ = self.result.send(decoded.collect());
+        let _ = self.result.send(built.map_err(SnapshotError::from));
     }
 }
 
@@ -48,7 +48,7 @@ pub struct ParallelLoader {
     /// The blocks of the next job.
     blocks: Vec<Vec<u8>>,
     /// The results of unfinished jobs, with their bytes, in the order of the file.
-    pending: VecDeque<(Receiver<Decoded>, usize)>,
+    pending: VecDeque<(Receiver<Built>, usize)>,
 }
 
 impl ParallelLoader {
@@ -69,8 +69,12 @@ impl ParallelLoader {
     fn submit(&mut self) {
         let (result, pending) = channel();
         self.pending.push_back((pending, self.job_bytes()));
-        let blocks = std::mem::take(&mut self.blocks);
-        if let Err(unsent) = self.workers[0].send(Job { blocks, result }) {
+        let job = Job {
+            blocks: std::mem::take(&mut self.blocks),
+            builder: self.loader.section_builder(),
+            result,
+        };
+        if let Err(unsent) = self.workers[0].send(job) {
             unsent.0.run();
         }
         self.workers.rotate_left(1);
@@ -87,8 +91,8 @@ impl ParallelLoader {
         while self.pending.iter().map(|it| it.1.max(1)).sum::<usize>() > bytes_max
             && let Some((result, _)) = self.pending.pop_front()
         {
-            for block in result.recv().expect("a worker answers every job")? {
-                self.loader.decoded_block(block)?;
+            for section in result.recv().expect("a worker answers every job")? {
+                self.loader.section(section)?;
             }
         }
         Ok(())

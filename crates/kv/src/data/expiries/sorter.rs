@@ -36,6 +36,13 @@ impl Sorter {
         }
     }
 
+    pub(super) fn append(&mut self, other: Sorter) {
+        self.runs.extend(other.runs);
+        for (time_ms, key) in other.unsorted {
+            self.push(time_ms, key);
+        }
+    }
+
     pub(super) fn finish(mut self) -> Schedule {
         self.close_run();
         let mut heads = BinaryHeap::new();
@@ -58,7 +65,10 @@ impl Sorter {
         Schedule(builder.finish())
     }
 
-    fn close_run(&mut self) {
+    pub(super) fn close_run(&mut self) {
+        if self.unsorted.is_empty() {
+            return;
+        }
         self.unsorted.sort_unstable();
         let mut run = Run::default();
         for (time_ms, key) in self.unsorted.drain(..) {

@@ -135,6 +135,12 @@ impl Directory {
         shelves.flat_map(|shelf| &shelf.segments).map(Arc::as_ref)
     }
 
+    /// All segments, for modification.
+    pub(super) fn segments_mut(&mut self) -> impl Iterator<Item = &mut Segment> {
+        let shelves = self.shelves.iter_mut().map(Arc::make_mut);
+        (shelves.flat_map(|shelf| &mut shelf.segments)).map(Arc::make_mut)
+    }
+
     /// All segments, taken out.
     pub(super) fn into_segments(self) -> impl Iterator<Item = Arc<Segment>> {
         self.shelves.into_iter().flat_map(|shelf| {

@@ -96,6 +96,11 @@ impl Totals {
         self.hash = self.hash.wrapping_sub(entry.rolling_hash());
         self.count.subtract(entry, self.counter);
     }
+
+    fn join(&mut self, other: Totals) {
+        self.hash = self.hash.wrapping_add(other.hash);
+        self.count.join(other.count);
+    }
 }
 
 /// The location of a key, or its insertion point. Valid until the next insertion or removal.

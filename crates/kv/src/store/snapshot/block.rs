@@ -171,13 +171,12 @@ pub(super) fn compress(block: &mut Vec<u8>, compressor: &mut Compressor) {
 
 /// A block whose keys and values are in memory, but not yet in a store.
 ///
-/// Decoding is most of the work of loading. It needs no other block, so threads can share it.
+/// Decoding needs no other block, so threads can share it.
 #[derive(Debug)]
 pub struct DecodedBlock {
     pub(super) database: u8,
     pub(super) spills: bool,
-    /// The encoded pieces that continue the previous block's last entry.
-    pub(super) continuation: Option<Vec<u8>>,
+    pub(super) continuation: Option<Continuation>,
     /// The entries that begin and end in this block.
     pub(super) entries: Vec<Entry>,
     /// The entry that begins in this block and continues in the next.
@@ -215,7 +214,7 @@ impl DecodedBlock {
         };
         let continuation = match flags {
             0 => None,
-            BLOCK_CONTINUES => Some(reader.take_continuation()?.to_vec()),
+            BLOCK_CONTINUES => Some(reader.take_continuation()?),
             _ => return Err(LoadError::Malformed),
         };
         // The pool is the loader's, which shares these entries later.
@@ -254,6 +253,14 @@ impl DecodedBlock {
     }
 }
 
+/// The encoded pieces that continue the previous block's last entry.
+#[derive(Debug)]
+pub(super) struct Continuation {
+    pieces: Vec<u8>,
+    /// False if the entry goes on in the next block.
+    pub(super) is_last: bool,
+}
+
 /// An entry whose value continues in the next block.
 #[derive(Debug)]
 pub(super) struct OpenEntry {
@@ -269,13 +276,13 @@ impl OpenEntry {
     /// otherwise stores it in `open`.
     pub(super) fn resume(
         self,
-        pieces: &[u8],
+        continuation: &Continuation,
         open: &mut Option<OpenEntry>,
         pool: &mut Pool,
     ) -> Result<Option<Entry>, LoadError> {
         let mut reader = BlockReader {
             is_first_encoding: false,
-            rest: pieces,
+            rest: &continuation.pieces,
             entries_left: 0,
             open: None,
         };
@@ -296,13 +303,15 @@ struct BlockReader<'a> {
 
 impl<'a> BlockReader<'a> {
     /// Takes the pieces that belong to the previous block's last entry, without decoding them.
-    fn take_continuation(&mut self) -> Result<&'a [u8], LoadError> {
+    fn take_continuation(&mut self) -> Result<Continuation, LoadError> {
         let start = self.rest;
         loop {
             let length = self.take_u32()?;
             self.take_bytes(length & !MORE_FOLLOWS)?;
-            if length & MORE_FOLLOWS == 0 || self.rest.is_empty() {
-                return Ok(&start[..start.len() - self.rest.len()]);
+            let is_last = length & MORE_FOLLOWS == 0;
+            if is_last || self.rest.is_empty() {
+                let pieces = start[..start.len() - self.rest.len()].to_vec();
+                return Ok(Continuation { pieces, is_last });
             }
         }
     }

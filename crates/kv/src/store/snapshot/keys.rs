@@ -52,7 +52,8 @@ impl KeyReader {
     /// Decodes the next block.
     pub fn block(&mut self, block: &[u8]) -> Result<BlockKeys, LoadError> {
         let block = DecodedBlock::new(block)?;
-        if self.open.is_some() && self.gauge.shortage(&block, &self.spill).is_some() {
+        let (spills, bytes) = (block.spills, block.uncompressed_bytes());
+        if self.open.is_some() && self.gauge.shortage(spills, bytes, &self.spill).is_some() {
             self.spill.write_all();
         }
         let (database, mut entries) = (block.database, block.entries);
@@ -61,10 +62,10 @@ impl KeyReader {
         }
         match (self.open.take(), block.continuation) {
             (None, None) => self.open = block.open,
-            (Some(open), Some(pieces)) => {
+            (Some(open), Some(rest)) => {
                 let mut pool = Pool::default();
                 pool.spill = self.gauge.spills.then(|| Arc::clone(&self.spill));
-                if let Some(entry) = open.resume(&pieces, &mut self.open, &mut pool)? {
+                if let Some(entry) = open.resume(&rest, &mut self.open, &mut pool)? {
                     entries.insert(0, entry);
                     self.open = block.open;
                 }

@@ -6,12 +6,12 @@ use thiserror::Error;
 
 use super::block::{DecodedBlock, OpenEntry};
 use super::gauge::{Gauge, MEASURED_BYTES};
-use crate::data::keyspace::{Builder, PushError, Sweep};
-use crate::data::{Database, Due, Entry, ExpiriesBuilder, Placement, Pool, Position};
-use crate::runtime::VERSION_OPERATION_BITS;
+use super::section::{Keys, Section, SectionBuilder};
+use crate::data::keyspace::Sweep;
+use crate::data::{Database, Placement, Pool, Position};
 use crate::spill::Spill;
 use crate::store::Store;
-use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE, counter_of, is_bookkeeping};
+use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE};
 
 /// While memory is short, a loader bales this multiple of the loaded bytes. So it overtakes the new data.
 const SWEPT_FACTOR: usize = 4;
@@ -79,16 +79,13 @@ pub struct SnapshotLoader {
     secret: [u8; 16],
     applied: u64,
     time_ms: u64,
-    placement: Placement,
-    /// The databases that are complete.
+    /// The databases that are complete, and the number of their keys.
     databases: Vec<Database>,
+    key_count: usize,
     /// The keys of the database being loaded.
-    keys: Builder,
-    /// Its expiries.
-    expiries: ExpiriesBuilder,
+    keys: Keys,
     /// An entry that continues in the next block.
     open: Option<OpenEntry>,
-    key_count: usize,
     pool: Pool,
     spill: Arc<Spill>,
     gauge: Gauge,
@@ -106,21 +103,18 @@ impl SnapshotLoader {
     /// Like [`SnapshotLoader::new`], but the loader and its store can move data to `spill`.
     #[doc(hidden)]
     pub fn with_spill(secret: [u8; 16], applied: u64, time_ms: u64, spill: Arc<Spill>) -> Self {
-        let placement = Placement::new(secret);
         SnapshotLoader {
+            secret,
             applied,
             time_ms,
             databases: Vec::new(),
-            secret,
-            keys: Builder::new(placement.clone(), None),
-            expiries: ExpiriesBuilder::default(),
-            open: None,
             key_count: 0,
+            keys: Keys::new(0, Placement::new(secret), applied),
+            open: None,
             pool: Pool::open(secret),
             spill,
             gauge: Gauge::default(),
             swept: (0, Position::FIRST),
-            placement,
         }
     }
 
@@ -131,23 +125,37 @@ impl SnapshotLoader {
 
     /// Adds the next block, which another thread may have decoded.
     pub fn decoded_block(&mut self, block: DecodedBlock) -> Result<(), LoadError> {
-        let (database, continues) = (block.database, block.continuation.is_some());
+        self.section(self.section_builder().build_one(block)?)
+    }
+
+    /// Returns a builder for some of the blocks that are still to come.
+    #[doc(hidden)]
+    pub fn section_builder(&self) -> SectionBuilder {
+        SectionBuilder {
+            placement: Placement::new(self.secret),
+            applied: self.applied,
+            spill: self.gauge.was_short.then(|| Arc::clone(&self.spill)),
+        }
+    }
+
+    /// Adds the next section.
+    #[doc(hidden)]
+    pub fn section(&mut self, mut section: Section) -> Result<(), LoadError> {
+        let (database, continues) = (section.keys.database, section.continuation.is_some());
         if continues != self.open.is_some() {
             return Err(LoadError::Malformed);
         }
-        if database > TRANSIT_DATABASE {
-            return Err(LoadError::Database { database });
-        }
-        if usize::from(database) < self.databases.len() {
+        if database < self.keys.database {
             return Err(LoadError::OutOfOrder { database });
         }
-        if continues && usize::from(database) > self.databases.len() {
+        if continues && database > self.keys.database {
             return Err(LoadError::Malformed);
         }
-        while self.databases.len() < usize::from(database) {
+        while self.keys.database < database {
             self.close_database();
         }
-        let shortage = self.gauge.shortage(&block, &self.spill);
+        let bytes = section.uncompressed_bytes();
+        let shortage = self.gauge.shortage(section.spills, bytes, &self.spill);
         if self.gauge.spills {
             self.pool = Pool::default();
             self.pool.spill = (database != SYSTEM_DATABASE).then(|| Arc::clone(&self.spill));
@@ -155,28 +163,29 @@ impl SnapshotLoader {
         if let Some(loaded_bytes) = shortage {
             self.make_room(loaded_bytes);
         }
-        if let Some((open, pieces)) = self.open.take().zip(block.continuation) {
-            match open.resume(&pieces, &mut self.open, &mut self.pool)? {
-                Some(entry) => self.add(database, entry)?,
-                // The entry fills the whole block.
-                None => return Ok(()),
-            }
+        if let Some((open, rest)) = self.open.take().zip(section.continuation) {
+            let Some(mut entry) = open.resume(&rest, &mut self.open, &mut self.pool)? else {
+                // The entry fills the whole section.
+                return Ok(());
+            };
+            entry.value.warm().share(&mut self.pool);
+            self.keys.push(entry)?;
         }
-        for entry in block.entries {
-            self.add(database, entry)?;
+        if self.pool.is_open() {
+            section.keys.segments.share(&mut self.pool);
         }
-        self.open = block.open;
-        Ok(())
+        self.open = section.open;
+        self.keys.append(section.keys)
     }
 
     /// Returns the number of completely loaded keys, as [`Store::total_key_count`] counts them.
     pub fn key_count(&self) -> usize {
-        self.key_count
+        self.key_count + self.keys.count
     }
 
     pub fn finish(mut self) -> Store {
         self.pool = Pool::default();
-        while self.databases.len() <= usize::from(TRANSIT_DATABASE) {
+        while self.keys.database <= TRANSIT_DATABASE {
             self.close_database();
         }
         let mut store = Store::from_parts(
@@ -187,24 +196,6 @@ impl SnapshotLoader {
         );
         store.set_overflow(self.gauge.overflows);
         store
-    }
-
-    fn add(&mut self, database: u8, mut entry: Entry) -> Result<(), LoadError> {
-        let version = entry.version;
-        if version == 0 || version >> VERSION_OPERATION_BITS > self.applied {
-            return Err(LoadError::Version { version });
-        }
-        entry.value.warm().share(&mut self.pool);
-        let expiry = Due::of(entry.view()).map(|due| (due, entry.key.clone()));
-        self.key_count += usize::from(database != SYSTEM_DATABASE || !is_bookkeeping(&entry.key));
-        self.keys.push(entry).map_err(|error| match error {
-            PushError::Order => LoadError::OutOfOrder { database },
-            PushError::Crowded => LoadError::Malformed,
-        })?;
-        if let Some((due, key)) = expiry {
-            self.expiries.push(due, key);
-        }
-        Ok(())
     }
 
     /// Moves loaded data to the disk.
@@ -221,7 +212,7 @@ impl SnapshotLoader {
             }
         }
         if !sweep.is_over() {
-            *from = self.keys.sweep(*from, &mut sweep);
+            *from = self.keys.segments.sweep(*from, &mut sweep);
         }
         self.spill.write_all();
         if !sweep.is_over() || !self.spill.health().state.takes_writes() {
@@ -230,11 +221,10 @@ impl SnapshotLoader {
     }
 
     fn close_database(&mut self) {
-        let counter = counter_of(self.databases.len() as u8 + 1);
-        let next = Builder::new(self.placement.clone(), counter);
+        let placement = Placement::new(self.secret);
+        let next = Keys::new(self.keys.database + 1, placement, self.applied);
         let keys = std::mem::replace(&mut self.keys, next);
-        let expiries = std::mem::take(&mut self.expiries);
-        let database = Database::from_parts(keys.finish(), expiries.finish());
-        self.databases.push(database);
+        self.key_count += keys.count;
+        self.databases.push(keys.finish());
     }
 }

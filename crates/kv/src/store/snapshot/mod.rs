@@ -5,7 +5,7 @@
 //! [`SnapshotLoader`] rebuilds a store from the blocks, and shares equal parts again (module `pool`).
 //!
 //! Blocks are compressed one by one, so checks, transfers and backups handle a file as it is. A block
-//! also decodes without its neighbours, so a starting node can share that work among threads.
+//! also decodes without its neighbours, so threads can build [`Section`]s of a store.
 //!
 //! # Block encoding
 //! Numbers are little-endian. A block holds entries of one database, sorted by slot, keyed hash and
@@ -55,11 +55,13 @@ mod frozen;
 mod gauge;
 mod keys;
 mod loader;
+mod section;
 
 pub use self::block::{BLOCK_BYTES_TARGET, DecodedBlock};
 pub use self::frozen::{Blocks, Frozen};
 pub use self::keys::{BlockKeys, KeyReader};
 pub use self::loader::{LoadError, SnapshotLoader};
+pub use self::section::{Section, SectionBuilder};
 
 #[cfg(test)]
 mod tests;
