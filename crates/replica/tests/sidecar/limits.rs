@@ -423,3 +423,24 @@ fn random_frames_of_a_node_cause_no_panic() {
         "{counts:?}"
     );
 }
+
+#[test]
+fn a_session_outlasts_a_moment_of_full_disks() {
+    let mut bed = Bed::new();
+    let subscriber = bed.connect();
+    bed.ask(subscriber, "SUBSCRIBE news");
+    let set_full = |bed: &mut Bed, is_full| {
+        for id in 1..=3 {
+            let now = bed.world().now;
+            bed.world().replica(id).disk_space(now, is_full);
+        }
+    };
+    set_full(&mut bed, true);
+    bed.run_ms(200);
+    bed.strike(Fault::Cut);
+    bed.run_ms(1_000);
+    set_full(&mut bed, false);
+    bed.run_ms(1_000);
+    bed.direct("PUBLISH news late");
+    assert!(bed.take(subscriber, 1).contains("late"));
+}

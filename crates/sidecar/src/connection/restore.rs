@@ -158,9 +158,12 @@ impl Connection {
             _ => None,
         };
         rest.into_iter().for_each(|it| link.controls.push_front(it));
+        // Only a refusal ends a session. It outlasts a full disk, and nothing else can settle these clients.
+        let is_needed = matches!(control, Control::Resume)
+            && (self.requests.iter().any(|it| it.number > 0) || self.state.is_subscribed());
         match (control, frames::error_code(frame)) {
             (Control::Queued(_), _) => {}
-            (_, Some(_)) if is_passing(frame) => {
+            (_, Some(code)) if is_passing(frame) || (is_needed && code != REFUSAL.as_bytes()) => {
                 context.nodes.doubt(link.run);
                 self.lose_link(context);
             }
