@@ -136,7 +136,8 @@ impl Deployment<'_> {
         }
         let mut all = self.circumstances(owner);
         let chosen = self.process_of(owner).chosen(now_us);
-        all.snapshot_index = chosen.map_or(0, |it| self.node(it).loaded_index.0);
+        let loaded_index = chosen.map_or(0, |it| self.node(it).loaded_index.0);
+        all.snapshot_index = all.snapshot_index.max(loaded_index);
         let request = connection.open.front().map_or("nothing", |it| &it.text);
         let event =
             format!("the {role:?} behind sidecar {owner} asks `{request}`, and gets: {error}");

@@ -12,6 +12,9 @@ const LAG_US_MAX: u64 = 300_000;
 /// The time in which a link notices that the cluster has begun to open sessions.
 const AFTERMATH_US: u64 = 1_500_000;
 
+/// The time for which a link may stay at a node that the sidecar no longer chooses.
+const FORMER_NODE_US: u64 = 300_000;
+
 /// The group through which the sidecars work. The promise ends when there is another shard.
 const GROUP: usize = 0;
 
@@ -34,6 +37,8 @@ pub(super) struct Outlook {
     calm_us: Option<u64>,
     /// A bit for each node that is ready and within reach.
     usable: u32,
+    /// The nodes that it has lately chosen, each with the last such time.
+    chosen: Vec<(Place, u64)>,
 }
 
 impl Deployment<'_> {
@@ -65,14 +70,25 @@ impl Deployment<'_> {
                 && (machine.process.as_ref()).is_some_and(|it| it.paused_until_us <= now_us)
                 && !links.hangs(&self.cluster, owner);
             let calm_us = is_calm.then(|| machine.outlook.calm_us.unwrap_or(now_us));
-            machine.outlook = Outlook { calm_us, usable };
+            let mut chosen = std::mem::take(&mut machine.outlook.chosen);
+            let present = (machine.process.as_ref()).and_then(|it| it.chosen(now_us));
+            chosen.retain(|it| Some(it.0) != present && now_us < it.1 + FORMER_NODE_US);
+            chosen.extend(present.map(|it| (it, now_us)));
+            machine.outlook = Outlook {
+                calm_us,
+                usable,
+                chosen,
+            };
         }
     }
 
-    /// Returns the circumstances of a sidecar's clients, apart from the snapshot of its node.
+    /// Returns the circumstances of a sidecar's clients.
     pub(super) fn circumstances(&self, owner: usize) -> Circumstances {
+        let outlook = &self.sidecars.machines[owner].outlook;
+        let loaded = (outlook.chosen.iter()).map(|it| self.node(it.0).loaded_index.0);
         Circumstances {
-            calm_us: self.sidecars.machines[owner].outlook.calm_us,
+            calm_us: outlook.calm_us,
+            snapshot_index: loaded.max().unwrap_or(0),
             ..self.sidecars.limits.shared
         }
     }
