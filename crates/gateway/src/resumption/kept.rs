@@ -11,6 +11,9 @@ type Reply = SmallVec<[u8; 24]>;
 /// The size of a kept reply, without its bytes.
 const REPLY_BYTES: usize = size_of::<(u64, Option<Reply>)>();
 
+/// The size from which a reply is freed by itself. Smaller ones go with their session's others.
+const LARGE_BYTES: usize = 1_024;
+
 /// An empty queue keeps room for this many replies.
 const IDLE_CAPACITY: usize = 4;
 
@@ -32,6 +35,16 @@ struct Kept {
     bytes: usize,
     /// The value of `request_count` at its last request.
     used: u64,
+}
+
+/// Replies that could be freed. The costliest go first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    /// Their bytes, times their age in requests.
+    cost: u64,
+    session: u64,
+    /// The place of one large reply, or `None` for all of the session.
+    place: Option<usize>,
 }
 
 /// The fate of a request whose number is not above its session's last.
@@ -75,8 +88,9 @@ impl KeptReplies {
         (kept.bytes, self.bytes) = (kept.bytes + bytes, self.bytes + bytes);
     }
 
-    /// Frees replies if they exceed the limit. The user with the most gives up those of its least
-    /// recently used sessions, so no user can push another below an equal share.
+    /// Frees replies if they exceed the limit. The user with the most gives up its large and old
+    /// ones. So no user can push another below an equal share, and one connection's large replies
+    /// do not cost the others their small ones.
     #[inline]
     pub(crate) fn trim(&mut self, bytes_max: usize) {
         if self.bytes > bytes_max {
@@ -113,22 +127,20 @@ impl KeptReplies {
 
     #[cold]
     fn shrink_to(&mut self, bytes_max: usize) {
-        let mut users = BTreeMap::<u64, (usize, Vec<&mut Kept>)>::new();
-        for kept in self.sessions.values_mut().filter(|it| it.bytes > 0) {
-            let (bytes, sessions) = users.entry(kept.user).or_default();
+        let mut users = BTreeMap::<u64, (usize, Vec<Candidate>)>::new();
+        for (id, kept) in self.sessions.iter().filter(|it| it.1.bytes > 0) {
+            let (bytes, candidates) = users.entry(kept.user).or_default();
             *bytes += kept.bytes;
-            sessions.push(kept);
+            kept.add_candidates(*id, self.request_count, candidates);
         }
-        for (_, sessions) in users.values_mut() {
-            sessions.sort_unstable_by_key(|it| std::cmp::Reverse(it.used));
-        }
+        users.values_mut().for_each(|it| it.1.sort_unstable());
         while self.bytes > bytes_max
-            && let Some((bytes, sessions)) = users.values_mut().max_by_key(|it| it.0)
-            && let Some(kept) = sessions.pop()
+            && let Some((bytes, candidates)) = users.values_mut().max_by_key(|it| it.0)
+            && let Some(candidate) = candidates.pop()
+            && let Some(kept) = self.sessions.get_mut(&candidate.session)
         {
-            (*bytes, self.bytes) = (*bytes - kept.bytes, self.bytes - kept.bytes);
-            let last = kept.replies.back().map_or(0, |it| it.0);
-            *kept = Kept::new(kept.user, kept.unknown_through.max(last));
+            let freed_bytes = kept.free(candidate.place);
+            (*bytes, self.bytes) = (*bytes - freed_bytes, self.bytes - freed_bytes);
         }
     }
 }
@@ -140,6 +152,43 @@ impl Kept {
             unknown_through,
             ..Kept::default()
         }
+    }
+
+    fn add_candidates(&self, session: u64, request_count: u64, candidates: &mut Vec<Candidate>) {
+        let mut add = |place, bytes: usize, later_count: usize| {
+            let age = request_count - self.used + later_count as u64 + 1;
+            candidates.push(Candidate {
+                cost: age.saturating_mul(bytes as u64),
+                session,
+                place,
+            });
+        };
+        let mut rest_bytes = self.bytes;
+        for (place, reply) in self.replies.iter().enumerate() {
+            let bytes = size(reply) - REPLY_BYTES;
+            if bytes >= LARGE_BYTES {
+                add(Some(place), bytes, self.replies.len() - 1 - place);
+                rest_bytes -= bytes;
+            }
+        }
+        add(None, rest_bytes, 0);
+    }
+
+    /// Frees the reply at a place, or else all replies. Returns the freed bytes.
+    fn free(&mut self, place: Option<usize>) -> usize {
+        let before = self.bytes;
+        match place.map(|it| self.replies.get_mut(it)) {
+            Some(Some(reply)) => {
+                self.bytes -= size(reply) - REPLY_BYTES;
+                reply.1 = None;
+            }
+            Some(None) => {}
+            None => {
+                let last = self.replies.back().map_or(0, |it| it.0);
+                *self = Kept::new(self.user, self.unknown_through.max(last));
+            }
+        }
+        before - self.bytes
     }
 }
 
@@ -206,5 +255,25 @@ mod tests {
         let has_reply = |session: &u64| kept.fate(*session, 1) != Fate::Unknown;
         assert_eq!(Vec::from_iter((1..=9).filter(has_reply)), [1, 7, 8, 9]);
         assert!(kept.bytes() <= 5_000);
+    }
+
+    #[test]
+    fn large_replies_go_before_small_ones_unless_those_are_far_older() {
+        let mut kept = KeptReplies::default();
+        run(&mut kept, (1, 1), [0, 1], &[0; 50_000]);
+        (1..=1_000).for_each(|it| run(&mut kept, (1, 2), [it - 1, it], b"a worker's job"));
+        for number in 1..=40 {
+            let bytes = if number % 2 == 0 { 2_000 } else { 100_000 };
+            run(&mut kept, (1, 3), [0, number], &vec![0; bytes]);
+            kept.trim(1_000_000);
+            assert!(kept.bytes() <= 1_000_000);
+        }
+        assert_eq!(kept.fate(1, 1), Fate::Unknown);
+        assert_eq!(kept.fate(2, 1_000), Fate::Answered(b"a worker's job"));
+        let has_reply = |number| matches!(kept.fate(3, number), Fate::Answered(_));
+        assert!((2..=40).step_by(2).all(has_reply) && has_reply(39));
+        assert_eq!(kept.fate(3, 1), Fate::Unknown);
+        let sizes = kept.sessions.values().flat_map(|it| &it.replies).map(size);
+        assert_eq!(kept.bytes(), sizes.sum());
     }
 }
