@@ -134,6 +134,13 @@ pub fn prepare_for_serving() -> &'static dyn kv::Allocator {
     &ALLOCATOR
 }
 
+/// Returns free memory to the system now, on the calling thread.
+#[doc(hidden)]
+pub fn return_free_memory() {
+    // SAFETY: Any thread may call this at any time.
+    unsafe { mi_collect(true) };
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -96,7 +96,7 @@ pub(crate) fn run(arguments: &SidecarArguments) -> Result<ExitCode, Failure> {
         std::thread::spawn(|| orphan::stop_when_input_ends(ORPHAN_GRACE));
     }
     if !arguments.check {
-        server::sidecar::run(&settings).map_err(failure)?;
+        server::sidecar::run(&settings, allocator::return_free_memory).map_err(failure)?;
         return Ok(ExitCode::SUCCESS);
     }
     server::sidecar::check(&settings).map_err(failure)?;

@@ -53,6 +53,8 @@ pub(crate) struct Connection {
     is_waiting: bool,
     /// The time since which its requests have had no working link.
     troubled_us: Option<u64>,
+    /// The run of the node that has turned the last link away, and the time of that.
+    refused: Option<(u64, u64)>,
     /// The ids after which the first request reads, if it is an `XREAD` that has begun to wait.
     stream_ids: Option<Vec<String>>,
     /// The ids that the client has got from `CLIENT ID`.
@@ -150,6 +152,7 @@ impl Connection {
             link: None,
             is_waiting: false,
             troubled_us: None,
+            refused: None,
             stream_ids: None,
             aliases: Vec::new(),
             charged_bytes: 0,
@@ -229,6 +232,14 @@ impl Connection {
         self.input.memory() + parsed + self.state.memory() + sockets.memory(self.client) + of_link
     }
 
+    /// Returns the size of the largest copy that its next event may make, when a buffer grows or a
+    /// whole frame is passed on.
+    pub(crate) fn next_copy_bytes(&self) -> usize {
+        let reply = self.link.as_ref().map_or(0, |it| it.input.memory());
+        let is_arriving = self.parsed_bytes < self.input.len();
+        reply.max(if is_arriving { self.input.memory() } else { 0 })
+    }
+
     #[inline]
     fn parse(&mut self, context: &mut Context) {
         while self.takes_requests
@@ -293,7 +304,7 @@ impl Connection {
         }
         self.input.consume(request.length);
         self.parsed_bytes -= request.length;
-        (self.troubled_us, self.stream_ids) = (None, None);
+        (self.troubled_us, self.refused, self.stream_ids) = (None, None, None);
         if self.requests.is_empty() && self.requests.capacity() > 64 {
             self.requests = VecDeque::new();
         }

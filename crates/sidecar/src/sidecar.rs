@@ -54,6 +54,9 @@ pub struct Sidecar {
     free_slots: Vec<usize>,
     clients_max: usize,
     buffered_bytes: usize,
+    /// The next copy of the last connection that had an event. If it counted only once it is made,
+    /// one large frame could take the process to twice the limit.
+    copy_bytes: usize,
     buffered_bytes_max: usize,
     ticked_us: u64,
     next_tick_us: u64,
@@ -85,6 +88,7 @@ impl Sidecar {
             free_slots: Vec::new(),
             clients_max: options.clients_max,
             buffered_bytes: 0,
+            copy_bytes: 0,
             buffered_bytes_max: options.buffered_bytes_max,
             ticked_us: now_us,
             next_tick_us: now_us,
@@ -244,6 +248,11 @@ impl Sidecar {
         self.connections.len() - self.free_slots.len()
     }
 
+    /// Returns the bytes that count against [`Options::buffered_bytes_max`].
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
+    }
+
     pub fn status(&self, now_us: u64) -> Status {
         let nodes = &self.context.nodes;
         Status {
@@ -305,6 +314,7 @@ impl Sidecar {
         event(connection, &mut self.context);
         connection.advance(&mut self.context);
         self.buffered_bytes -= connection.charged_bytes;
+        self.copy_bytes = connection.next_copy_bytes();
         if connection.is_closed() {
             self.connections[slot] = None;
             return self.free_slots.push(slot);
@@ -313,11 +323,16 @@ impl Sidecar {
         self.buffered_bytes += connection.charged_bytes;
     }
 
+    #[inline]
+    fn is_over_limit(&self) -> bool {
+        self.buffered_bytes + self.copy_bytes > self.buffered_bytes_max
+    }
+
     /// Does the work that one connection has caused for others.
     #[inline]
     fn settle(&mut self) {
         let context = &self.context;
-        if self.buffered_bytes > self.buffered_bytes_max
+        if self.is_over_limit()
             || !context.waiting.is_empty()
             || !context.broken_aliases.is_empty()
             || !context.stale_aliases.is_empty()
@@ -328,7 +343,7 @@ impl Sidecar {
 
     #[cold]
     fn settle_slowly(&mut self) {
-        while self.buffered_bytes > self.buffered_bytes_max {
+        while self.is_over_limit() {
             let bytes_of =
                 |slot: &usize| self.connections[*slot].as_ref().map(|it| it.charged_bytes);
             let largest = (0..self.connections.len()).max_by_key(bytes_of);

@@ -4,6 +4,9 @@ use std::collections::VecDeque;
 
 use crate::buffer::Buffer;
 
+/// The room behind a large frame, so that the small ones after it cause no further copy of it.
+const SPARE_BYTES: usize = 256 << 10;
+
 /// A client's connection, or a link to a node. No name is used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Socket {
@@ -110,7 +113,12 @@ impl Sockets {
 
     #[inline]
     pub(crate) fn send(&mut self, socket: Socket, bytes: &[u8]) {
-        self.write(socket, |out| out.extend_from_slice(bytes));
+        self.write(socket, |out| {
+            if bytes.len() > SPARE_BYTES {
+                out.reserve(bytes.len() + SPARE_BYTES);
+            }
+            out.extend_from_slice(bytes);
+        });
     }
 
     #[inline]

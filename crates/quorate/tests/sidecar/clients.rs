@@ -65,6 +65,36 @@ fn a_client_that_never_reads_is_held_back_and_then_disconnected() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn large_requests_and_replies_keep_the_process_near_maxmemory() {
+    let cluster = one_node();
+    let sidecar = Sidecar::before(&cluster, &["--maxmemory", "48MiB"]);
+    let peak_mib = || {
+        let path = format!("/proc/{}/status", sidecar.process.child.id());
+        let status = std::fs::read_to_string(path).expect("it runs");
+        let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
+        let kib = line.and_then(|it| it.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+        kib.expect("a size") >> 10
+    };
+    let mut client = sidecar.connect();
+    client.call(&["SET", "k", &"x".repeat(1 << 20)]);
+    let before_mib = peak_mib();
+    let get = |count| [vec!["MGET"], vec!["k"; count]].concat();
+    for count in [22, 17, 22] {
+        let reply = client.ask(&["EXISTS", &"x".repeat(15 << 20)]);
+        assert_eq!(reply.expect("a reply").as_integer(), Some(0));
+        client.call(&get(count));
+    }
+    let refusal = text(&client.ask(&get(45)).expect("a reply"));
+    assert!(
+        refusal.starts_with("OOM the sidecar closes"),
+        "{refusal:.99}"
+    );
+    let grown_mib = peak_mib() - before_mib;
+    assert!(grown_mib < 64, "{grown_mib} MiB");
+}
+
+#[test]
 fn the_last_replies_reach_a_client_that_sends_after_quit() {
     let cluster = one_node();
     let sidecar = Sidecar::before(&cluster, &[]);

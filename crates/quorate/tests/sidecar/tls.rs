@@ -77,3 +77,30 @@ fn a_client_certificate_serves_a_unix_socket_and_each_mistake_is_named() {
         Sidecar::start(&format!("{host}:{port}"), flags).await_readiness(reason);
     }
 }
+
+#[test]
+fn a_wrong_password_of_the_sidecar_is_logged() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (directory, port) = (directory.path(), free_ports(1)[0]);
+    let pki = Pki::new(directory, "node");
+    let _node = serve(directory, port, &pki, &["--requirepass", "right"]);
+    let flags = ["--cacert", name(&pki.ca), "--pass", "wrong"];
+    let mut sidecar = Sidecar::start(&local(port), &flags);
+    sidecar.process.wait_for("next client: WRONGPASS");
+}
+
+#[test]
+fn a_node_with_too_many_clients_is_named_and_seldom_dialled() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (directory, port) = (directory.path(), free_ports(1)[0]);
+    let pki = Pki::new(directory, "node");
+    let _node = serve(directory, port, &pki, &["--max-clients", "2"]);
+    let sidecar = Sidecar::start(&local(port), &["--cacert", name(&pki.ca)]);
+    sidecar.await_readiness("HTTP/1.1 200");
+    let mut first = sidecar.connect();
+    first.call(&["PING"]);
+    let refusal = text(&sidecar.connect().ask(&["PING"]).expect("a reply"));
+    assert!(refusal.contains("check its max-clients"), "{refusal}");
+    assert!(sidecar.metric("links_lost_total").expect("a count") <= 45);
+    first.call(&["PING"]);
+}

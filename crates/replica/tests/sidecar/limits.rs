@@ -261,6 +261,25 @@ fn a_client_that_never_reads_is_held_back_and_then_evicted() {
     assert!(bed.status().buffered_bytes < 100);
 }
 
+#[test]
+fn a_request_beyond_maxmemory_gets_an_error_that_tells_its_effect() {
+    let bed = &mut Bed::new();
+    let value = "v".repeat(700_000);
+    let mut options = options();
+    options.buffered_bytes_max = 1 << 20;
+    bed.restart_sidecar(options);
+    let app = bed.connect();
+    bed.send_bytes(app, &encode(&format!("SET other {value}"))[..600_000]);
+    let reply = bed.take(app, 1);
+    assert!(reply.starts_with("-OOM ") && reply.ends_with("maxmemory; nothing was done"));
+    assert!(bed.is_closed(app));
+
+    let app = writer(bed);
+    bed.send(app, &format!("INCR n; ECHO {value}"));
+    assert_eq!(codes(&bed.take(app, 2)), ["-UNCERTAIN", "-OOM"]);
+    assert!(bed.is_closed(app) && bed.counts().clients_evicted == 2);
+}
+
 /// Checks what remains of the promise if the cluster opens no sessions.
 fn check_without_sessions(bed: &mut Bed, obstacle: &str) {
     bed.run_until("the obstacle is known", |it| {

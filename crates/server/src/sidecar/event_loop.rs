@@ -14,6 +14,7 @@ use sidecar::{Action, Sidecar, Socket};
 use tracing::{info, warn};
 
 use super::dialler::Dialler;
+use super::garbage::Garbage;
 use super::lingering::{self, Lingering};
 use super::stream::{Failure, Stream};
 use super::tls::{self, LinkTls};
@@ -44,6 +45,7 @@ const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 /// All that the start has prepared.
 pub(super) struct Parts {
     pub(super) sidecar: Sidecar,
+    pub(super) garbage: Garbage,
     pub(super) poll: Poll,
     pub(super) listeners: Vec<Listener>,
     pub(super) own_addresses: Vec<SocketAddr>,
@@ -55,6 +57,7 @@ pub(super) struct Parts {
 
 pub(super) struct EventLoop {
     sidecar: Sidecar,
+    garbage: Garbage,
     poll: Poll,
     clock: Clock,
     /// The time of the present turn.
@@ -89,6 +92,7 @@ impl EventLoop {
         let alarm = Alarm::new(Arc::new(Waker::new(registry, Source::Waker.token())?));
         Ok(EventLoop {
             sidecar: parts.sidecar,
+            garbage: parts.garbage,
             poll: parts.poll,
             clock: Clock::new(),
             now_us: 0,
@@ -132,6 +136,7 @@ impl EventLoop {
             }
             self.advance_dials();
             self.write_all();
+            self.garbage.follow(self.sidecar.buffered_bytes());
         }
         Ok(())
     }

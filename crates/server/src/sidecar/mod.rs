@@ -11,6 +11,7 @@
 
 mod dialler;
 mod event_loop;
+mod garbage;
 mod lingering;
 mod settings;
 mod stream;
@@ -25,6 +26,7 @@ use mio::{Poll, Registry};
 use tracing::{info, warn};
 
 use self::event_loop::EventLoop;
+use self::garbage::Garbage;
 pub use self::settings::{Bind, KEYS, Key, Settings, SettingsError};
 use self::tls::LinkTls;
 use crate::admin::{Admin, Subject, metrics, sidecar::SidecarStatus};
@@ -46,19 +48,20 @@ pub fn check(settings: &Settings) -> Result<(), ServeError> {
 }
 
 /// Runs a sidecar until SIGTERM or SIGINT. Also sets up logging and the signal handlers.
+/// `return_memory` gives the allocator's free memory back to the system.
 ///
 /// # Errors
 /// If the sidecar cannot start or continue. Print the error and exit with [`ServeError::exit_code`].
-pub fn run(settings: &Settings) -> Result<(), ServeError> {
+pub fn run(settings: &Settings, return_memory: fn()) -> Result<(), ServeError> {
     let mut log = Config::default();
     (log.log_level, log.log_format) = (settings.log_level, settings.log_format);
     logging::init(&log);
-    let result = serve(settings);
+    let result = serve(settings, return_memory);
     stderr::flush();
     result
 }
 
-fn serve(settings: &Settings) -> Result<(), ServeError> {
+fn serve(settings: &Settings, return_memory: fn()) -> Result<(), ServeError> {
     let signals = signals::Signals::install().map_err(ServeError::system("handle signals"))?;
     descriptors::raise_limit();
     let tls = LinkTls::start(settings)?;
@@ -77,6 +80,7 @@ fn serve(settings: &Settings) -> Result<(), ServeError> {
         "the sidecar listens on {places}"
     );
     let parts = event_loop::Parts {
+        garbage: Garbage::new(options.buffered_bytes_max, return_memory),
         sidecar: Sidecar::new(options, 0),
         poll,
         listeners,

@@ -65,7 +65,12 @@ impl Connection {
             false => (first.arrived_us + REQUEST_US_MAX).max(troubled_us + TROUBLE_US_MIN),
         };
         if now_us >= deadline_us {
-            let problem = context.nodes.problem(now_us);
+            let chosen = context.nodes.chosen().map(|it| it.run);
+            let is_refused = self.refused.is_some_and(|it| Some(it.0) == chosen);
+            let problem = match is_refused && context.nodes.outage_us.is_none() {
+                true => "the node refuses new connections, so check its max-clients".to_owned(),
+                false => context.nodes.problem(now_us),
+            };
             self.give_up(&format!("no node has served in time ({problem})"), context);
         }
     }
@@ -74,6 +79,10 @@ impl Connection {
     pub(crate) fn link_closed(&mut self, is_orderly: bool, context: &mut Context) {
         let Some(link) = &self.link else { return };
         context.nodes.doubt(link.run);
+        // With TLS, a node that has too many clients closes without a word.
+        if !link.is_connected {
+            self.refused = Some((link.run, context.now_us));
+        }
         let has_left = link.has_finished && self.has_finished && link.sent.count > 0;
         if has_left || (self.stage == Stage::Opaque && (is_orderly || link.has_finished)) {
             return self.begin_closing(context);
@@ -145,6 +154,12 @@ impl Connection {
             let count = context.counts.clients_given_up;
             tracing::warn!(count, "disconnected a client: {reason}");
         }
+        self.fail_requests("NOQUORUM", reason, context);
+        self.begin_closing(context);
+    }
+
+    /// Gives each request an error. `refusal` is the code for those that have certainly not run.
+    fn fail_requests(&mut self, refusal: &str, reason: &str, context: &mut Context) {
         let sent_count = self.sent_requests().count();
         for (place, request) in self.requests.iter().enumerate() {
             let may_have_run =
@@ -156,24 +171,29 @@ impl Connection {
                     &mut context.counts.requests_uncertain,
                 ),
                 false => (
-                    "NOQUORUM",
+                    refusal,
                     "nothing was done",
                     &mut context.counts.requests_refused,
                 ),
             };
             *count += 1;
             if !request.is_silent && request.effect != Effect::Local(b"") {
-                let error =
-                    format!("{code} the sidecar closes this connection: {reason}; {outcome}");
-                let write = |out: &mut _| Encoder::new(out, self.state.protocol).error(error);
-                context.sockets.write(self.client, write);
+                self.write_last_error([code, reason, outcome], context);
             }
         }
-        self.begin_closing(context);
     }
 
-    /// Closes a connection that takes too much memory, without its output.
+    fn write_last_error(&self, [code, reason, outcome]: [&str; 3], context: &mut Context) {
+        let error = format!("{code} the sidecar closes this connection: {reason}; {outcome}");
+        let write = |out: &mut _| Encoder::new(out, self.state.protocol).error(error);
+        context.sockets.write(self.client, write);
+    }
+
+    /// Closes a connection that takes too much memory. A client that has read its replies learns why.
     pub(crate) fn evict(&mut self, context: &mut Context) {
+        if matches!(self.stage, Stage::Closing(_)) {
+            return self.close(context);
+        }
         context.counts.clients_evicted += 1;
         if context.counts.clients_evicted.is_power_of_two() {
             tracing::warn!(
@@ -183,7 +203,15 @@ impl Connection {
                  let it read sooner, or raise --maxmemory"
             );
         }
-        self.close(context);
+        if self.stage != Stage::Open || !context.sockets.output(self.client).is_empty() {
+            return self.close(context);
+        }
+        let reason = "its requests or replies exceed the sidecar's maxmemory";
+        self.fail_requests("OOM", reason, context);
+        if self.requests.is_empty() && !self.input.is_empty() {
+            self.write_last_error(["OOM", reason, "nothing was done"], context);
+        }
+        self.begin_closing(context);
     }
 
     /// Ends a connection whose client has finished, or whose sidecar stops, once nothing is in flight.

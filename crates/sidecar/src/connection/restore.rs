@@ -17,6 +17,12 @@ use crate::state::{State, TOPICS, words_of};
 /// The time after which a link asks for a session again, if the node has refused one.
 const SESSIONLESS_US: u64 = 1_000_000;
 
+/// The least time before a connection dials a node again that has turned it away.
+const REFUSED_US: u64 = 100_000;
+
+/// A node's reply to a client beyond its `max-clients`.
+const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients";
+
 /// The most names in one request that restores subscriptions.
 const NAMES_PER_REQUEST: usize = 1_024;
 
@@ -36,6 +42,12 @@ impl Connection {
         }
         if !self.requests.is_empty() {
             self.troubled_us.get_or_insert(context.now_us);
+        }
+        let is_recent = |it: &(u64, u64)| context.now_us < it.1 + REFUSED_US;
+        if let Some((run, _)) = self.refused.filter(is_recent)
+            && context.nodes.chosen().is_some_and(|it| it.run == run)
+        {
+            return;
         }
         let chosen = context.nodes.chosen().filter(|_| context.may_connect());
         let Some(chosen) = chosen else {
@@ -165,6 +177,9 @@ impl Connection {
             (Control::Queued(_), _) => {}
             (_, Some(code)) if is_passing(frame) || (is_needed && code != REFUSAL.as_bytes()) => {
                 context.nodes.doubt(link.run);
+                if frame.starts_with(TOO_MANY_CLIENTS) {
+                    self.refused = Some((link.run, context.now_us));
+                }
                 self.lose_link(context);
             }
             (Control::Open { .. }, Some(_)) => self.go_without_session(context.now_us),
@@ -311,5 +326,5 @@ impl Script {
 pub(super) fn is_passing(frame: &[u8]) -> bool {
     let codes: [&[u8]; 5] = [b"NOQUORUM", b"UNCERTAIN", b"LOADING", b"TRYAGAIN", b"BUSY"];
     frames::error_code(frame).is_some_and(|it| codes.contains(&it))
-        || frame.starts_with(b"-ERR max number of clients")
+        || frame.starts_with(TOO_MANY_CLIENTS)
 }

@@ -128,6 +128,12 @@ impl Probe {
                 (Some(login), _)
                     if matches!(frames::error_code(&frame), Some(b"WRONGPASS" | b"ERR")) =>
                 {
+                    tracing::warn!(
+                        "the node at {} refuses the login with which the sidecar learns the \
+                         members, so it takes that of the next client: {}",
+                        self.address,
+                        frames::error_text(&frame)
+                    );
                     self.refused_login = login;
                 }
                 (Some(_), _) => {}
