@@ -43,9 +43,16 @@ impl Node<'_> {
         if !session.is_authenticated() || session.login.user() != attachment.user {
             return self.lose_session(client, run);
         }
-        let repeated = attachment
-            .repeated_number()
-            .map(|it| (attachment.session, it));
+        let (id, generation) = (attachment.session, attachment.generation);
+        let repeated = attachment.repeated_number().map(|it| (id, it));
+        // With shards, the log gets no number, so this node must refuse the late requests of a link
+        // that was given up. It knows all such links, because no session is resumed any more.
+        let store = self.group.store();
+        if store.shards().is_sharded()
+            && (store.session(id)).is_none_or(|it| it.generation != generation)
+        {
+            return self.lose_session(client, run);
+        }
         let taken = repeated
             .and_then(|it| self.answer_again(client, run, args, it))
             .unwrap_or_else(|| self.start(client, run, args));

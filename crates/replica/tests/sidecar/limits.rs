@@ -324,6 +324,22 @@ fn a_held_level_has_no_sessions_until_it_rises() {
 }
 
 #[test]
+fn a_write_that_arrives_only_after_the_first_added_shard_does_not_run_again() {
+    let bed = &mut Bed::new();
+    let app = writer(bed);
+    bed.send(app, "INCR b");
+    bed.step();
+    bed.strike(Fault::HalfOpen);
+    assert_eq!(bed.take(app, 1), "1");
+    let group = bed.cluster.start_group();
+    let request = format!("QUORATE SHARD ADD 127.0.0.{group}:8001");
+    assert!(!bed.direct(&request).starts_with('-'));
+    bed.recover();
+    bed.run_ms(500);
+    assert_eq!(bed.ask(app, "GET b"), "1");
+}
+
+#[test]
 fn the_first_added_shard_ends_the_sessions() {
     let bed = &mut Bed::new();
     let [app, doubtful] = [writer(bed), writer(bed)];
