@@ -97,14 +97,15 @@ impl Deployment<'_> {
         let replicas = || self.machines(GROUP).filter_map(|it| self.replica(it));
         let is_sharded = replicas().any(|it| it.shards().is_sharded());
         let is_held = (self.leader(GROUP))
-            .is_some_and(|it| it.1.group().machine().feature_level() < levels::SESSIONS);
+            .map(|it| it.1.group().machine().feature_level() < levels::SESSIONS);
         let time_ms = replicas().map(|it| it.store().time_ms()).max();
         let (now_us, limits) = (self.now_us(), &mut self.sidecars.limits);
         limits.has_losses |= self.cluster.has_branches || self.cluster.has_lost_shard();
         let shared = &mut limits.shared;
         shared.now_us = now_us;
         shared.is_beyond_promise |= is_sharded || limits.has_losses;
-        if is_held || (time_ms.is_none() && shared.sessionless_us >= now_us) {
+        // Without a leader, the level stays as it was.
+        if is_held.unwrap_or(shared.sessionless_us >= now_us) {
             shared.sessionless_us = now_us + AFTERMATH_US;
         }
         if let Some(time_ms) = time_ms.filter(|it| *it > limits.time_ms) {
