@@ -151,6 +151,9 @@ def write_image(image: Path) -> None:
     shutil.copytree(TOOLS / "ssh/usr", image / "usr", symlinks=True, dirs_exist_ok=True)
     # A container's image forbids packages to start services. This device hides that file.
     os.mknod(image / "usr/sbin/policy-rc.d", stat.S_IFCHR, 0)
+    # Each installation would otherwise rebuild the index of manual pages, which takes longer than a task.
+    (image / "var/lib/man-db").mkdir()
+    os.mknod(image / "var/lib/man-db/auto-update", stat.S_IFCHR, 0)
     wanted = image / "etc/systemd/system/sockets.target.wants"
     wanted.mkdir()
     for unit in ("systemd-journald.service", "systemd-journald-dev-log.socket", "login.socket"):
