@@ -85,11 +85,6 @@ impl Replica {
             // quorum applies the change too. Only a leader's proposal is taken, and a new leader appends an entry anyway.
             self.group.propose_noop();
         }
-        let consensus = self.group.consensus();
-        if self.gateway.receipt_wait_us() > 0 && consensus.durable == consensus.last {
-            // The batches wait for the same disk as the log. A leader gives way only if a write of its log hangs.
-            self.group.propose_noop();
-        }
         let (is_busy, room) = (self.is_busy(), self.group.changed_room());
         let is_running = is_busy && !self.awaits_spill_disk() && !self.group.awaits_verdict();
         self.group.tick_health(

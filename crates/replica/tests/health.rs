@@ -59,15 +59,20 @@ fn no_answer_sends_clients_to_a_node_whose_disk_hangs() {
 }
 
 #[test]
-fn a_leader_gives_way_if_its_disk_hangs_at_the_receipt_of_a_pop() {
-    let (mut world, [leader, one, other]) = started();
-    let worker = world.client(leader);
-    world.node(leader).disk_stalled = true;
-    world.replica(leader).delay_receipt(true);
-    world.send(worker, &[&["BLPOP", "jobs", "0"]]);
-    world.run_ms(3_000);
-    let successor = world.replica(one).group().raft().leader();
-    assert!([one, other].map(|it| Some(NodeId(it))).contains(&successor));
+fn a_leader_whose_disk_hangs_hands_over_after_two_election_timeouts() {
+    for waits_for_receipt in [false, true] {
+        let (mut world, [leader, one, other]) = started();
+        let worker = world.client(leader);
+        world.node(leader).disk_stalled = true;
+        world.replica(leader).delay_receipt(waits_for_receipt);
+        world.send(worker, &[&["BLPOP", "jobs", "0"]]);
+        let timeout_ms = world.replica(leader).config().election_timeout_ms;
+        world.run_ms(2 * timeout_ms - 2 * TICK_MS);
+        assert!(world.replica(leader).raft().is_leader());
+        world.run_ms(timeout_ms);
+        let successor = world.replica(one).raft().leader();
+        assert!([one, other].map(|it| Some(NodeId(it))).contains(&successor));
+    }
 }
 
 #[test]

@@ -84,6 +84,15 @@ impl Group {
             self.disks.next_hand_over_us = now_us + self.patience_us();
             self.hand_over_for_disk("spill disk is too slow", |group, id| group.serves(id));
         }
+        // Raft's own step-down takes longer than a client's timeout, and misses batches that wait for a receipt.
+        if self.raft.is_leader()
+            && now_us >= self.disks.next_hand_over_us
+            && self.unusual_disk_stall_us() >= 2 * self.config.election_timeout_ms * 1000
+        {
+            self.disks.next_hand_over_us = now_us + self.patience_us();
+            let is_fit = |group: &Group, id| group.serves(id) && group.copies_promptly(id);
+            self.hand_over_for_disk("disk hangs", is_fit);
+        }
         if self.raft.is_leader()
             && now_us >= self.disks.next_hand_over_us
             && self.waits_alone_for_views()

@@ -287,6 +287,11 @@ impl Group {
         }
     }
 
+    /// Returns the part of the present wait for the data disk that a disk's slowness does not explain.
+    pub(super) fn unusual_disk_stall_us(&self) -> u64 {
+        self.health.syncs.unusual_us()
+    }
+
     pub(super) fn disk_stall_us(&self) -> u64 {
         self.health.syncs.stalled_us()
     }

@@ -80,6 +80,11 @@ impl Syncs {
         (self.stalled_us, self.durable) = (stalled_us, durable);
     }
 
+    /// Returns the time by which the present sync exceeds twice the last one.
+    pub(super) fn unusual_us(&self) -> u64 {
+        self.stalled_us.saturating_sub(2 * self.last_us)
+    }
+
     pub(super) fn stalled_us(&self) -> u64 {
         self.stalled_us
     }
