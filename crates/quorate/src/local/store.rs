@@ -26,7 +26,7 @@ const OWN_STORE_VARIABLES: [&str; 8] = [
 /// The `--config` of this run. It stands in for `QUORATE_CONFIG`, and so holds for the whole process too.
 static SETTINGS: OnceLock<PathBuf> = OnceLock::new();
 
-/// Makes [`archive`] and [`open_bucket`] use the file of a tool's `--config`.
+/// Makes [`archive()`] and [`open_bucket`] use the file of a tool's `--config`.
 pub(crate) fn use_settings(file: Option<&Path>) {
     if let Some(file) = file {
         SETTINGS.get_or_init(|| file.to_owned());
