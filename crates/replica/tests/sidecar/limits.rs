@@ -138,6 +138,21 @@ fn an_expired_session_is_replaced_unless_a_write_is_in_doubt() {
 }
 
 #[test]
+fn an_exec_that_waits_announces_its_number_once() {
+    let bed = &mut Bed::around(World::ready(1));
+    let app = writer(bed);
+    bed.ask(app, "WATCH k");
+    bed.world().run_ms(kv::SESSION_LIFE_MS + 2_000);
+    bed.strike(Fault::Cut);
+    assert_eq!(bed.ask(app, "INCR m"), "1");
+    // The watch is lost, so the EXEC waits for the earlier replies.
+    bed.shell.request_bytes_left = Some(usize::MAX);
+    assert_eq!(bed.ask(app, "MULTI; INCR n; EXEC"), "OK; QUEUED; nil");
+    let expected = encode("MULTI; INCR n; @number 2 1 1; DISCARD").len();
+    assert_eq!(bed.shell.request_bytes_left, Some(usize::MAX - expected));
+}
+
+#[test]
 fn a_user_at_its_limit_goes_on_without_sessions() {
     let bed = &mut Bed::around(World::ready(1));
     bed.direct("ACL SETUSER u on >secret allkeys +@all");

@@ -43,7 +43,7 @@ impl Connection {
         if !is_attached && may_open && self.requests.is_empty() && self.state.is_subscribed() {
             return self.get_session(context);
         }
-        let places = self.next_places();
+        let places = self.before_waiting(self.next_places(), context);
         if places.is_empty() || context.sockets.output(link.socket).len() >= QUEUED_BYTES_MAX {
             return false;
         }
@@ -72,7 +72,7 @@ impl Connection {
                 if first.number > 0 || (may_keep && is_kept && !self.has_number_after(places.end)) {
                     self.number(places.clone(), context);
                 }
-                return self.write_requests(places, context);
+                self.write_requests(places, context);
             }
         }
         true
@@ -105,6 +105,30 @@ impl Connection {
         start..end
     }
 
+    /// Cuts `places` off before a request that must wait. The node must not hear of that request's
+    /// number yet, because each attempt would send the number again.
+    #[inline]
+    fn before_waiting(&self, places: Range<usize>, context: &Context) -> Range<usize> {
+        let mut offset = self.link.as_ref().map_or(0, |it| it.sent.bytes);
+        for place in places.clone() {
+            let request = &self.requests[place];
+            let must_wait = match request.effect {
+                // The flag belongs to the answered requests, so those before this one must end first.
+                Effect::Exec => self.state.has_lost_watch && place > 0,
+                Effect::Tracking => {
+                    let args = arguments(&self.input[offset..][..request.length]);
+                    self.translated(args, context).is_none()
+                }
+                _ => false,
+            };
+            if must_wait {
+                return places.start..place;
+            }
+            offset += request.length;
+        }
+        places
+    }
+
     /// Returns true if a later request has its number from an earlier link. Numbers must rise.
     fn has_number_after(&self, place: usize) -> bool {
         let mut repeated = self.requests.range(place..).take_while(|it| it.is_repeated);
@@ -134,9 +158,8 @@ impl Connection {
         (context.sockets).write(link.socket, |out| push_control(out, NUMBER, &numbers));
     }
 
-    /// Returns false if a request must wait for another connection.
     #[inline]
-    fn write_requests(&mut self, places: Range<usize>, context: &mut Context) -> bool {
+    fn write_requests(&mut self, places: Range<usize>, context: &mut Context) {
         for place in places {
             // A timeout begins only when the earlier requests have ended.
             if self.requests[place].blocks && !self.requests[place].is_repeated {
@@ -151,18 +174,15 @@ impl Connection {
             match request.effect {
                 _ if request.is_local() => {}
                 Effect::Forbidden => context.sockets.send(socket, UNKNOWN),
-                // The flag belongs to the answered requests, so those before this one must end first.
-                Effect::Exec if self.state.has_lost_watch && place > 0 => return false,
                 Effect::Exec if self.state.has_lost_watch && self.state.transaction.is_some() => {
                     context.sockets.send(socket, DISCARD);
                 }
-                Effect::Tracking => match self.translated(arguments(bytes), context) {
-                    Some(args) => {
-                        context.has_redirects |= redirect_of(&args).is_some();
-                        (context.sockets).write(socket, |out| resp::encode_request(out, &args));
-                    }
-                    None => return false,
-                },
+                Effect::Tracking => {
+                    let args = self.translated(arguments(bytes), context);
+                    let args = args.expect("the request has waited for its receiver");
+                    context.has_redirects |= redirect_of(&args).is_some();
+                    (context.sockets).write(socket, |out| resp::encode_request(out, &args));
+                }
                 _ if request.blocks && request.is_repeated => {
                     let waited_us = context.now_us - request.arrived_us;
                     let ids = self.stream_ids.as_deref().filter(|_| place == 0);
@@ -174,7 +194,6 @@ impl Connection {
             context.counts.requests_repeated += u64::from(request.is_repeated);
             (self.link.iter_mut()).for_each(|it| it.sent.add(&request));
         }
-        true
     }
 
     /// Gives a `CLIENT TRACKING` the present id of its receiver. Returns `None` until that receiver

@@ -7,6 +7,9 @@ use sidecar::{Action, Counts, Options, Sidecar, Socket};
 use super::links::{Links, News};
 use crate::world::shards::group::Place;
 
+/// More actions than one event can cause. Without a bound, a sidecar that spins would fill the memory.
+const ACTIONS_MAX: usize = 100_000;
+
 pub(super) struct Process {
     /// The number of its machine.
     owner: usize,
@@ -128,7 +131,10 @@ impl Process {
     }
 
     fn act(&mut self, links: &mut Links, now_us: u64) {
+        let mut count = 0;
         while let Some(action) = self.sidecar.next_action() {
+            count += 1;
+            assert!(count < ACTIONS_MAX, "a sidecar repeats {action:?} for ever");
             match action {
                 Action::Connect(socket, address) => {
                     let place = Place::of(&address).expect("the address of a node");
