@@ -182,6 +182,8 @@ maxmemory = "60%"
 drain-hold = "all"
 # A node that cannot serve closes its clients, once the balancer sends new ones to another node.
 unready-client-timeout = "2s"
+# A new node catches up at this rate. Keep it a fifth below the disk's throughput, or writes wait.
+snapshot-send-bytes-per-second = "100MiB"
 # Spring's indexed sessions need these events, and the application may not turn them on itself.
 notify-keyspace-events = "Egx"
 
