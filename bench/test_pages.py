@@ -147,7 +147,7 @@ class Pages(unittest.TestCase):
         page, _, readme = rendered(invented(0))
         part = readme.partition("part: speed")[2].partition("<!--")[0]
         figures = re.findall(r"(?<=\| )[\d.,]+(?= \|)", part)
-        self.assertEqual((part.count("|---|"), len(figures)), (1, 20))
+        self.assertEqual((part.count("|---|"), len(figures)), (1, 28))
         for figure in figures:
             self.assertIn(f"| {figure} ", page)
 

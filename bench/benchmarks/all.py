@@ -18,7 +18,7 @@ from comparison.machine import ROOT
 from nodes import Failure
 
 PARTS = ["tail", "compare", "applications", "zones --publish", "across", "capacity --publish", "shards", "memory --publish",
-         "start sessions copy"]
+         "start sessions", "start copy --flag=--snapshot-send-bytes-per-second=100MiB"]
 
 
 def main() -> None:

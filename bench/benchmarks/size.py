@@ -1,6 +1,6 @@
-"""Runs one node with four times as much data as memory, through overwrites, snapshots, a second node's catch-up and a kill.
+"""Runs one node with four times as much data as memory, through overwrites, snapshots, a second node's catch-up and two restarts.
 
-  bench/run size                                        2 GiB, 8 GB and 30 minutes; rewrites its part of docs/reference/bench/spill.md
+  bench/run size                                        2 GiB, 8 GB and 15 minutes; rewrites its part of docs/reference/bench/spill.md
   bench/run size --limit 512 --gigabytes 2 --minutes 3  a smaller run, which only prints
   bench/run size --smoke                                seconds, with little data, which need not reach the disk
 
@@ -20,6 +20,7 @@ import os
 import random
 import shutil
 import statistics
+import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -307,15 +308,16 @@ class Run:
         # The catch-up comes first, because the disk then has the most room for a second node.
         self.attempt(self.catch_up)
         self.remove_second()
+        self.restart_after_save()
         left = max(began + KILL_AT * seconds - time.monotonic(), seconds / 4)
         self.overwrite_for(left / 2)
         if not self.spans[True].seconds:
             self.first.ask("BGSAVE")
         self.overwrite_for(left / 2)
-        self.restart()
+        self.restart("`kill -9` at full rate")
         self.attempt(lambda: self.check(self.first))
         self.overwrite_for(began + seconds - time.monotonic())
-        self.rows["overwrites, with the catch-up and the start, minutes"] = figure((time.monotonic() - began) / 60)
+        self.rows["overwrites, with the catch-up and the starts, minutes"] = figure((time.monotonic() - began) / 60)
         self.check(self.first)
 
     def catch_up(self) -> None:
@@ -337,15 +339,23 @@ class Run:
             machine.output(self.options.quorate, "remove-node", number, "--cluster", f"127.0.0.1:{self.first.port}")
         shutil.rmtree(self.second.data, ignore_errors=True)
 
-    def restart(self) -> None:
+    def restart_after_save(self) -> None:
+        self.phase = "save"
+        with subprocess.Popen([self.options.quorate, "save", "--cluster", f"127.0.0.1:{self.first.port}"], stdout=subprocess.DEVNULL) as tool:
+            self.pace_until(lambda: tool.poll() is not None)
+        if tool.returncode != 0:
+            raise Failure("`quorate save` has failed, see above")
+        self.restart("`quorate save` at the low rate")
+
+    def restart(self, occasion: str) -> None:
         self.phase = "kill"
         state = self.first.sample()
         self.clients.overwrite()
         self.first.kill()
         self.first.drop_page_cache()
         if log_bytes := state.get("log_bytes_since_snapshot"):
-            self.rows["the log to replay after `kill -9`, GB"] = figure(int(log_bytes) / 1e9)
-        with self.timed("start", "the start, until the first write, s"):
+            self.rows[f"the log to replay after {occasion}, GB"] = figure(int(log_bytes) / 1e9)
+        with self.timed("start", f"the start after {occasion}, until the first write, s"):
             self.first.start()
             self.first.await_writes()
         self.clients.connect(self.stack, self.first)
@@ -437,7 +447,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--gigabytes", type=float, default=8, help="the size of all names and values (default: %(default)s)")
     parser.add_argument("--sessions-percent", type=int, default=60, metavar="PERCENT",
                         help="the share of the sessions in it; the rest is a queue (default: %(default)s)")
-    parser.add_argument("--minutes", type=float, default=30, help="the time of the overwrites (default: %(default)s)")
+    parser.add_argument("--minutes", type=float, default=15, help="the time of the overwrites (default: %(default)s)")
     parser.add_argument("--low-rate", type=int, default=2500, metavar="N",
                         help="overwrites a second during the catch-up and the checks (default: %(default)s)")
     parser.add_argument("--flag", action="append", default=[], help="a further flag of the nodes, as in --flag=--snapshot-log-percent=50")
@@ -463,8 +473,8 @@ def method(options: argparse.Namespace) -> str:
         f"{NAME_BYTES} bytes and a time to live, and a list of {options.job_count:,} jobs. Each value had {VALUE_BYTES:,} random bytes. "
         f"{CONNECTIONS} connections overwrote random sessions in pipelines of {PIPELINE}, and one job passed through the list for every "
         f"{PIPELINES_PER_TURN} of those writes. They kept to a low rate of {options.low_rate:,} a second during the first snapshot, the "
-        "catch-up and the checks. A check read all data: at the second node, after the start, and at the end. "
-        "The start found no file in the page cache. The nodes and the clients shared the cores and one disk, whose reads were not delayed."
+        "catch-up, the save and the checks. A check read all data: at the second node, after the last start, and at the end. "
+        "The starts found no file in the page cache. The nodes and the clients shared the cores and one disk, whose reads were not delayed."
     ) + f" The nodes had `{' '.join(options.flag)}`." * bool(options.flag)
 
 
