@@ -60,10 +60,21 @@ impl Sharding {
         }
     }
 
-    pub(crate) fn request(&mut self, client: ClientId, request: Request, now_us: u64) {
+    pub(crate) fn request(
+        &mut self,
+        client: ClientId,
+        request: Request,
+        is_anonymous: bool,
+        now_us: u64,
+    ) {
         self.last_token += 1;
         self.askers.insert(self.last_token, client);
-        self.agent.request(self.last_token, request, now_us);
+        match is_anonymous {
+            true => self
+                .agent
+                .request_anonymously(self.last_token, request, now_us),
+            false => self.agent.request(self.last_token, request, now_us),
+        }
     }
 
     /// Returns the change's token.

@@ -51,6 +51,11 @@ impl Node<'_> {
         }
     }
 
+    /// Returns true if no user and no password decides what a client may do.
+    pub(crate) fn is_unguarded(&self) -> bool {
+        lacks_users(self.group) && self.gateway.requirepass().is_none()
+    }
+
     fn start_on_shard(
         &mut self,
         client: ClientId,
@@ -60,10 +65,10 @@ impl Node<'_> {
     ) -> Option<Taken> {
         // A shard with slots has the users. This spares every script a lookup.
         let state = self.group.store().shards();
-        let is_unguarded = state.slots().is_empty()
-            && lacks_users(self.group)
-            && self.gateway.requirepass().is_none();
-        let is_refused = is_unguarded && !is_harmless(spec, args);
+        let is_refused = state.slots().is_empty()
+            && self.is_unguarded()
+            && !is_harmless(spec, args)
+            && !(state.standing() == Standing::Open && takes_first_shard_back(args));
         let is_feed = self.changes_merged_feed(client, spec, args);
         if !is_refused && !is_feed && !kv::changes_common_state(spec, args) {
             return None;
@@ -169,4 +174,12 @@ fn is_harmless(spec: &CommandSpec, args: &[&[u8]]) -> bool {
         _ if spec.stated_facts().served_early != ServedEarly::Never => true,
         _ => matches!(spec.handler, Handler::Session) && !spec.flags.intersects(flags),
     }
+}
+
+/// Returns true for the request that ends the failover of the first shard. A shard without users may be
+/// the only one left to take it. Its agent then admits no group but that shard's own standbys.
+fn takes_first_shard_back(args: &[&[u8]]) -> bool {
+    let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    matches!(*args, [command, subcommand, add, _, replace, b"1"]
+        if is(command, "quorate") && is(subcommand, "shard") && is(add, "add") && is(replace, "replace"))
 }

@@ -311,10 +311,16 @@ fn a_new_shard_is_no_open_door() {
         ("PUBLISH news x", LACKS_USERS),
         ("MONITOR", LACKS_USERS),
         ("ACL SETUSER eve on nopass +@all", LACKS_USERS),
-        ("QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 1", LACKS_USERS),
+        ("QUORATE SHARD ADD 127.0.0.3:8001", LACKS_USERS),
+        (
+            "QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 1 ACCEPT-LOSS",
+            LACKS_USERS,
+        ),
     ];
+    let replace = "QUORATE SHARD ADD 127.0.0.3:8001 REPLACE 1";
     let early = visit(&mut shards, 2, &[("PING", "PONG")]);
     visit(&mut shards, 2, &lines);
+    visit(&mut shards, 2, &[(replace, LACKS_USERS)]);
     expect(
         &mut shards,
         admin,
@@ -324,6 +330,10 @@ fn a_new_shard_is_no_open_door() {
     shards.group(1).crash(1);
     shards.run_ms(4_000);
     visit(&mut shards, 2, &lines);
+    // Only the first shard's own standbys could take its place.
+    shards.start_group();
+    let refusal = "-ERR this shard does not have the cluster's users yet, so it cannot let";
+    visit(&mut shards, 2, &[(replace, refusal)]);
     shards.group(1).start(1);
     shards.run_until("it has slots", |it| !it.state(2).slots().is_empty());
     expect(

@@ -262,7 +262,14 @@ impl<C: Default> Agent<C> {
 
     /// Begins a request. An [`Output::Answer`] with the same token follows within ten seconds. The token is not 0.
     pub fn request(&mut self, token: u64, request: Request, now_us: u64) {
-        self.requests.add(token, request, self.terms, now_us);
+        self.requests.add(token, request, self.terms, false, now_us);
+        self.polled_version = None;
+    }
+
+    /// Like [`Agent::request`], for a client whose rights nobody can check. It can only enrol a shard's own standbys.
+    #[doc(hidden)]
+    pub fn request_anonymously(&mut self, token: u64, request: Request, now_us: u64) {
+        self.requests.add(token, request, self.terms, true, now_us);
         self.polled_version = None;
     }
 

@@ -38,6 +38,8 @@ pub enum Request {
 struct Open {
     token: u64,
     request: Request,
+    /// True if nobody has checked the client's rights.
+    is_anonymous: bool,
     deadline_us: u64,
     ask: Resend,
     /// The last answer of the group that should be added.
@@ -58,10 +60,18 @@ impl Requests {
         self.open.is_empty()
     }
 
-    pub(super) fn add(&mut self, token: u64, request: Request, terms: Terms, now_us: u64) {
+    pub(super) fn add(
+        &mut self,
+        token: u64,
+        request: Request,
+        terms: Terms,
+        is_anonymous: bool,
+        now_us: u64,
+    ) {
         self.open.push(Open {
             token,
             request,
+            is_anonymous,
             deadline_us: now_us + TIMEOUT_US,
             ask: Resend::default(),
             candidate: None,
@@ -198,6 +208,14 @@ impl Open {
                 "{address} belongs to a cluster of its own; start the nodes of a new shard with --shard-of"
             ));
         }
+        let lost = replaces.and_then(|it| state.roster().get(it));
+        let continues_lost = lost.is_some_and(|it| it.contact.history == about.contact.history);
+        if self.is_anonymous && !continues_lost {
+            return Err(format!(
+                "this shard does not have the cluster's users yet, so it cannot let the group of {address} in; \
+                 start its nodes with --requirepass, and log in"
+            ));
+        }
         let known = state.roster().number_of(sender.identity);
         if let Some(number) = known {
             match (replaces, state.roster().status(number)) {
@@ -221,11 +239,8 @@ impl Open {
         }
         if known.is_none() || about.standing != Standing::Closed {
             // The standbys of a new shard may have missed its enrolment, and they name no cluster.
-            let lost = replaces.and_then(|it| state.roster().get(it));
-            let is_awaited = lost.is_some_and(|it| {
-                (it.identity == 0 && !about.is_meant_as_shard)
-                    || it.contact.history == about.contact.history
-            });
+            let is_awaited = continues_lost
+                || lost.is_some_and(|it| it.identity == 0 && !about.is_meant_as_shard);
             let of_group = |reason| format!("the group of {address} {reason}");
             check_candidate(state, (sender, about), replaces).map_err(of_group)?;
             let is_fit = is_awaited

@@ -44,10 +44,8 @@ fn begin(node: &mut Node, deferred: Deferred) {
             node.gateway.answer(deferred, |out| out.error(FOLLOWS));
         }
         Ok(Some(request)) => {
-            let now_us = node.gateway.now.mono_us;
-            node.gateway
-                .sharding
-                .request(deferred.client, request, now_us);
+            let (now_us, is_anonymous) = (node.gateway.now.mono_us, node.is_unguarded());
+            (node.gateway.sharding).request(deferred.client, request, is_anonymous, now_us);
             node.gateway.wait_for(deferred, Awaited::Agent, None);
         }
         Ok(None) => {
