@@ -233,7 +233,8 @@ impl Spill {
         self.disk.as_ref().is_some_and(|it| it.is_memory_short())
     }
 
-    pub(crate) fn is_memory_critical(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_memory_critical(&self) -> bool {
         self.disk.as_ref().is_some_and(|it| it.is_memory_critical())
     }
 

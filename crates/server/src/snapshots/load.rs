@@ -20,9 +20,9 @@ const WORKERS_MAX: usize = 4;
 const JOB_BLOCKS_MAX: usize = 16;
 const JOB_BYTES_MAX: usize = 1 << 20;
 
-/// The most uncompressed bytes in unfinished jobs. It bounds the memory for blocks that were read
-/// ahead, whose values are not shared yet.
-const PENDING_BYTES_MAX: usize = 4 * WORKERS_MAX * JOB_BYTES_MAX;
+/// The most uncompressed bytes in unfinished jobs, for each worker. It bounds the memory for blocks
+/// that were read ahead, whose values are not shared yet.
+const PENDING_BYTES_MAX: usize = 2 * JOB_BYTES_MAX;
 
 type Built = Result<Vec<Section>, SnapshotError>;
 
@@ -43,6 +43,7 @@ impl Job {
 /// A [`SnapshotLoader`] with worker threads. They end when it is dropped.
 pub struct ParallelLoader {
     loader: SnapshotLoader,
+    spill: Arc<Spill>,
     /// The workers' queues. The first gets the next job.
     workers: VecDeque<Sender<Job>>,
     /// The blocks of the next job.
@@ -58,6 +59,7 @@ impl ParallelLoader {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         Ok(ParallelLoader {
             loader: SnapshotLoader::begin_with(meta, spill)?,
+            spill: Arc::clone(spill),
             workers: (0..cores.min(WORKERS_MAX))
                 .map(|_| start_worker())
                 .collect(),
@@ -110,7 +112,11 @@ impl Load for ParallelLoader {
         self.blocks.push(block);
         if self.blocks.len() == JOB_BLOCKS_MAX || self.job_bytes() >= JOB_BYTES_MAX {
             self.submit();
-            self.collect(PENDING_BYTES_MAX)?;
+            // A full node has room for its data, but not for reading ahead.
+            self.collect(match self.spill.is_memory_critical() {
+                true => 0,
+                false => self.workers.len() * PENDING_BYTES_MAX,
+            })?;
         }
         Ok(())
     }

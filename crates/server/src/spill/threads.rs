@@ -24,6 +24,9 @@ const STACK_BYTES: usize = 128 << 10;
 /// The time between two checks of the space and of hung calls, and between two attempts at a write.
 const POLL: Duration = Duration::from_millis(500);
 
+/// The time for which a load waits for free memory to return, before it gives up.
+const PURGE_PATIENCE: Duration = Duration::from_secs(1);
+
 /// The time after which a read tries again to get a descriptor.
 const DESCRIPTOR_POLL: Duration = Duration::from_millis(10);
 
@@ -336,7 +339,14 @@ impl SpillDisk for Threads {
     }
 
     fn stop_if_out_of_memory(&self) {
-        let sample = host::memory_sample(self.settings.reserve_bytes);
+        let mut sample = host::memory_sample(self.settings.reserve_bytes);
+        // A load can outrun the return of the memory that the old data had.
+        let began = Instant::now();
+        while sample.is_used_up() && began.elapsed() < PURGE_PATIENCE {
+            allocator::purge();
+            thread::sleep(PURGE_PATIENCE / 50);
+            sample = host::memory_sample(self.settings.reserve_bytes);
+        }
         if sample.is_used_up() {
             let (mib, path) = (
                 sample.resident_bytes >> 20,
