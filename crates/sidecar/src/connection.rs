@@ -105,6 +105,8 @@ struct Link {
     position: Option<Position>,
     /// The versions of the `WATCH` that is answered next.
     versions: Option<Vec<u64>>,
+    /// The reply to `EXEC` if this node has refused a command that the former one had queued.
+    abort: Option<Vec<u8>>,
     /// The confirmations that the first request has got, and the number that it lacks.
     confirmations: (Vec<Vec<u8>>, usize),
 }

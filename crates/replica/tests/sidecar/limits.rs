@@ -142,14 +142,27 @@ fn an_exec_that_waits_announces_its_number_once() {
     let bed = &mut Bed::around(World::ready(1));
     let app = writer(bed);
     bed.ask(app, "WATCH k");
+    bed.shell.cut(bed.now_us(), false);
     bed.world().run_ms(kv::SESSION_LIFE_MS + 2_000);
-    bed.strike(Fault::Cut);
     assert_eq!(bed.ask(app, "INCR m"), "1");
     // The watch is lost, so the EXEC waits for the earlier replies.
     bed.shell.request_bytes_left = Some(usize::MAX);
     assert_eq!(bed.ask(app, "MULTI; INCR n; EXEC"), "OK; QUEUED; nil");
-    let expected = encode("MULTI; INCR n; @number 2 1 1; DISCARD").len();
+    let expected = encode("@number 2 1 2; MULTI; INCR n; @number 4 3 1; DISCARD").len();
     assert_eq!(bed.shell.request_bytes_left, Some(usize::MAX - expected));
+}
+
+#[test]
+fn an_exec_says_why_the_next_node_has_refused_its_queued_command() {
+    let bed = &mut Bed::new();
+    let app = writer(bed);
+    assert_eq!(bed.ask(app, "MULTI; SET k 1"), "OK; QUEUED");
+    bed.direct("CONFIG SET maxmemory 1");
+    bed.strike(Fault::Cut);
+    let reply = bed.ask(app, "EXEC");
+    let expected = "-EXECABORT Transaction discarded because of: OOM ";
+    assert!(reply.starts_with(expected), "{reply}");
+    assert_eq!(bed.ask(app, "MULTI; GET k; EXEC"), "OK; QUEUED; [nil]");
 }
 
 #[test]
@@ -199,6 +212,17 @@ fn a_full_store_or_disk_still_serves_reads_and_deletions() {
     for app in [app, bed.connect()] {
         assert_eq!(bed.ask(app, "SET d 4; GET b"), plain);
     }
+
+    // A refused client has the whole promise as soon as there is room.
+    let late = bed.connect();
+    assert_eq!(bed.ask(late, "SET d 4; GET b"), plain);
+    for id in 1..=3 {
+        let now = bed.world().now;
+        bed.world().replica(id).disk_space(now, false);
+    }
+    bed.run_ms(200);
+    lose_replies(bed, late, "INCR n", Fault::Cut);
+    assert_eq!(bed.take(late, 1), "1");
 }
 
 #[test]
@@ -336,6 +360,21 @@ fn a_held_level_has_no_sessions_until_it_rises() {
     lose_replies(bed, app, "INCR m; SPUBLISH x y; PUBLISH c m", Fault::Kill);
     assert!(bed.take(app, 3).starts_with("2; 0; "));
     assert_eq!(bed.take(subscriber, 1), "[message c m]");
+}
+
+#[test]
+fn a_watcher_without_a_session_leaves_a_node_that_is_cut_off() {
+    let levels = FeatureLevels::OF_THIS_RELEASE;
+    let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
+    world.await_ready();
+    let bed = &mut Bed::around(world);
+    let app = bed.connect();
+    bed.ask(app, "SET k 1; WATCH k");
+    let (node, began_us) = (bed.shell.linked_nodes()[0].1, bed.now_us());
+    bed.world().isolate(node);
+    assert_eq!(bed.ask(app, "GET k"), "1");
+    assert!(bed.now_us() < began_us + 3_000_000);
+    assert_eq!(bed.ask(app, "MULTI; INCR k; EXEC"), "OK; QUEUED; nil");
 }
 
 #[test]

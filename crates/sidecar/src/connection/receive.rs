@@ -4,6 +4,7 @@ use gateway::internal::resumption::{Notice, SIGN};
 use kv::Topic;
 use resp::{Encoder, Protocol};
 
+use super::restore::BEHIND;
 use super::{Connection, Control, Stage};
 use crate::context::{Alias, Context};
 use crate::frames;
@@ -131,6 +132,11 @@ impl Connection {
             return;
         }
         let is_queued = self.state.transaction.is_some();
+        let ends_queue = matches!(
+            request.effect,
+            Effect::Exec | Effect::Discard | Effect::Reset
+        );
+        let abort = (self.link.as_mut()).and_then(|it| it.abort.take_if(|_| ends_queue));
         let mut reply = frame;
         match request.effect {
             Effect::Subscribe(topic) if !is_error && !is_queued => {
@@ -146,6 +152,7 @@ impl Connection {
                     Protocol::Resp3 => b"_\r\n",
                 };
             }
+            Effect::Exec if is_error => reply = abort.as_deref().unwrap_or(frame),
             Effect::ClientId if !is_queued => {
                 self.note_client_id(frames::integer(frame), true, context);
             }
@@ -182,9 +189,10 @@ impl Connection {
     #[cold]
     fn bounces(&mut self, frame: &[u8], context: &mut Context) -> bool {
         let codes: [&[u8]; 3] = [b"NOQUORUM", b"UNCERTAIN", b"LOADING"];
-        let bounces = frames::error_code(frame).is_some_and(|it| codes.contains(&it))
+        let bounces = (frames::error_code(frame).is_some_and(|it| codes.contains(&it))
+            || frame.starts_with(BEHIND))
             && (!self.requests[0].has_bounced || context.nodes.outage_us.is_some())
-            && !self.is_tied()
+            && !self.ends_with_link()
             && self.doubtful_request().is_none();
         if let Some(link) = self.link.as_ref().filter(|_| bounces) {
             context.nodes.doubt(link.run);

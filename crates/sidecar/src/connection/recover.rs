@@ -18,6 +18,9 @@ const TROUBLE_US_MIN: u64 = 2_500_000;
 /// The time for which a link to the former node may bring its replies.
 const LEAVING_US: u64 = 250_000;
 
+/// The time for which a request waits at the former node, if a move would abort its transaction.
+const STUCK_US: u64 = 1_000_000;
+
 /// The time in which a link must connect, and after which an open one counts as working.
 const CONNECTING_US: u64 = 1_500_000;
 
@@ -274,11 +277,14 @@ impl Connection {
 
     /// Returns true if the client would lose something at another node, apart from requests in flight.
     pub(super) fn is_tied(&self) -> bool {
-        let has_session = self.session.is_some();
-        self.stage == Stage::Opaque
-            || (self.state.is_subscribed() && !(has_session && self.state.position.is_some()))
-            || !(self.state.watches.is_empty()
-                || (has_session && self.state.knows_watched_versions()))
+        let keeps_watches = self.session.is_some() && self.state.knows_watched_versions();
+        self.ends_with_link() || !(self.state.watches.is_empty() || keeps_watches)
+    }
+
+    /// Returns true if another node cannot continue the connection. A lost watch only aborts a transaction.
+    pub(super) fn ends_with_link(&self) -> bool {
+        let keeps_messages = self.session.is_some() && self.state.position.is_some();
+        self.stage == Stage::Opaque || (self.state.is_subscribed() && !keeps_messages)
     }
 
     /// Returns a request in flight that another link must not send.
@@ -310,7 +316,10 @@ impl Connection {
         let has_waited = now_us >= *link.leaving_us.get_or_insert(now_us) + LEAVING_US;
         let is_idle = link.sent.count == 0 && link.controls.is_empty();
         let blocked = self.blocked_request().map(|it| it.effect);
-        let may_move = !self.is_tied() && self.doubtful_request().is_none();
+        let is_stuck = (self.requests.front())
+            .is_some_and(|it| !it.blocks && now_us >= it.arrived_us + STUCK_US);
+        let stays = self.ends_with_link() || (self.is_tied() && !is_stuck);
+        let may_move = !stays && self.doubtful_request().is_none();
         if health == Health::Gone || (may_move && (is_idle || has_waited || blocked.is_some())) {
             self.lose_link(context);
         } else if let Some(link) = &mut self.link

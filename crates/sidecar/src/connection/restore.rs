@@ -14,6 +14,11 @@ use crate::sessions::Session;
 use crate::sockets::Owner;
 use crate::state::{State, TOPICS, words_of};
 
+/// The error of a node that cannot serve because of its own full disk. Another node can.
+pub(super) const BEHIND: &[u8] = b"-DISKFULL this node is behind the others";
+
+const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of: ";
+
 /// The time after which a link asks for a session again, if the node has refused one.
 const SESSIONLESS_US: u64 = 1_000_000;
 
@@ -76,6 +81,7 @@ impl Connection {
             scanner: Default::default(),
             position: None,
             versions: None,
+            abort: None,
             confirmations: Default::default(),
         });
     }
@@ -134,7 +140,7 @@ impl Connection {
         let (now_us, mut script) = (context.now_us, Script::default());
         self.session.take_if(|it| it.is_stale(now_us));
         if context.nodes.obstacle.is_some() {
-            self.go_without_session(now_us);
+            self.go_without_session(now_us + SESSIONLESS_US);
             return true;
         }
         if self.session.is_none() {
@@ -174,7 +180,13 @@ impl Connection {
         let is_needed = matches!(control, Control::Resume)
             && (self.requests.iter().any(|it| it.number > 0) || self.state.is_subscribed());
         match (control, frames::error_code(frame)) {
-            (Control::Queued(_), _) => {}
+            (Control::Queued(_), Some(_)) if !is_passing(frame) => {
+                // The client has seen the error that aborted its transaction at the former node.
+                if (self.state.transaction.as_ref()).is_some_and(|it| !it.is_aborted) {
+                    link.abort
+                        .get_or_insert_with(|| [ABORTED, &frame[1..]].concat());
+                }
+            }
             (_, Some(code)) if is_passing(frame) || (is_needed && code != REFUSAL.as_bytes()) => {
                 context.nodes.doubt(link.run);
                 if frame.starts_with(TOO_MANY_CLIENTS) {
@@ -182,7 +194,13 @@ impl Connection {
                 }
                 self.lose_link(context);
             }
-            (Control::Open { .. }, Some(_)) => self.go_without_session(context.now_us),
+            // Deletions must pass a full disk. The next write asks again, because they may have made room.
+            (Control::Open { .. }, Some(b"DISKFULL")) => {
+                self.go_without_session(context.now_us + 1)
+            }
+            (Control::Open { .. }, Some(_)) => {
+                self.go_without_session(context.now_us + SESSIONLESS_US);
+            }
             (Control::Resume | Control::Attach, Some(_)) => self.lose_session(context),
             (_, Some(code)) if code == REFUSAL.as_bytes() => {
                 self.give_up(
@@ -209,7 +227,7 @@ impl Connection {
             }
             (Control::Attach, None) => (link.is_attached, link.has_had_session) = (true, true),
             (Control::ClientId, None) => link.client_id = frames::integer(frame),
-            (Control::Restore(_) | Control::Confirmations(_), None) => {}
+            (Control::Restore(_) | Control::Confirmations(_) | Control::Queued(_), None) => {}
         }
         // A node drops the invalidations for a receiver that has not subscribed yet.
         let restored = self.link.as_mut().filter(|it| it.controls.is_empty());
@@ -234,8 +252,8 @@ impl Connection {
         self.run(script, context);
     }
 
-    fn go_without_session(&mut self, now_us: u64) {
-        (self.link.iter_mut()).for_each(|it| it.sessionless_until_us = now_us + SESSIONLESS_US);
+    fn go_without_session(&mut self, until_us: u64) {
+        (self.link.iter_mut()).for_each(|it| it.sessionless_until_us = until_us);
     }
 
     fn run(&mut self, mut script: Script, context: &mut Context) {
@@ -327,4 +345,5 @@ pub(super) fn is_passing(frame: &[u8]) -> bool {
     let codes: [&[u8]; 5] = [b"NOQUORUM", b"UNCERTAIN", b"LOADING", b"TRYAGAIN", b"BUSY"];
     frames::error_code(frame).is_some_and(|it| codes.contains(&it))
         || frame.starts_with(TOO_MANY_CLIENTS)
+        || frame.starts_with(BEHIND)
 }

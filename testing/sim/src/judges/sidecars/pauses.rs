@@ -11,6 +11,9 @@ const PAUSE_US_MAX: u64 = 2_400_000;
 /// The time without a serving node after which a request may fail.
 const OUTAGE_US: u64 = 4_000_000;
 
+/// The error of a write that its node has given up, if a later write of the pipeline has run.
+const OVERTAKEN: &str = "its log lacks the command";
+
 /// The time for which a session outlasts its link at least.
 const SESSION_US_MIN: u64 = 60_000_000;
 
@@ -18,9 +21,11 @@ const SESSION_US_MIN: u64 = 60_000_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Circumstances {
     pub now_us: u64,
+    /// The nodes' `request-timeout`.
+    pub request_timeout_us: u64,
     /// The time since which a leader commits, the sidecar runs and can reach it, and nothing has failed.
     pub calm_us: Option<u64>,
-    /// The last time at which the cluster had shards, or was below the level of sessions.
+    /// The last time at which the cluster could open no session, because of its level or a full disk.
     pub sessionless_us: u64,
     /// The last time at which a change of users may have taken effect.
     pub users_changed_us: u64,
@@ -72,6 +77,7 @@ impl Circumstances {
         let lacks_session = |since_us| self.has_time_leapt || self.sessionless_us >= since_us;
         let explains_request = |asked: Moment| {
             self.now_us >= asked.us + OUTAGE_US
+                || (event.contains(OVERTAKEN) && self.now_us >= asked.us + self.request_timeout_us)
                 || (victim.writes
                     && (lacks_session(asked.us) || self.snapshot_index > asked.commit))
         };
@@ -116,6 +122,27 @@ mod tests {
         assert!(with(Some(0)).check_wait(ASKED.us, "GET").is_err());
         assert_eq!(with(Some(2_000_000)).check_wait(ASKED.us, "GET"), Ok(()));
         assert_eq!(with(None).check_wait(ASKED.us, "GET"), Ok(()));
+    }
+
+    #[test]
+    fn a_short_request_timeout_excuses_only_an_overtaken_write() {
+        let writer = Victim {
+            asked: Some(ASKED),
+            ..Victim::default()
+        };
+        let cases = [
+            (2_000_000, OVERTAKEN),
+            (1_999_999, OVERTAKEN),
+            (2_000_000, "NOQUORUM"),
+        ];
+        let excused = cases.map(|(now_us, event)| {
+            let all = Circumstances {
+                request_timeout_us: 1_000_000,
+                ..at(now_us)
+            };
+            all.check_failure(&writer, event).is_ok()
+        });
+        assert_eq!(excused, [true, false, false]);
     }
 
     #[test]

@@ -84,12 +84,16 @@ impl Deployment<'_> {
 
     /// Returns the circumstances of a sidecar's clients.
     pub(super) fn circumstances(&self, owner: usize) -> Circumstances {
-        let outlook = &self.sidecars.machines[owner].outlook;
+        let machine = &self.sidecars.machines[owner];
+        let (outlook, shared) = (&machine.outlook, self.sidecars.limits.shared);
+        let refused_us = machine.process.as_ref().map_or(0, |it| it.refused_us);
         let loaded = (outlook.chosen.iter()).map(|it| self.node(it.0).loaded_index.0);
         Circumstances {
             calm_us: outlook.calm_us,
             snapshot_index: loaded.max().unwrap_or(0),
-            ..self.sidecars.limits.shared
+            request_timeout_us: self.world(GROUP).swarm.request_timeout_ms * 1_000,
+            sessionless_us: shared.sessionless_us.max(refused_us),
+            ..shared
         }
     }
 

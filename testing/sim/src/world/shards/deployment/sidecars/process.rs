@@ -10,6 +10,8 @@ use crate::world::shards::group::Place;
 /// More actions than one event can cause. Without a bound, a sidecar that spins would fill the memory.
 const ACTIONS_MAX: usize = 100_000;
 
+const FULL_DISK: &[u8] = b"-DISKFULL the disk of the leader";
+
 pub(super) struct Process {
     /// The number of its machine.
     owner: usize,
@@ -20,6 +22,8 @@ pub(super) struct Process {
     /// The connections that the applications have closed since the last turn.
     left: Vec<Socket>,
     pub(super) paused_until_us: u64,
+    /// The last time at which a node has refused it an entry, and so a session, for a full disk.
+    pub(super) refused_us: u64,
     /// The time by which a graceful stop ends.
     pub(super) stops_us: Option<u64>,
     /// The id, the secret and the generation of the last session that it has attached.
@@ -43,6 +47,7 @@ impl Process {
             pipes: BTreeMap::new(),
             left: Vec::new(),
             paused_until_us: 0,
+            refused_us: 0,
             stops_us: None,
             last_session: None,
         }
@@ -81,7 +86,12 @@ impl Process {
             {
                 match news {
                     News::Connected => self.sidecar.connected(now_us, socket),
-                    News::Bytes(bytes) => self.read(socket, &bytes, now_us),
+                    News::Bytes(bytes) => {
+                        if bytes.windows(FULL_DISK.len()).any(|it| it == FULL_DISK) {
+                            self.refused_us = now_us;
+                        }
+                        self.read(socket, &bytes, now_us);
+                    }
                     News::Finished => self.sidecar.finished(now_us, socket),
                     News::Broken => self.fail_link(links, socket, now_us),
                 }
