@@ -35,6 +35,7 @@ use self::{
 use crate::{
     client::{ClientError, Cluster, Connection, has_code},
     failure::Failure,
+    login::Login,
     outcome::{Format, cluster_id},
     progress::{Progress, bytes_text, grouped, per_second},
     save::{self, BUSY_PAUSE, LOOK_INTERVAL, PATIENCE, Purpose},
@@ -438,8 +439,9 @@ fn obtain_between_scripts(cluster: &mut Cluster) -> Result<Obtained, Failure> {
 /// Asks each node once until one offers a snapshot. Returns the first failure if none does.
 fn obtain_from_any(cluster: &mut Cluster) -> Result<Obtained, Failure> {
     let (mut left, mut failures) = (Vec::new(), Vec::new());
+    let login = cluster.login().clone();
     loop {
-        match obtain(cluster.connect(PATIENCE).map_err(Failure::running)?) {
+        match obtain(cluster.connect(PATIENCE).map_err(Failure::running)?, &login) {
             Ok(offer) => {
                 for failure in failures {
                     if let Failure::Running(line) = failure {
@@ -457,7 +459,7 @@ fn obtain_from_any(cluster: &mut Cluster) -> Result<Obtained, Failure> {
 }
 
 /// Obtains a snapshot that includes every write acknowledged so far.
-fn obtain(connection: &mut Connection) -> Result<Obtained, Failure> {
+fn obtain(connection: &mut Connection, login: &Login) -> Result<Obtained, Failure> {
     // A read returns only after the node has applied all acknowledged writes.
     let read = connection.call(&["EXISTS", "x"], PATIENCE);
     if matches!(&read, Ok(it) if has_code(it, "MOVED ") || has_code(it, "CLUSTERDOWN "))
@@ -470,7 +472,7 @@ fn obtain(connection: &mut Connection) -> Result<Obtained, Failure> {
         return Ok(Obtained::Shard(seen));
     }
     let offer = loop {
-        let index = save::obtain(connection, &BACKING_UP)?.snapshot_index;
+        let index = save::obtain(connection, login, &BACKING_UP)?.snapshot_index;
         // The node may have lost that snapshot since, or may not offer it yet.
         match begin(connection)? {
             Some(offer) if offer.index >= index => break offer,

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::{
     client::{CONNECT_TIMEOUT, ClientError, Connection, Info},
     failure::Failure,
+    login::Login,
     outcome::Format,
     progress::{Progress, bytes_text},
     target::ClusterArguments,
@@ -27,6 +28,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between progress updates while the node writes the snapshot.
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The interval between two checks that a saving node lives, and the time in which it must answer one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 const SAVING: Purpose = Purpose {
     action: "write a snapshot",
@@ -74,7 +79,7 @@ pub(crate) fn run(arguments: &SaveArguments) -> Result<ExitCode, Failure> {
         let connection = Connection::open(&address, &login, CONNECT_TIMEOUT);
         let saved = connection
             .map_err(Failure::running)
-            .and_then(|mut it| obtain(&mut it, &SAVING));
+            .and_then(|mut it| obtain(&mut it, &login, &SAVING));
         match saved {
             Err(failure) if is_busy(&failure) => {
                 progress.show(|| format!("waiting, because {address} runs a script"));
@@ -98,7 +103,11 @@ pub(crate) fn is_busy(failure: &Failure) -> bool {
 }
 
 /// Returns once the node has a durable snapshot of all that it has applied so far.
-pub(crate) fn obtain(connection: &mut Connection, purpose: &Purpose) -> Result<State, Failure> {
+pub(crate) fn obtain(
+    connection: &mut Connection,
+    login: &Login,
+    purpose: &Purpose,
+) -> Result<State, Failure> {
     let applied = State::ask(connection, purpose)?.applied;
     let (started, mut progress) = (Instant::now(), Progress::new());
     let address = connection.address().clone();
@@ -106,7 +115,7 @@ pub(crate) fn obtain(connection: &mut Connection, purpose: &Purpose) -> Result<S
         progress.show(|| format!("{address} {activity}: {} s", started.elapsed().as_secs()));
     };
     loop {
-        let reply = save(connection, || show("is writing a snapshot"));
+        let reply = save(connection, login, || show("is writing a snapshot"));
         if !matches!(&reply, Ok(Value::Error(error)) if error.ends_with(b"already in progress")) {
             purpose.accepted(connection, "SAVE", reply)?;
         }
@@ -121,11 +130,29 @@ pub(crate) fn obtain(connection: &mut Connection, purpose: &Purpose) -> Result<S
 }
 
 /// Sends SAVE, and calls `on_wait` regularly until the reply comes.
-fn save(connection: &mut Connection, mut on_wait: impl FnMut()) -> Result<Value, ClientError> {
+///
+/// A snapshot may take any time, so a second connection checks that the node still answers.
+fn save(
+    connection: &mut Connection,
+    login: &Login,
+    mut on_wait: impl FnMut(),
+) -> Result<Value, ClientError> {
     let mut request = Vec::new();
     resp::encode_request(&mut request, &["SAVE"]);
     connection.send(&request)?;
+    let mut checked = Instant::now();
     loop {
+        if checked.elapsed() >= CHECK_INTERVAL {
+            // A refusal is an answer too.
+            let (began, opened) = (
+                Instant::now(),
+                Connection::open(connection.address(), login, SILENCE_MAX),
+            );
+            match opened.and_then(|mut it| it.call(&["PING"], SILENCE_MAX)) {
+                Err(error) if began.elapsed() >= SILENCE_MAX => return Err(error),
+                _ => checked = Instant::now(),
+            }
+        }
         match connection.receive(Some(LOOK_INTERVAL), None) {
             Ok(Value::Push(_)) => {}
             Err(ClientError::TimedOut { .. }) => on_wait(),

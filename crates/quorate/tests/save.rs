@@ -1,6 +1,6 @@
 //! `quorate save`, with real processes.
 
-use harness::{Cluster, Node, Output, Plan, Shards, output, quorate, text};
+use harness::{Cluster, Node, Output, Plan, Shards, output, quorate, text, wait_until};
 use serde_json::{Value, json};
 
 fn run(port: u16, flags: &str) -> Output {
@@ -38,6 +38,26 @@ fn it_outwaits_a_running_snapshot_that_lacks_later_writes() {
     assert_eq!(
         serde_json::from_str::<Value>(&saved.stdout).expect("JSON"),
         json!({"node": 1, "index": index, "bytes": bytes})
+    );
+}
+
+#[test]
+fn it_gives_up_on_a_node_that_falls_silent() {
+    let cluster = Cluster::start(&Plan::of(1).set("snapshot-bytes-per-second", "1MiB"));
+    let node = cluster.node(1);
+    for key in 0..100 {
+        node.ask(&["SET", &key.to_string(), &format!("{key:10}").repeat(10_000)]);
+    }
+    let port = node.port;
+    let tool = std::thread::spawn(move || run(port, ""));
+    wait_until("the snapshot to begin", || {
+        number(node, "rdb_bgsave_in_progress") == 1
+    });
+    node.freeze();
+    let failed = tool.join().expect("the tool's output");
+    assert!(
+        failed.code == 1 && failed.stderr.contains("no answer from"),
+        "{failed:?}"
     );
 }
 
