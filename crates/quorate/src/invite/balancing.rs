@@ -90,7 +90,7 @@ impl Task<'_> {
     pub(super) fn balance_named(&self, name: &str, machines: Vec<Machine>, outcome: &mut Outcome) {
         outcome.steps.push(self.sidecar_step(&machines));
         self.add_file("haproxy.cfg", (name, machines), balancer::configuration, outcome, |file| {
-            format!("Put {file} in the place of the cluster's text in the balancer's /etc/haproxy/haproxy.cfg, and reload HAProxy.")
+            format!("Put {file} in the place of the cluster's text in the balancer's /etc/haproxy/haproxy.cfg, and reload HAProxy. If the old text is from the init of 0.7.0, restart it instead.")
         });
     }
 
