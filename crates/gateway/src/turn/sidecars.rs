@@ -20,9 +20,9 @@ const RENEWAL_US: u64 = 10_000_000;
 const RENEWED_PER_NOTE: usize = 1_024;
 
 impl Node<'_> {
-    /// Follows a complete entry.
+    /// Follows a complete entry, or the start from a snapshot.
     #[inline]
-    pub(super) fn keep_for_sessions(&mut self) {
+    pub fn keep_for_sessions(&mut self) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         if store.session_count() == 0 {
             if gateway.watchers.pubsub.backlog.next().is_some() {

@@ -136,7 +136,7 @@ impl Replica {
         gateway.set_unready_client_timeout(unready_client_timeout_us);
         gateway.hold_feature_level(holds_feature_level, upgraded_ms);
         gateway.set_protection(protection);
-        Ok(Replica {
+        let mut replica = Replica {
             gateway,
             group,
             unapplied: VecDeque::new(),
@@ -149,6 +149,8 @@ impl Replica {
             clients_checked_us: now.mono_us,
             rejoin: None,
             address_hints: Vec::new(),
-        })
+        };
+        replica.node().keep_for_sessions();
+        Ok(replica)
     }
 }

@@ -153,6 +153,22 @@ fn an_exec_that_waits_announces_its_number_once() {
 }
 
 #[test]
+fn a_node_that_starts_from_a_snapshot_has_the_messages_of_the_next_entry() {
+    let bed = &mut Bed::around(World::ready(1));
+    let subscriber = bed.connect();
+    bed.ask(subscriber, "SUBSCRIBE c");
+    bed.direct("PUBLISH c first");
+    assert_eq!(bed.take(subscriber, 1), "[message c first]");
+    bed.run_ms(2_000);
+    assert_eq!(bed.direct("SAVE"), "OK");
+    bed.world().crash(1);
+    bed.world().start(1);
+    bed.run_ms(1_000);
+    bed.direct("PUBLISH c second");
+    assert_eq!(bed.take(subscriber, 1), "[message c second]");
+}
+
+#[test]
 fn an_exec_says_why_the_next_node_has_refused_its_queued_command() {
     let bed = &mut Bed::new();
     let app = writer(bed);

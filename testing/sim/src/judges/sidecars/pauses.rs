@@ -58,8 +58,11 @@ impl Circumstances {
     ///
     /// # Errors
     /// If the property is broken.
-    pub fn check_wait(&self, sent_us: u64, request: &str) -> Result<(), Violation> {
-        if !self.has_settled(sent_us) {
+    pub fn check_wait(&self, sent_us: u64, writes: bool, request: &str) -> Result<(), Violation> {
+        // Only its own node can answer a write without a session, and that node may take its whole timeout.
+        let is_bound = writes && self.sessionless_us >= sent_us;
+        let due_us = sent_us + if is_bound { self.request_timeout_us } else { 0 };
+        if !self.has_settled(due_us) {
             return Ok(());
         }
         let calm_us = self.calm_us.unwrap_or(0);
@@ -119,9 +122,29 @@ mod tests {
             calm_us,
             ..at(4_000_000)
         };
-        assert!(with(Some(0)).check_wait(ASKED.us, "GET").is_err());
-        assert_eq!(with(Some(2_000_000)).check_wait(ASKED.us, "GET"), Ok(()));
-        assert_eq!(with(None).check_wait(ASKED.us, "GET"), Ok(()));
+        assert!(with(Some(0)).check_wait(ASKED.us, false, "GET").is_err());
+        assert_eq!(
+            with(Some(2_000_000)).check_wait(ASKED.us, false, "GET"),
+            Ok(())
+        );
+        assert_eq!(with(None).check_wait(ASKED.us, false, "GET"), Ok(()));
+    }
+
+    #[test]
+    fn only_a_write_without_a_session_may_wait_for_its_node() {
+        let may_wait = |now_us, sessionless_us, writes| {
+            let all = Circumstances {
+                calm_us: Some(0),
+                request_timeout_us: 3_000_000,
+                sessionless_us,
+                ..at(now_us)
+            };
+            all.check_wait(ASKED.us, writes, "SET").is_ok()
+        };
+        assert!(may_wait(4_000_000, ASKED.us, true));
+        assert!(!may_wait(7_000_000, ASKED.us, true));
+        assert!(!may_wait(4_000_000, ASKED.us, false));
+        assert!(!may_wait(4_000_000, 0, true));
     }
 
     #[test]

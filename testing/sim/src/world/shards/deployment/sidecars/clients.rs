@@ -71,7 +71,7 @@ impl Deployment<'_> {
         if let Some(connection) = &client.connection {
             let all = self.circumstances(client.owner);
             if let Some(asked) = connection.open.front() {
-                all.check_wait(asked.sent.us, &asked.text)?;
+                all.check_wait(asked.sent.us, connection.victim().writes, &asked.text)?;
             }
             if let Some((value, since_us)) = connection.cached {
                 self.sidecars.ledger.counter.check(value, since_us, &all)?;
