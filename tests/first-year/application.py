@@ -59,9 +59,12 @@ class Application:
         if namespace:
             enter_network(namespace)
         connection: Connection | None = None
+        password = self.password
         for number in itertools.count():
             key = f"{name}:{number}"
-            if connection and (name.endswith("fresh") or select.select([connection.socket], [], [], 0)[0]):
+            # A new password comes with a deployment, which ends the old connections.
+            is_deployed, password = password != self.password, self.password
+            if connection and (is_deployed or name.endswith("fresh") or select.select([connection.socket], [], [], 0)[0]):
                 connection.close()
                 connection = None
             try:
