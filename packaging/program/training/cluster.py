@@ -94,6 +94,15 @@ class Cluster:
         with contextlib.closing(self.client(next(iter(self.processes)))) as client:
             return client.call(*words)
 
+    def save(self) -> None:
+        """Makes each running node write a snapshot. Unlike SAVE, the tool waits for one that the node has begun by itself."""
+        tls = ["--cacert", str(self.authority)] if self.authority else []
+        for port in self.processes:
+            command = [str(self.program), "save", "--cluster", f"127.0.0.1:{port}", *tls]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
+            if done.returncode != 0:
+                raise Failure(f"a node did not save: {done.stderr.strip()}")
+
     def info(self, port: int, section: str) -> dict[str, str]:
         with contextlib.closing(self.client(port)) as client:
             return client.info(section)

@@ -51,7 +51,7 @@ def families(session: Session) -> None:
             count = FAMILY_STEPS.get(mix, 20_000)
             session.send(mix, clients, count // 10)
             session.send(mix, clients, count, depth=10)
-        cluster.call("SAVE")
+        cluster.save()
         session.send("writes", clients, 10_000, depth=10)
         cluster.stop()
         cluster.start()
@@ -106,9 +106,7 @@ def secure(session: Session) -> None:
         session.send("cache", cluster.connect(15), 9000)
         cluster.stop(cluster.followers()[:1])
         session.send("application", cluster.connect(8), 16_000, depth=16)
-        for port in cluster.processes:
-            with contextlib.closing(cluster.client(port)) as client:
-                client.call("SAVE")
+        cluster.save()
         cluster.start()
 
 
@@ -166,7 +164,7 @@ def memory(session: Session) -> None:
         session.expect(cluster, "memory", "spill_disk_bytes")
         session.send("cold", cluster.connect(8), 15_000, depth=4)
         session.expect(cluster, "memory", "spill_reads")
-        cluster.call("SAVE")
+        cluster.save()
 
 
 SCENES: dict[str, Callable[[Session], None]] = {
