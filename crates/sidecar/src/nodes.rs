@@ -49,6 +49,8 @@ pub(crate) struct Nodes {
     pub(crate) outage_us: Option<u64>,
     /// The reason why the cluster opens no sessions.
     pub(crate) obstacle: Option<String>,
+    /// True once a node has had the level of sessions. A node that denies it afterwards only lags.
+    has_seen_level: bool,
     has_warned_of_mode: bool,
 }
 
@@ -103,6 +105,7 @@ impl Nodes {
             leaderless_us: None,
             outage_us: Some(now_us),
             obstacle: None,
+            has_seen_level: false,
             has_warned_of_mode: false,
         }
     }
@@ -179,6 +182,7 @@ impl Nodes {
             return Change::None;
         }
         let is_other_cluster = self.identify(now_us);
+        self.has_seen_level &= !is_other_cluster;
         let best = self.best(now_us).map(|at| &self.probes[at]);
         let best = best.and_then(|it| Some((it.address.clone(), it.run()?)));
         let mut change = Change::None;
@@ -346,7 +350,10 @@ impl Nodes {
     }
 
     fn note_promise(&mut self, state: &NodeState) {
-        if state.obstacle != self.obstacle {
+        self.has_seen_level |= state.obstacle.is_none();
+        let is_below = |it: &String| it.starts_with("the cluster is below feature level");
+        let lags = self.has_seen_level && state.obstacle.as_ref().is_some_and(is_below);
+        if state.obstacle != self.obstacle && !lags {
             match &state.obstacle {
                 Some(obstacle) => tracing::warn!(
                     "{obstacle}, so a node's failure makes the writes in flight UNCERTAIN, and \

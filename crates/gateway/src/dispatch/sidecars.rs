@@ -215,11 +215,9 @@ impl Node<'_> {
         if let Some(error) = self.group.refusal() {
             return self.reply_error(client, run, error.as_bytes());
         }
+        // A node that lags may not have applied the rise of the level yet.
         if let Some(obstacle) = self.session_obstacle() {
-            // A node that lags may not have applied the rise of the level yet. A session proves that rise.
-            let may_lag = !self.group.store().shards().is_sharded()
-                && (matches!(note, SessionNote::Resume { .. }) || !self.group.is_current());
-            return match may_lag || self.is_catching_up() {
+            return match self.is_catching_up() {
                 true => self.wait_for_room(client, run),
                 false => self.reply_error(client, run, format!("{REFUSAL} {obstacle}").as_bytes()),
             };

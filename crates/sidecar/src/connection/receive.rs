@@ -4,6 +4,7 @@ use gateway::internal::resumption::{Notice, SIGN};
 use kv::Topic;
 use resp::{Encoder, Protocol};
 
+use super::recover::REQUEST_US_MAX;
 use super::restore::BEHIND;
 use super::{Connection, Control, Stage};
 use crate::context::{Alias, Context};
@@ -13,6 +14,9 @@ use crate::state::words_of;
 
 /// The most ids of one connection that `REDIRECT` can name.
 const ALIASES_MAX: usize = 16;
+
+/// The age of a link from which its error counts as the end of the node's `request-timeout`.
+const TIMEOUT_US_MIN: u64 = 500_000;
 
 impl Connection {
     #[inline]
@@ -189,9 +193,15 @@ impl Connection {
     #[cold]
     fn bounces(&mut self, frame: &[u8], context: &mut Context) -> bool {
         let codes: [&[u8]; 3] = [b"NOQUORUM", b"UNCERTAIN", b"LOADING"];
+        // An error that comes at once on a new link would only come again.
+        let has_timed_out = context.now_us < self.requests[0].arrived_us + REQUEST_US_MAX
+            && (self.link.as_ref())
+                .is_some_and(|it| context.now_us >= it.opened_us + TIMEOUT_US_MIN);
         let bounces = (frames::error_code(frame).is_some_and(|it| codes.contains(&it))
             || frame.starts_with(BEHIND))
-            && (!self.requests[0].has_bounced || context.nodes.outage_us.is_some())
+            && (!self.requests[0].has_bounced
+                || context.nodes.outage_us.is_some()
+                || has_timed_out)
             && !self.ends_with_link()
             && self.doubtful_request().is_none();
         if let Some(link) = self.link.as_ref().filter(|_| bounces) {

@@ -10,7 +10,7 @@ use crate::sockets::Action;
 
 /// The time after which a request without a working node gets an error. Common clients give up
 /// after five seconds, and then repeat a write by themselves.
-const REQUEST_US_MAX: u64 = 4_000_000;
+pub(super) const REQUEST_US_MAX: u64 = 4_000_000;
 
 /// An older request still gets this long from the start of its trouble.
 const TROUBLE_US_MIN: u64 = 2_500_000;

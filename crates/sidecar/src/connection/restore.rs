@@ -17,6 +17,9 @@ use crate::state::{State, TOPICS, words_of};
 /// The error of a node that cannot serve because of its own full disk. Another node can.
 pub(super) const BEHIND: &[u8] = b"-DISKFULL this node is behind the others";
 
+/// The error of a node that lags. The sidecar asks for a session only once it has seen the level, which never falls.
+const BELOW_LEVEL: &[u8] = b"-NOSESSION the cluster is below feature level";
+
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of: ";
 
 /// The time after which a link asks for a session again, if the node has refused one.
@@ -346,4 +349,5 @@ pub(super) fn is_passing(frame: &[u8]) -> bool {
     frames::error_code(frame).is_some_and(|it| codes.contains(&it))
         || frame.starts_with(TOO_MANY_CLIENTS)
         || frame.starts_with(BEHIND)
+        || frame.starts_with(BELOW_LEVEL)
 }
