@@ -27,6 +27,11 @@ impl Removal {
         if !view.is_open() {
             return Stage::Pending("the first shard is not open".to_owned());
         }
+        if view.predates(number) {
+            return Stage::Pending(format!(
+                "the node that answers has not heard of shard {number} yet"
+            ));
+        }
         let Some(shard) = view.shard(number) else {
             let removed = view.removed.iter().find(|it| it.number == number);
             return retiring(control, removed, number);

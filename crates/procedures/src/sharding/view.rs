@@ -23,6 +23,8 @@ pub struct View {
     pub(super) lacking: String,
     pub(super) shards: Vec<Shard>,
     pub(super) removed: Vec<Shard>,
+    /// False for a node that is too old to list its removed shards.
+    lists_removed: bool,
     /// The returned elements that the node's shard, once removed, has not passed on yet.
     pub(super) late_notice_count: u64,
 }
@@ -57,6 +59,7 @@ impl View {
         // A node of feature level 5 may lack these fields.
         let removed = field(value, "removed").and_then(Value::as_slice);
         Some(View {
+            lists_removed: removed.is_some(),
             removed: removed
                 .into_iter()
                 .flatten()
@@ -87,6 +90,12 @@ impl View {
 
     pub fn is_sharded(&self) -> bool {
         self.standing != "unsharded"
+    }
+
+    /// Returns true if the node has never heard of a shard. A follower or a standby can lag that far.
+    pub(super) fn predates(&self, number: u32) -> bool {
+        let mut known = self.shards.iter().chain(&self.removed);
+        self.lists_removed && !known.any(|it| it.number == number)
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -288,6 +297,25 @@ fn number<T: TryFrom<i64>>(value: &Value, name: &str) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unlisted_shard_is_not_a_removed_one() {
+        let shard = |number| {
+            vec![Shard {
+                number,
+                ..Shard::default()
+            }]
+        };
+        let mut view = View {
+            shards: shard(1),
+            removed: shard(2),
+            lists_removed: true,
+            ..View::default()
+        };
+        assert_eq!([1, 2, 3].map(|it| view.predates(it)), [false, false, true]);
+        view.lists_removed = false;
+        assert!(!view.predates(3));
+    }
 
     #[test]
     fn each_obstacle_names_its_shard() {
