@@ -325,10 +325,13 @@ impl Deployment<'_> {
             }
             Step::Restart(place, change) => self.restart(place, change),
             Step::Snapshot(place) => drop(self.command(place, "BGSAVE")),
-            Step::Limit(bytes) => drop(self.command(
-                self.contact(self.cluster.first),
-                &format!("CONFIG SET maxmemory {bytes}"),
-            )),
+            Step::Limit(bytes) => {
+                self.watch.note_limit(bytes);
+                drop(self.command(
+                    self.contact(self.cluster.first),
+                    &format!("CONFIG SET maxmemory {bytes}"),
+                ));
+            }
         }
     }
 

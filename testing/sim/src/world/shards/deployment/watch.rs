@@ -29,6 +29,9 @@ pub(super) struct Watch {
     groups: Vec<Watched>,
     /// True once a lost shard's heir has opened.
     is_loss_over: bool,
+    /// The operator's last `maxmemory`, until its lifting is applied. One turn can set, use and lift it.
+    limit_bytes: u64,
+    is_limit_lifted: bool,
 }
 
 #[derive(Default)]
@@ -51,6 +54,14 @@ struct Watched {
 struct WithoutPings;
 
 impl Watch {
+    /// Notes that the operator asks for a `maxmemory`, or for none.
+    pub(super) fn note_limit(&mut self, bytes: u64) {
+        self.is_limit_lifted = bytes == 0;
+        if bytes > 0 {
+            self.limit_bytes = bytes;
+        }
+    }
+
     pub(super) fn add_group(&mut self) {
         self.groups.push(Watched::default());
     }
@@ -209,7 +220,15 @@ impl Deployment<'_> {
         let leader = self
             .leader(group)
             .filter(|it| it.1.raft().has_applied_current_term());
-        let leader = leader.map(|(place, it)| (place, self.holdings(group, it)));
+        let is_idle =
+            leader.is_some_and(|it| it.1.raft().applied_index() == it.1.raft().last_index());
+        let mut leader = leader.map(|(place, it)| (place, self.holdings(group, it)));
+        if let Some((_, holdings)) = leader.as_mut().filter(|it| it.1.limit_bytes == 0) {
+            holdings.limit_bytes = self.watch.limit_bytes;
+        }
+        if is_idle && self.watch.is_limit_lifted && group == self.cluster.first {
+            self.watch.limit_bytes = 0;
+        }
         let (world, watched) = (
             &self.cluster.groups[group].world,
             &mut self.watch.groups[group],
