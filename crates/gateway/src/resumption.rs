@@ -9,7 +9,7 @@
 //! | `@state` | none; it needs no login | a `NodeState` |
 //! | `@open SECRET` | opens a session of the connection's user, through the log | its id |
 //! | `@resume ID SECRET GENERATION` | fences all earlier generations, through the log | `OK` |
-//! | `@attach ID SECRET GENERATION` | makes it the connection's session | `OK` |
+//! | `@attach ID SECRET GENERATION [ERA]` | makes it the connection's session, unless the node is in another era | `OK` |
 //! | `@number FIRST ACKNOWLEDGED COUNT` | numbers the next requests | none |
 //! | `@versions VERSION…` | gives the next `WATCH` these versions | none |
 //! | `@hold` | delivers no messages until `@replay` | none |

@@ -226,6 +226,11 @@ impl Nodes {
         }
     }
 
+    /// Returns the era to which the sessions belong.
+    pub(crate) fn era(&self) -> u64 {
+        self.identity.map_or(0, |it| it.era)
+    }
+
     /// Returns the reason why the chosen node, or else the first, does not serve.
     pub(crate) fn problem(&self, now_us: u64) -> String {
         let probe = self.chosen_probe().or(self.probes.first());

@@ -33,6 +33,7 @@ impl Node<'_> {
                 && self.group.store().stays_full()
                 && spec.needs_memory(self.group.store().feature_level())
                 && !self.group.holds_producers()
+                && !self.is_repeated(client)
         };
         match self.lacks_level(spec, args) || lacks_memory() {
             false => ControlFlow::Continue(None),

@@ -27,7 +27,10 @@ impl Node<'_> {
             session.end_transaction();
             return transaction::refused_exec(&refusal);
         }
-        session.abort_transaction();
+        match refusal.starts_with(b"NOPERM") {
+            true => session.deny_transaction(),
+            false => session.abort_transaction(),
+        }
         refusal
     }
 

@@ -70,6 +70,12 @@ impl Node<'_> {
             && !self.group.store().shards().is_sharded()
     }
 
+    /// Returns true if the request that starts now is settled already, as in a transaction that has run.
+    pub(super) fn is_repeated(&self, client: ClientId) -> bool {
+        let attachment = (self.gateway.sessions.find(client)).and_then(|it| it.numbering());
+        attachment.is_some_and(|it| it.repeated_number().is_some())
+    }
+
     /// Names the request, and then the caller, of the next record of the batch.
     #[inline]
     pub(super) fn name_request(&mut self, client: ClientId, is_kept: bool) {
@@ -162,7 +168,13 @@ impl Node<'_> {
                 secret,
                 generation: generation.try_into().ok()?,
             },
-            (words::ATTACH, &[session, secret, generation]) => {
+            // A failover may have dropped writes and messages that the session's client has seen.
+            (words::ATTACH, &[_, _, _, era])
+                if era != u64::from(self.group.raft().term().era()) =>
+            {
+                return Some(self.lose_session(client, run));
+            }
+            (words::ATTACH, &[session, secret, generation] | &[session, secret, generation, _]) => {
                 return Some(self.attach(client, run, [session, secret, generation]));
             }
             _ => return None,
@@ -296,11 +308,13 @@ impl Node<'_> {
             return None;
         }
         let is_exec = matches!(kind, Kind::Exec);
-        let is_refused =
-            (is_exec && multi.is_none_or(|it| it.aborted)) || self.lacks_rights(client, spec, args);
-        let taken = match (self.gateway.kept.fate(id, number), is_refused) {
-            (Fate::Refused, true) => return None,
-            (Fate::Refused, false) => self.reply_error(client, run, NEVER_RAN.as_bytes()),
+        // This node may lack the memory to queue a transaction that has run already.
+        let is_aborted = is_exec && multi.is_some_and(|it| it.aborted);
+        let is_denied = (is_exec && multi.is_none_or(|it| it.is_denied))
+            || self.lacks_rights(client, spec, args);
+        let taken = match (self.gateway.kept.fate(id, number), is_denied) {
+            (Fate::Refused, _) if is_denied || is_aborted => return None,
+            (Fate::Refused, _) => self.reply_error(client, run, NEVER_RAN.as_bytes()),
             (Fate::Unknown, _) => self.reply_error(client, run, REPLY_LOST.as_bytes()),
             (Fate::Answered(reply), true) if !reply.starts_with(b"-NOPERM") => {
                 self.reply_error(client, run, RIGHTS_LOST.as_bytes())

@@ -15,6 +15,8 @@ pub(crate) struct Multi {
     pub(crate) count: u32,
     /// A command was refused while queueing: EXEC answers EXECABORT.
     pub(crate) aborted: bool,
+    /// The transaction is aborted because its user may not run a command.
+    pub(crate) is_denied: bool,
     /// The transaction is aborted for its size, so it keeps no commands.
     is_dropped: bool,
     pub(crate) write_count: u32,
@@ -99,6 +101,13 @@ impl Session {
     pub(crate) fn abort_transaction(&mut self) {
         if let Some(multi) = &mut self.multi {
             multi.aborted = true;
+        }
+    }
+
+    /// Like [`Session::abort_transaction`], for a command that the user may not run.
+    pub(crate) fn deny_transaction(&mut self) {
+        if let Some(multi) = &mut self.multi {
+            (multi.aborted, multi.is_denied) = (true, true);
         }
     }
 

@@ -179,6 +179,20 @@ fn an_exec_says_why_the_next_node_has_refused_its_queued_command() {
     let expected = "-EXECABORT Transaction discarded because of: OOM ";
     assert!(reply.starts_with(expected), "{reply}");
     assert_eq!(bed.ask(app, "MULTI; GET k; EXEC"), "OK; QUEUED; [nil]");
+
+    // A transaction that has run keeps its replies, although the next node has no room for it.
+    for (answered, lost, expected) in [
+        ("MULTI; INCR k", "EXEC", "[1]"),
+        ("PING", "MULTI; INCR k; EXEC", "OK; QUEUED; [2]"),
+    ] {
+        bed.direct("CONFIG SET maxmemory 0");
+        bed.ask(app, answered);
+        lose_replies(bed, app, lost, Fault::Cut);
+        let client = bed.world().client(1);
+        bed.world()
+            .call(client, &["CONFIG", "SET", "maxmemory", "1"]);
+        assert_eq!(bed.take(app, lost.split(';').count()), expected);
+    }
 }
 
 #[test]

@@ -62,6 +62,14 @@ fn only_the_owner_with_the_secret_resumes_a_session() {
 }
 
 #[test]
+fn a_session_of_another_era_is_lost() {
+    let bed = &mut with_users();
+    let (client, id) = open(bed);
+    assert_eq!(raw(bed, client, &format!("@attach {id} 5 0 0")), "+OK ");
+    assert_eq!(raw(bed, client, &format!("@attach {id} 5 0 1")), "@lost ");
+}
+
+#[test]
 fn a_kept_reply_passes_the_rules_again() {
     let bed = &mut with_users();
     let app = bed.connect();

@@ -156,7 +156,9 @@ impl Connection {
                     Protocol::Resp3 => b"_\r\n",
                 };
             }
-            Effect::Exec if is_error => reply = abort.as_deref().unwrap_or(frame),
+            Effect::Exec if frame.starts_with(b"-EXECABORT") => {
+                reply = abort.as_deref().unwrap_or(frame)
+            }
             Effect::ClientId if !is_queued => {
                 self.note_client_id(frames::integer(frame), true, context);
             }

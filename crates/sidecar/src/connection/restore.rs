@@ -118,7 +118,7 @@ impl Connection {
             script.restore(&state.login);
         }
         if let Some(session) = self.session.as_mut().filter(|_| needs_session) {
-            script.attach(session);
+            script.attach(session, context.nodes.era());
         }
         if state.protocol == Protocol::Resp3 {
             script.restore(&encoded(&["HELLO", "3"]));
@@ -154,7 +154,7 @@ impl Connection {
                 // WAIT counts the copies of the link's last entry.
                 let has_logged = self.link.as_ref().is_some_and(|it| it.has_logged);
                 session.needs_resume |= self.state.has_written && !has_logged;
-                script.attach(session);
+                script.attach(session, context.nodes.era());
             }
             None => {
                 let secret = context.pool.new_secret();
@@ -244,14 +244,15 @@ impl Connection {
 
     fn attach_new(&mut self, id: u64, secret: u64, context: &mut Context) {
         let mut script = Script::default();
-        script.attach(self.session.insert(Session {
+        let session = self.session.insert(Session {
             id,
             secret,
             generation: 0,
             next_number: 1,
             needs_resume: false,
             linked_us: context.now_us,
-        }));
+        });
+        script.attach(session, context.nodes.era());
         self.run(script, context);
     }
 
@@ -276,11 +277,11 @@ impl Script {
         }
     }
 
-    fn attach(&mut self, session: &mut Session) {
+    fn attach(&mut self, session: &mut Session, era: u64) {
         session.generation += u32::from(session.needs_resume);
-        let numbers = [session.id, session.secret, session.generation.into()];
+        let numbers = [session.id, session.secret, session.generation.into(), era];
         if session.needs_resume {
-            push_control(&mut self.bytes, RESUME, &numbers);
+            push_control(&mut self.bytes, RESUME, &numbers[..3]);
             self.controls.push_back(Control::Resume);
         }
         push_control(&mut self.bytes, ATTACH, &numbers);
