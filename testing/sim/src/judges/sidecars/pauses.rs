@@ -23,6 +23,8 @@ pub struct Circumstances {
     pub now_us: u64,
     /// The nodes' `request-timeout`.
     pub request_timeout_us: u64,
+    /// The time after which a node without a majority may give up a request.
+    pub patience_us: u64,
     /// The time since which a leader commits, the sidecar runs and can reach it, and nothing has failed.
     pub calm_us: Option<u64>,
     /// The last time at which the cluster could open no session, because of its level or a full disk.
@@ -80,7 +82,7 @@ impl Circumstances {
         let lacks_session = |since_us| self.has_time_leapt || self.sessionless_us >= since_us;
         let explains_request = |asked: Moment| {
             self.now_us >= asked.us + OUTAGE_US
-                || (event.contains(OVERTAKEN) && self.now_us >= asked.us + self.request_timeout_us)
+                || (event.contains(OVERTAKEN) && self.now_us >= asked.us + self.patience_us)
                 || (victim.writes
                     && (lacks_session(asked.us) || self.snapshot_index > asked.commit))
         };
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_request_timeout_excuses_only_an_overtaken_write() {
+    fn a_short_patience_excuses_only_an_overtaken_write() {
         let writer = Victim {
             asked: Some(ASKED),
             ..Victim::default()
@@ -160,7 +162,7 @@ mod tests {
         ];
         let excused = cases.map(|(now_us, event)| {
             let all = Circumstances {
-                request_timeout_us: 1_000_000,
+                patience_us: 1_000_000,
                 ..at(now_us)
             };
             all.check_failure(&writer, event).is_ok()

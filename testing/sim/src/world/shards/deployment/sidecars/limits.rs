@@ -86,14 +86,18 @@ impl Deployment<'_> {
     pub(super) fn circumstances(&self, owner: usize) -> Circumstances {
         let machine = &self.sidecars.machines[owner];
         let (outlook, shared) = (&machine.outlook, self.sidecars.limits.shared);
-        let replicas = self.machines(GROUP).filter_map(|it| self.replica(it));
-        let timeout_ms = replicas.map(|it| it.config().request_timeout_ms).max();
+        let swarm = &self.world(GROUP).swarm;
+        let request_timeout_us = swarm.request_timeout_ms * 1_000;
         let refused_us = machine.process.as_ref().map_or(0, |it| it.refused_us);
         let loaded = (outlook.chosen.iter()).map(|it| self.node(it.0).loaded_index.0);
         Circumstances {
             calm_us: outlook.calm_us,
             snapshot_index: loaded.max().unwrap_or(0),
-            request_timeout_us: timeout_ms.unwrap_or(0) * 1_000,
+            request_timeout_us,
+            patience_us: match swarm.unready_client_timeout_us {
+                0 => request_timeout_us,
+                unready_us => unready_us.min(request_timeout_us),
+            },
             sessionless_us: shared.sessionless_us.max(refused_us),
             ..shared
         }
