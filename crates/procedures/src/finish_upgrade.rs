@@ -35,6 +35,13 @@ pub fn run(
         )));
     }
     let is_behind = |shard: &&Shard| shard.iter().any(|(_, it)| it.feature_level() < level);
+    // A shard copies the users only from its own level, so no other shard may rise before it has them.
+    let mut behind = shards.iter().filter(is_behind).flatten();
+    if let Some((address, _)) = behind.find(|it| shards.len() > 1 && lacks_users(&it.0, console)) {
+        return Err(unchanged(format!(
+            "{address} does not have the cluster's users yet, so repeat this command in a moment"
+        )));
+    }
     let (mut waiting, mut is_raised) = (Waiting::new(console, timeout), false);
     for shard in shards.iter().filter(is_behind) {
         let raised = release(shard, level, console)
@@ -108,6 +115,19 @@ fn answering(rows: Vec<Row>) -> Result<(Status, Shard), String> {
         true => Ok((status, nodes)),
         false => Err(status.sentence()),
     }
+}
+
+/// Returns true for a new shard that refuses its settings, because it cannot check any login yet.
+fn lacks_users(address: &Address, console: &dyn Console) -> bool {
+    let reply = console.call(
+        address,
+        &["CONFIG", "GET", "feature-level-max"],
+        NODE_TIMEOUT,
+    );
+    reply.is_ok_and(|it| {
+        it.as_error()
+            .is_some_and(|it| it.starts_with(b"LOADING this shard"))
+    })
 }
 
 /// Ends the hold on every node, because any of them may lead next.
