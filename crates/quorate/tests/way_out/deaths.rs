@@ -94,6 +94,11 @@ fn kills_of_a_busy_node_are_not_reported() {
         node.kill();
         node.start();
         wait_until("the node serves", || node.is_ready());
+        // A thread samples the node's progress. A kill before its next look would count for the replayed entry.
+        wait_until("the replay is noted", || {
+            let bytes = fs::read(node.data_dir().join("APPLYING")).unwrap_or_default();
+            bytes.get(8..24) == Some(&[0; 16])
+        });
     }
     assert!(!node.log().contains(REPORT));
 }
