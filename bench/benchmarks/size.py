@@ -341,7 +341,8 @@ class Run:
 
     def restart_after_save(self) -> None:
         self.phase = "save"
-        with subprocess.Popen([self.options.quorate, "save", "--cluster", f"127.0.0.1:{self.first.port}"], stdout=subprocess.DEVNULL) as tool:
+        command = [self.options.quorate, "save", "--cluster", f"127.0.0.1:{self.first.port}"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as tool:
             self.pace_until(lambda: tool.poll() is not None)
         if tool.returncode != 0:
             raise Failure("`quorate save` has failed, see above")

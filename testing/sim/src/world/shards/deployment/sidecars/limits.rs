@@ -24,6 +24,8 @@ pub(super) struct Limits {
     pub(super) shared: Circumstances,
     /// True once the cluster may have dropped acknowledged writes.
     pub(super) has_losses: bool,
+    /// True if the last leader that was seen had the level of sessions.
+    has_level: bool,
     office: Option<(Term, usize)>,
     /// An entry that the nodes must apply, and the time since which the leader has it.
     mark: (LogIndex, u64),
@@ -115,7 +117,8 @@ impl Deployment<'_> {
         shared.now_us = now_us;
         shared.is_beyond_promise |= is_sharded || limits.has_losses;
         // Without a leader, the level stays as it was.
-        if is_held.unwrap_or(shared.sessionless_us >= now_us) {
+        limits.has_level = is_held.map_or(limits.has_level, |it| !it);
+        if !limits.has_level {
             shared.sessionless_us = now_us + AFTERMATH_US;
         }
         if let Some(time_ms) = time_ms.filter(|it| *it > limits.time_ms) {
