@@ -48,6 +48,8 @@ pub struct Victim {
     pub writes: bool,
     /// For a subscriber, the publication of its last message, or else its request to subscribe.
     pub listens_from: Option<Moment>,
+    /// For a transaction with `WATCH`, the time from which it needs its session.
+    pub watched_us: Option<u64>,
 }
 
 impl Circumstances {
@@ -84,7 +86,8 @@ impl Circumstances {
             self.now_us >= asked.us + OUTAGE_US
                 || (event.contains(OVERTAKEN) && self.now_us >= asked.us + self.patience_us)
                 || (victim.writes
-                    && (lacks_session(asked.us) || self.snapshot_index > asked.commit))
+                    && (lacks_session(victim.watched_us.unwrap_or(asked.us).min(asked.us))
+                        || self.snapshot_index > asked.commit))
         };
         let explains_subscriber = |from: Moment| {
             lacks_session(from.us)

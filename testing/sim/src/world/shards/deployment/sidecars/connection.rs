@@ -48,6 +48,8 @@ pub(super) struct Connection {
     /// Its channel and its pattern.
     pub(super) subscriptions: [Option<Subscription>; 2],
     pub(super) listens_from: Option<Moment>,
+    /// The sending of its last `WATCH`.
+    watched_us: Option<u64>,
 }
 
 pub(super) struct Asked {
@@ -119,6 +121,7 @@ impl Connection {
             cached: None,
             subscriptions: [None, None],
             listens_from: None,
+            watched_us: None,
         }
     }
 
@@ -170,6 +173,7 @@ impl Connection {
         match (asked.meaning, error) {
             (Meaning::Recorded(op) | Meaning::Watched(op), _) => {
                 if asked.meaning == Meaning::Watched(op) {
+                    self.watched_us = Some(asked.sent.us);
                     let value = reply.as_bytes().map(String::from_utf8_lossy);
                     let value = value.map_or(String::new(), |it| format!(" {it}"));
                     self.watch = Some(asked.text.replacen("GET", "WATCH", 1) + &value);
@@ -228,6 +232,7 @@ impl Connection {
             asked: self.open.front().map(|it| it.sent),
             writes: self.open.iter().any(writes),
             listens_from: self.listens_from,
+            watched_us: self.watched_us,
         }
     }
 }
