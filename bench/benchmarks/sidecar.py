@@ -38,7 +38,7 @@ KEYS = 10_000
 # The load generator times a turn in whole milliseconds.
 REQUESTS_MIN = 50
 # The connections that open at the same time, and the files that a process needs besides its connections.
-OPENING_COUNT, SPARE_FILES = 250, 40
+OPENING_COUNT, SPARE_FILES = 250, 500
 
 
 class Work(NamedTuple):
@@ -246,7 +246,7 @@ def resume(cluster: Cluster, options: argparse.Namespace) -> list[str]:
     files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     # A sidecar needs two files for each client. A further sidecar takes the clients beyond that limit.
-    share = (files_max - SPARE_FILES) // 2 - SPARE_FILES
+    share = (files_max - SPARE_FILES) // 2
     sidecars = [cluster.sidecar() for _ in range(0, options.connections, share)]
     first = sidecars[0].proxy
     assert first
