@@ -71,7 +71,9 @@ impl Deployment<'_> {
         if let Some(connection) = &client.connection {
             let all = self.circumstances(client.owner);
             if let Some(asked) = connection.open.front() {
-                all.check_wait(asked.sent.us, connection.victim().writes, &asked.text)?;
+                // The rest of a pipeline has waited as long as the write that has just failed.
+                let writes = connection.victim().writes || connection.has_failed;
+                all.check_wait(asked.sent.us, writes, &asked.text)?;
             }
             if let Some((value, since_us)) = connection.cached {
                 self.sidecars.ledger.counter.check(value, since_us, &all)?;
