@@ -5,8 +5,11 @@ use crate::judges::Violation;
 
 const PROPERTY: &str = "only a pause";
 
-/// The promised three seconds, less the longest election of the simulated nodes.
-const PAUSE_US_MAX: u64 = 2_400_000;
+/// The promised pause.
+const PAUSE_US_MAX: u64 = 3_000_000;
+
+/// The longest election of the simulated nodes. It comes before the calm, and is part of the pause.
+const ELECTION_US_MAX: u64 = 600_000;
 
 /// The time without a serving node after which a request may fail.
 const OUTAGE_US: u64 = 4_000_000;
@@ -27,6 +30,8 @@ pub struct Circumstances {
     pub patience_us: u64,
     /// The time since which a leader commits, the sidecar runs and can reach it, and nothing has failed.
     pub calm_us: Option<u64>,
+    /// The last time at which the sidecar has lost a node without an election.
+    pub cut_off_us: u64,
     /// The last time at which the cluster could open no session, because of its level or a full disk.
     pub sessionless_us: u64,
     /// The last time at which a change of users may have taken effect.
@@ -55,7 +60,9 @@ pub struct Victim {
 impl Circumstances {
     /// Returns true if the sidecar has had the time to finish all that was due at `since_us`.
     pub fn has_settled(&self, since_us: u64) -> bool {
-        (self.calm_us).is_some_and(|it| self.now_us > it.max(since_us) + PAUSE_US_MAX)
+        let due_us = |calm_us: u64| calm_us.max(since_us) + PAUSE_US_MAX - ELECTION_US_MAX;
+        self.calm_us.is_some_and(|it| self.now_us > due_us(it))
+            && self.now_us > self.cut_off_us + PAUSE_US_MAX
     }
 
     /// Checks a request that is still open.
@@ -119,6 +126,17 @@ mod tests {
             now_us,
             ..Circumstances::default()
         }
+    }
+
+    #[test]
+    fn a_fault_without_an_election_has_the_whole_three_seconds() {
+        let cut_off = |now_us| Circumstances {
+            calm_us: Some(ASKED.us),
+            cut_off_us: ASKED.us,
+            ..at(now_us)
+        };
+        assert!(!cut_off(4_000_000).has_settled(ASKED.us));
+        assert!(cut_off(4_000_001).has_settled(ASKED.us));
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub(super) struct Limits {
 #[derive(Default)]
 pub(super) struct Outlook {
     calm_us: Option<u64>,
+    /// The last time at which it has lost a node while the leader kept its office.
+    cut_off_us: u64,
     /// A bit for each node that is ready and within reach.
     usable: u32,
     /// The nodes that it has lately chosen, each with the last such time.
@@ -78,6 +80,10 @@ impl Deployment<'_> {
             chosen.extend(present.map(|it| (it, now_us)));
             machine.outlook = Outlook {
                 calm_us,
+                cut_off_us: match has_lost_node && is_healthy {
+                    true => now_us,
+                    false => machine.outlook.cut_off_us,
+                },
                 usable,
                 chosen,
             };
@@ -94,6 +100,7 @@ impl Deployment<'_> {
         let loaded = (outlook.chosen.iter()).map(|it| self.node(it.0).loaded_index.0);
         Circumstances {
             calm_us: outlook.calm_us,
+            cut_off_us: outlook.cut_off_us,
             snapshot_index: loaded.max().unwrap_or(0),
             request_timeout_us,
             patience_us: match swarm.unready_client_timeout_us {
