@@ -195,8 +195,9 @@ impl Nodes {
         let state = self.chosen_probe().and_then(|it| self.serving(it, now_us));
         let state = state.cloned();
         self.note_outage(state.is_none(), now_us);
+        self.note_obstacle(state.as_ref(), now_us);
         if let Some(state) = state {
-            self.note_promise(&state);
+            self.note_mode(&state);
             self.follow_members(&state, sockets);
         }
         if is_other_cluster {
@@ -354,12 +355,20 @@ impl Nodes {
         }
     }
 
-    fn note_promise(&mut self, state: &NodeState) {
-        self.has_seen_level |= state.obstacle.is_none();
-        let is_below = |it: &String| it.starts_with("the cluster is below feature level");
-        let lags = self.has_seen_level && state.obstacle.as_ref().is_some_and(is_below);
-        if state.obstacle != self.obstacle && !lags {
-            match &state.obstacle {
+    /// Takes the obstacle from the chosen node, but the level from any node, because the chosen one may lag.
+    fn note_obstacle(&mut self, chosen: Option<&NodeState>, now_us: u64) {
+        let mut states = self.probes.iter().filter_map(|it| it.state(now_us));
+        self.has_seen_level |=
+            states.any(|it| it.obstacle.is_none() && self.identity == Some(identity_of(it)));
+        let is_outdated = |it: &&String| {
+            self.has_seen_level && it.starts_with("the cluster is below feature level")
+        };
+        let obstacle = match chosen.map(|it| it.obstacle.as_ref()) {
+            Some(named) if !named.as_ref().is_some_and(is_outdated) => named,
+            _ => self.obstacle.as_ref().filter(|it| !is_outdated(it)),
+        };
+        if obstacle != self.obstacle.as_ref() {
+            match obstacle {
                 Some(obstacle) => tracing::warn!(
                     "{obstacle}, so a node's failure makes the writes in flight UNCERTAIN, and \
                      disconnects their clients and all subscribers"
@@ -368,8 +377,11 @@ impl Nodes {
                     "the cluster has sessions now, so a node's failure is only a pause"
                 ),
             }
-            self.obstacle.clone_from(&state.obstacle);
+            self.obstacle = obstacle.cloned();
         }
+    }
+
+    fn note_mode(&mut self, state: &NodeState) {
         if !state.is_plain && !std::mem::replace(&mut self.has_warned_of_mode, true) {
             tracing::warn!(
                 "the nodes call themselves a Redis Cluster, so some libraries will connect to them \

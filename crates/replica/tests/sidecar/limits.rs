@@ -393,6 +393,27 @@ fn a_held_level_has_no_sessions_until_it_rises() {
 }
 
 #[test]
+fn a_node_that_does_not_serve_can_show_that_the_level_has_risen() {
+    let levels = FeatureLevels::OF_THIS_RELEASE;
+    let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
+    world.await_ready();
+    let bed = &mut Bed::around(world);
+    bed.run_until("the obstacle is known", |it| it.status().obstacle.is_some());
+    // The sidecar gets no turn until only one node is left.
+    let world = bed.world();
+    for id in 1..=3 {
+        let client = world.client(id);
+        world.receive(client, &encode("CONFIG SET feature-level-max 0"));
+    }
+    world.run_ms(3_000);
+    let leader = world.leader();
+    world.kill(leader);
+    world.kill(leader % 3 + 1);
+    world.run_ms(3_000);
+    bed.run_until("the level is known", |it| it.status().obstacle.is_none());
+}
+
+#[test]
 fn a_watcher_without_a_session_leaves_a_node_that_is_cut_off() {
     let levels = FeatureLevels::OF_THIS_RELEASE;
     let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
