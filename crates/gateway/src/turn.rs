@@ -366,10 +366,13 @@ impl Node<'_> {
     /// Answers the blocked clients whose deadline has passed.
     fn end_overdue_waits(&mut self) {
         // The log ends a wait for keys. This node gives up only when that takes too long.
-        let log_ms = self
-            .group
-            .due_ms()
-            .saturating_sub(self.gateway.config.request_timeout_ms);
+        let log_ms = match self.group.log_clock().time_ms() {
+            Some(time_ms) => time_ms,
+            // The leader will soon tell the log's time, and the wall clock may be far from it.
+            None if self.group.raft().leader().is_some() => 0,
+            None => self.group.due_ms(),
+        };
+        let log_ms = log_ms.saturating_sub(self.gateway.config.request_timeout_ms);
         while let Some(client) = self
             .gateway
             .blocked

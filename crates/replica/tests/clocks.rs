@@ -206,3 +206,20 @@ fn an_abandoned_entry_does_not_advance_the_time() {
         assert!(own_ms.abs_diff(other_ms) <= 200, "{own_ms}, {other_ms}");
     }
 }
+
+#[test]
+fn a_wrong_wall_clock_fails_no_wait_before_its_node_knows_the_time() {
+    let mut world = World::ready(3);
+    let follower = world.follower();
+    world.kill(follower);
+    world.node(follower).clock_offset_ms = 3_600_000;
+    world.fate = Box::new(|_, _, message| match message {
+        PeerMessage::ClockResponse(_) => Fate::IsLost,
+        _ => Fate::Arrives,
+    });
+    world.start(follower);
+    let client = world.client(follower);
+    assert_eq!(world.show(client, &["SET", "k", "v"]), "OK");
+    assert_eq!(world.replica(follower).log_time_ms(), None);
+    assert_eq!(world.show(client, &["BLPOP", "queue", "0.3"]), "nil");
+}
