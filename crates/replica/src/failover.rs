@@ -180,7 +180,8 @@ impl Survey {
             Some(_) if is_untouched(&id) => Ok(false),
             Some(_) => Err(self.shortage(
                 "its failover may have taken effect, so start all nodes of its region and mend their links",
-            )),
+            ) + "; if that does not help, replace the nodes that cannot rejoin like lost machines, which drops \
+                 any writes that the failover has accepted"),
         }
     }
 

@@ -150,12 +150,16 @@ impl Deployment<'_> {
         if self.world(place.group).may_lose(place.node) && self.replica(place).is_some() {
             self.phase(&format!("loses the disk of {place:?}"));
             self.cluster.report.faults.add(FaultClass::DiskLost);
-            self.cluster.with_world(place.group, |world| {
-                world.damaged(place.node);
-                world.crash(place.node, Crash::Process, "lost with its disk");
-                world.nodes[place.node].down = Down::Refused;
-            });
+            self.drop_data(place);
         }
+    }
+
+    pub(super) fn drop_data(&mut self, place: Place) {
+        self.cluster.with_world(place.group, |world| {
+            world.damaged(place.node);
+            world.crash(place.node, Crash::Process, "lost with its disk");
+            world.nodes[place.node].down = Down::Refused;
+        });
     }
 
     /// Stops a shard for good, and returns its number. A run loses at most one, and only while all are open.

@@ -94,8 +94,12 @@ impl Deployment<'_> {
 
     /// Follows the advice until nothing is missing.
     fn recover(&mut self) {
-        let mut errors = BTreeSet::new();
-        for _ in 0..ROUND_COUNT {
+        let mut errors = BTreeSet::<String>::new();
+        for round in 0..ROUND_COUNT {
+            // That advice is a last resort, so the other advice gets two rounds first.
+            if round >= 2 && errors.iter().any(|it| it.contains("like lost machines")) {
+                self.replace_stranded_standbys();
+            }
             errors.clear();
             for tool in self.operator.unfinished.clone() {
                 errors.extend(self.follow(tool, self.cluster.first));
@@ -126,6 +130,25 @@ impl Deployment<'_> {
                 it.missing_service()?
             ))
         });
+    }
+
+    /// Replaces the standbys that an unfinished failover keeps from following their leader.
+    fn replace_stranded_standbys(&mut self) {
+        for group in self.cluster.listed() {
+            let Some((_, leader)) = self.leader(group) else {
+                continue;
+            };
+            let era = leader.raft().term().era();
+            let stranded = Vec::from_iter(self.machines(group).filter(|at| {
+                leader.group().is_standby(self.node(*at).id)
+                    && (self.replica(*at)).is_none_or(|it| it.raft().term().era() > era)
+            }));
+            for place in stranded {
+                self.phase(&format!("drops the data of {place:?}"));
+                self.drop_data(place);
+                let _ = self.run_tool(Tool::Join(place), None);
+            }
+        }
     }
 
     /// Runs a tool, and then those that its output names. Returns its error.
