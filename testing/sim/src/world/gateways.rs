@@ -11,6 +11,9 @@ use crate::world::World;
 use crate::world::queue::{Event, Replies};
 use crate::world::shards::Outside;
 
+/// The interval at which a dial looks at a paused node again, because a kill can end the pause early.
+const REDIAL_US: u64 = 500_000;
+
 /// A client's connection, or its absence.
 #[derive(Debug, Default)]
 pub(super) struct Connection {
@@ -147,7 +150,8 @@ impl World {
         if self.connections[client].epoch != epoch {
             return;
         }
-        if let Some(at_us) = self.paused_until(client) {
+        if let Some(until_us) = self.paused_until(client) {
+            let at_us = until_us.min(self.now_us + REDIAL_US);
             self.queue
                 .push(at_us, Event::ClientConnect { client, epoch });
             return;
