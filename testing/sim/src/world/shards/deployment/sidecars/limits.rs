@@ -5,6 +5,7 @@ use raft::{LogIndex, Term};
 use super::super::{Deployment, Place};
 use crate::judges::sidecars::Moment;
 use crate::judges::sidecars::pauses::Circumstances;
+use crate::world::node::Process;
 
 /// The time in which a healthy node applies an entry that its leader has.
 const LAG_US_MAX: u64 = 300_000;
@@ -58,7 +59,10 @@ impl Deployment<'_> {
         let (now_us, office) = (self.now_us(), self.world(GROUP).office());
         let is_steady = std::mem::replace(&mut self.sidecars.limits.office, office) == office;
         let ready = Vec::from_iter(self.machines(GROUP).filter(|it| {
-            self.node(*it).is_awake(now_us) && self.replica(*it).is_some_and(|it| it.is_ready())
+            let node = self.node(*it);
+            // A lone voter listens for its peers before it takes clients.
+            let serves = |it: &Process| it.replica.is_ready() && it.serves_from_us <= now_us;
+            node.is_awake(now_us) && node.process.as_ref().is_some_and(serves)
         }));
         let is_healthy = self.makes_progress(&ready)
             && is_steady
