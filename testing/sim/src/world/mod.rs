@@ -124,6 +124,8 @@ struct World {
     faults: Vec<Option<Undo>>,
     /// Set once fault injection has stopped.
     is_healing: bool,
+    /// The last time at which a leader has refused a follower's writes for a full disk.
+    refused_full_us: u64,
     failure: Option<Failure>,
     // Kept so that a step does not allocate them anew.
     actions: Vec<Action>,
@@ -267,6 +269,7 @@ impl World {
             trace: Vec::new(),
             faults: Vec::new(),
             is_healing: false,
+            refused_full_us: 0,
             failure: None,
             actions: Vec::new(),
             answered: Vec::new(),

@@ -1,7 +1,7 @@
 //! Connects nodes and delivers their packets.
 
 use raft::{Message, NodeId};
-use replica::{Disconnect, Notice, PeerMessage};
+use replica::{Disconnect, Notice, PeerMessage, Refusal};
 
 use crate::judges::Fact;
 use crate::report::{FaultClass, TraceKind};
@@ -157,6 +157,9 @@ impl World {
 
     /// Puts a message on its way.
     pub(super) fn post(&mut self, from: usize, to: usize, message: PeerMessage) {
+        if matches!(&message, PeerMessage::ForwardRefused(it) if it.reason == Refusal::DiskFull) {
+            self.refused_full_us = self.now_us;
+        }
         let pair = self.network.pair(from, to);
         let (is_connected, epoch) = (pair.is_connected, pair.epoch);
         let is_raft = matches!(message, PeerMessage::Raft(_))

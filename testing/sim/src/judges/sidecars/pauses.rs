@@ -34,6 +34,8 @@ pub struct Circumstances {
     pub cut_off_us: u64,
     /// The last time at which the cluster could open no session, because of its level or a full disk.
     pub sessionless_us: u64,
+    /// The last time at which the cluster has refused writes with `DISKFULL`.
+    pub full_us: u64,
     /// The last time at which a change of users may have taken effect.
     pub users_changed_us: u64,
     /// The last entry of the snapshot that the sidecar's node has started from or installed.
@@ -91,7 +93,8 @@ impl Circumstances {
         let lacks_session = |since_us| self.has_time_leapt || self.sessionless_us >= since_us;
         let explains_request = |asked: Moment| {
             self.now_us >= asked.us + OUTAGE_US
-                || (event.contains(OVERTAKEN) && self.now_us >= asked.us + self.patience_us)
+                || (event.contains(OVERTAKEN)
+                    && (self.now_us >= asked.us + self.patience_us || self.full_us >= asked.us))
                 || (victim.writes
                     && (lacks_session(victim.watched_us.unwrap_or(asked.us).min(asked.us))
                         || self.snapshot_index > asked.commit))
@@ -185,6 +188,24 @@ mod tests {
             let all = Circumstances {
                 patience_us: 1_000_000,
                 ..at(now_us)
+            };
+            all.check_failure(&writer, event).is_ok()
+        });
+        assert_eq!(excused, [true, false, false]);
+    }
+
+    #[test]
+    fn a_full_disk_excuses_only_a_write_that_it_may_have_refused() {
+        let writer = Victim {
+            asked: Some(ASKED),
+            ..Victim::default()
+        };
+        let cases = [(0, OVERTAKEN), (1, OVERTAKEN), (0, "UNCERTAIN")];
+        let excused = cases.map(|(earlier_us, event)| {
+            let all = Circumstances {
+                patience_us: 3_000_000,
+                full_us: ASKED.us - earlier_us,
+                ..at(2_000_000)
             };
             all.check_failure(&writer, event).is_ok()
         });

@@ -121,11 +121,16 @@ impl Deployment<'_> {
         let is_sharded = replicas().any(|it| it.shards().is_sharded());
         let is_held = (self.leader(GROUP))
             .map(|it| it.1.group().machine().feature_level() < levels::SESSIONS);
+        let full_us = match replicas().any(|it| it.group().lacks_space()) {
+            true => self.now_us(),
+            false => self.world(GROUP).refused_full_us,
+        };
         let time_ms = replicas().map(|it| it.store().time_ms()).max();
         let (now_us, limits) = (self.now_us(), &mut self.sidecars.limits);
         limits.has_losses |= self.cluster.has_branches || self.cluster.has_lost_shard();
         let shared = &mut limits.shared;
         shared.now_us = now_us;
+        shared.full_us = shared.full_us.max(full_us);
         shared.is_beyond_promise |= is_sharded || limits.has_losses;
         // Without a leader, the level stays as it was.
         limits.has_level = is_held.map_or(limits.has_level, |it| !it);
