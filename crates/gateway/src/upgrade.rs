@@ -26,8 +26,11 @@ impl Gateway {
             group.machine().feature_level().max(1),
             self.settings.feature_level_max,
         );
-        if state.cluster() == 0 && is_shard(group) {
-            let named = agent.named_level().max(level);
+        let named = match state.cluster() == 0 && is_shard(group) {
+            true => Some(agent.named_level().max(level)),
+            false => agent.level_to_open(state).filter(|it| *it > level),
+        };
+        if let Some(named) = named {
             return if max == 0 { named } else { named.min(max) };
         }
         match self.settings.holds_feature_level {

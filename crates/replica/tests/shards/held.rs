@@ -3,6 +3,7 @@
 use kv::FEATURE_LEVEL;
 
 use super::Shards;
+use super::common::{await_open, back_up, restore};
 use super::joining::at;
 
 const LAST: u32 = FEATURE_LEVEL - 1;
@@ -79,6 +80,26 @@ fn only_a_replacement_may_have_the_level_of_an_unfinished_rise() {
         "{refusal}"
     );
     assert_eq!(shards.replace(lost, heir), "3");
+}
+
+#[test]
+fn a_closed_first_shard_rises_to_copy_the_users_of_an_unfinished_rise() {
+    let mut shards = Shards::held();
+    let risen = shards.add();
+    shards.rest();
+    let older = back_up(&mut shards, 1);
+    assert_eq!(shards.show(1, "ACL SETUSER ann"), "OK");
+    shards.raise(risen, FEATURE_LEVEL);
+    let newer = back_up(&mut shards, risen);
+    shards.lose(1);
+    shards.lose(risen);
+    shards.config = |config| config.holds_feature_level = true;
+    let [first, second] = [older, newer].map(|it| restore(&mut shards, &it, true));
+    assert_eq!(shards.level(first), LAST);
+    let line = format!("QUORATE SHARD ADD 127.0.0.{second}:8001 REPLACE 2");
+    assert_eq!(shards.show(first, &line), "2");
+    await_open(&mut shards, first);
+    assert_eq!(shards.show(first, "ACL USERS"), "[ann default]");
 }
 
 #[test]

@@ -2,13 +2,14 @@
 //!
 //! A group that waits for its enrolment rises only to a level that its cluster has named. A new one asks the node of
 //! `shard-of`, which any release answers. The node that enrols a group names its own level too.
+//! A closed shard rises to the level of any other, because it opens only once it has copied the users from there.
 
 use std::cmp::Ordering;
 
 use crate::message::{Body, Introduction};
 use crate::overview::Overview;
 use crate::roster::ShardId;
-use crate::state::State;
+use crate::state::{Standing, State};
 
 use super::host::Host;
 use super::{Agent, Turn};
@@ -21,6 +22,15 @@ impl<C> Agent<C> {
     #[doc(hidden)]
     pub fn named_level(&self) -> u32 {
         self.named_level
+    }
+
+    /// Returns the highest level of another shard, if this node leads a closed one.
+    #[doc(hidden)]
+    pub fn level_to_open(&self, state: &State) -> Option<u32> {
+        let is_closed = state.standing() == Standing::Closed;
+        let peers = &self.leader.as_ref().filter(|_| is_closed)?.peers;
+        let reports = (state.roster().shards()).filter_map(|(it, _)| peers.report(state, it));
+        reports.map(|it| it.figures.level).max()
     }
 
     /// Returns the level of the first shard if that could rise and does not, or 0 while its level is unknown.
