@@ -268,6 +268,12 @@ impl Deployment<'_> {
             let is_new = self.cluster.groups[heir].stage != Stage::Listed(number);
             tools.extend(is_new.then_some(Tool::ReplaceShard(heir, number)));
         }
+        if let Some(number) = number_after("shard ").filter(|_| says("add standbys with")) {
+            let shard = self.group_of(ShardId(number));
+            let machines = self.machines(shard);
+            let unused = machines.filter(|it| self.node(*it).down == Down::NoMachine);
+            tools.extend(unused.map(Tool::Join));
+        }
         if says("Stop its nodes") {
             self.cluster.stop_group(group, "the status says so");
         }
