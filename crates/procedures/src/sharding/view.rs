@@ -121,6 +121,15 @@ impl View {
         self.is_resting && self.shards.iter().all(is_settled)
     }
 
+    /// Returns the shards with the latest and the earliest clock, and the milliseconds between them.
+    pub(crate) fn clock_gap(&self) -> Option<(u32, u32, u64)> {
+        let clocks =
+            || (self.shards.iter()).filter_map(|it| Some((it.number, it.report?.clock_off_ms)));
+        let (behind, earliest_ms) = clocks().min_by_key(|it| it.1)?;
+        let (ahead, latest_ms) = clocks().max_by_key(|it| it.1)?;
+        Some((ahead, behind, latest_ms.abs_diff(earliest_ms)))
+    }
+
     /// See [`shards::uneven_pair`].
     pub(super) fn uneven_pair(&self) -> Option<[(ShardId, u64); 2]> {
         let shards = self.shards.iter();
@@ -193,14 +202,7 @@ impl View {
         if !self.lacking.is_empty() {
             return Some(format!("no shard has the data of slots {}", self.lacking));
         }
-        let reports = || {
-            self.shards
-                .iter()
-                .filter_map(|it| Some((it.number, it.report?)))
-        };
-        let (behind, earliest) = reports().min_by_key(|(_, it)| it.clock_off_ms)?;
-        let (ahead, latest) = reports().max_by_key(|(_, it)| it.clock_off_ms)?;
-        let apart_ms = latest.clock_off_ms.abs_diff(earliest.clock_off_ms);
+        let (ahead, behind, apart_ms) = self.clock_gap()?;
         if apart_ms > ShardView::CLOCK_OFF_MS_MAX {
             return Some(format!(
                 "the clock of shard {ahead} is {apart_ms} ms ahead of shard {behind}: correct it, so that slots can move"

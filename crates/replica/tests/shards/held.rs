@@ -93,8 +93,11 @@ fn a_closed_first_shard_rises_to_copy_the_users_of_an_unfinished_rise() {
     let newer = back_up(&mut shards, risen);
     shards.lose(1);
     shards.lose(risen);
-    shards.config = |config| config.holds_feature_level = true;
     let [first, second] = [older, newer].map(|it| restore(&mut shards, &it, true));
+    assert_eq!(
+        shards.show(first, "CONFIG SET feature-level-hold yes"),
+        "OK"
+    );
     assert_eq!(shards.level(first), LAST);
     let line = format!("QUORATE SHARD ADD 127.0.0.{second}:8001 REPLACE 2");
     assert_eq!(shards.show(first, &line), "2");

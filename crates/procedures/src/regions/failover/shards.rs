@@ -24,6 +24,10 @@ const STILL_CLOSED: &str = "It is still closed. To finish the failover, run this
 /// The time within which the others stop hearing a shard that has died.
 const SILENCE_TIME: Duration = Duration::from_millis(2 * ShardView::SILENT_MS_MAX);
 
+/// A drill fails if the shards' times differ by more. After a failover, the shards settle their loans before they serve
+/// any key, and each exchange waits for the later time.
+const CLOCK_GAP_MS_MAX: u64 = 5_000;
+
 #[derive(Default)]
 pub(super) struct Shards {
     /// The seeds of each shard. No shard knows the standbys of another.
@@ -120,6 +124,7 @@ impl Shards {
         self.must_hear_no_lost_shard(console)?;
         if arguments.dry_run {
             self.must_be_whole(arguments.region, console)?;
+            self.must_agree_on_time(console)?;
         } else {
             outcomes = self.fork(arguments, console)?;
             self.open(arguments, console, &outcomes.done).map_err(|reason| {
@@ -273,6 +278,22 @@ impl Shards {
                  `quorate invite HOST=ZONE --region {region}` on a machine of that shard"
             ),
         }))
+    }
+
+    fn must_agree_on_time(&self, console: &dyn Console) -> Result<(), Failure> {
+        let gap = self.seeds.values().flatten().find_map(|seed| {
+            // A standby gets no reports of other shards.
+            let view = ask_view(seed, console).ok()?;
+            ask_view(view.own_leader()?, console).ok()?.clock_gap()
+        });
+        match gap.filter(|it| it.2 > CLOCK_GAP_MS_MAX) {
+            Some((ahead, behind, apart_ms)) => Err(Failure::running(format!(
+                "the time of shard {ahead} is {} s ahead of shard {behind}, so after a failover their keys would be \
+                 unavailable for at least that long: correct the clocks, and wait until `quorate status` shows no difference",
+                apart_ms / 1_000
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Returns the leader of a shard without a seed, if that shard still runs.
