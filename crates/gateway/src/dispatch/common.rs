@@ -4,8 +4,8 @@ use group::entry::command::encoded_length;
 use kv::facts::ServedEarly;
 use kv::users::CHANGE;
 use kv::{CommandFlags, CommandSpec, Handler, ShardRule};
-use shards::Standing;
 use shards::common::Change;
+use shards::{ShardId, Standing, State};
 
 use crate::client::ClientId;
 use crate::commands::COMMANDS;
@@ -68,7 +68,7 @@ impl Node<'_> {
         let is_refused = state.slots().is_empty()
             && self.is_unguarded()
             && !is_harmless(spec, args)
-            && !(state.standing() == Standing::Open && takes_first_shard_back(args));
+            && !ends_failover(state, args);
         let is_feed = self.changes_merged_feed(client, spec, args);
         if !is_refused && !is_feed && !kv::changes_common_state(spec, args) {
             return None;
@@ -176,10 +176,21 @@ fn is_harmless(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     }
 }
 
-/// Returns true for the request that ends the failover of the first shard. A shard without users may be
-/// the only one left to take it. Its agent then admits no group but that shard's own standbys.
-fn takes_first_shard_back(args: &[&[u8]]) -> bool {
+/// Returns true for a request that ends another shard's failover, and that a shard without users may be the only one
+/// left to take. Its agent then admits no group but that shard's own standbys.
+fn ends_failover(state: &State, args: &[&[u8]]) -> bool {
     let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    matches!(*args, [command, subcommand, add, _, replace, b"1"]
-        if is(command, "quorate") && is(subcommand, "shard") && is(add, "add") && is(replace, "replace"))
+    let [command, subcommand, add, _, replace, number] = *args else {
+        return false;
+    };
+    let is_its_turn = match state.standing() {
+        Standing::Open => number == b"1",
+        Standing::Closed => state.number() == Some(ShardId::FIRST),
+        _ => false,
+    };
+    is_its_turn
+        && is(command, "quorate")
+        && is(subcommand, "shard")
+        && is(add, "add")
+        && is(replace, "replace")
 }

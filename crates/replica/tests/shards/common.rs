@@ -480,6 +480,32 @@ fn a_restored_first_shard_brings_no_user_or_password_back() {
 }
 
 #[test]
+fn a_closed_first_shard_without_users_lets_no_stranger_replace_a_shard() {
+    let mut shards = Shards::resting(2, 1);
+    shards.group(1).crash(1);
+    shards.run_ms(4_000);
+    let heir = shards.start_group();
+    shards.show(
+        2,
+        &format!("QUORATE SHARD ADD 127.0.0.{heir}:8001 REPLACE 1"),
+    );
+    shards.run_until("it is enrolled", |it| it.state(heir).number().is_some());
+    let backup = back_up(&mut shards, heir);
+    shards.group(heir).crash(1);
+    shards.group(2).crash(1);
+    let first = restore(&mut shards, &backup, false);
+    let stranger = shards.start_group();
+    let replace = format!("QUORATE SHARD ADD 127.0.0.{stranger}:8001 REPLACE 2");
+    let refusal = "-ERR this shard does not have the cluster's users yet, so it cannot let";
+    let with_loss = format!("{replace} ACCEPT-LOSS");
+    visit(
+        &mut shards,
+        first,
+        &[(&replace, refusal), (&with_loss, LACKS_USERS)],
+    );
+}
+
+#[test]
 fn a_first_shard_that_is_restored_without_users_wipes_none() {
     let mut shards = Shards::resting(2, 1);
     assert_eq!(shards.show(1, "ACL SETUSER ann"), "OK");
