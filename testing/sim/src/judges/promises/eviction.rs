@@ -23,13 +23,15 @@ pub struct Holdings {
     pub reserve_bytes: u64,
     /// All members except the standbys.
     pub members: Vec<Capacity>,
+    /// This includes the voters that have no machine any more.
+    pub voter_count: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
     pub memory_bytes: u64,
     pub is_spill_disk_bad: bool,
-    pub is_up: bool,
+    pub is_running_voter: bool,
 }
 
 impl Holdings {
@@ -37,8 +39,8 @@ impl Holdings {
         let healthy = self
             .members
             .iter()
-            .filter(|it| it.is_up && !it.is_spill_disk_bad);
-        let has_healthy_majority = healthy.count() > self.members.len() / 2;
+            .filter(|it| it.is_running_voter && !it.is_spill_disk_bad);
+        let has_healthy_majority = healthy.count() > self.voter_count / 2;
         let fits = |it: &Capacity| {
             let spills = has_healthy_majority || !it.is_spill_disk_bad;
             let resident_bytes = self.data_bytes - self.spillable_bytes * u64::from(spills);
@@ -95,7 +97,7 @@ mod tests {
         let member = |it| Capacity {
             memory_bytes: 100,
             is_spill_disk_bad: it < bad_count,
-            is_up: true,
+            is_running_voter: true,
         };
         Holdings {
             data_bytes: 200,
@@ -103,6 +105,7 @@ mod tests {
             limit_bytes,
             reserve_bytes: 10,
             members: (0..3).map(member).collect(),
+            voter_count: 3,
         }
     }
 

@@ -271,7 +271,8 @@ impl Deployment<'_> {
 
     fn holdings(&self, group: usize, leader: &Replica) -> Holdings {
         let (world, store) = (self.world(group), leader.store());
-        let members = leader.raft().conf().members().into_iter();
+        let conf = leader.raft().conf();
+        let members = conf.members().into_iter();
         let members = members
             .filter(|it| !leader.group().is_standby(*it))
             .filter_map(|it| world.node_of(it));
@@ -282,7 +283,8 @@ impl Deployment<'_> {
                 .filter(|_| world.nodes[node].spare_bytes == SPARE_BYTES)
                 .unwrap_or(0),
             is_spill_disk_bad: world.has_bad_spill_disk(node),
-            is_up: world.nodes[node].process.is_some(),
+            is_running_voter: world.nodes[node].process.is_some()
+                && conf.voters.contains(&world.nodes[node].id),
         };
         let session_bytes = store.evictable_bytes().unwrap_or(0) * SPILLABLE_PERCENT / 100;
         Holdings {
@@ -291,6 +293,7 @@ impl Deployment<'_> {
             limit_bytes: store.setting(&kv::MAXMEMORY),
             reserve_bytes: MACHINE_RESERVE_BYTES,
             members: members.map(capacity).collect(),
+            voter_count: conf.voters.len(),
         }
     }
 
