@@ -47,6 +47,10 @@ impl Group {
     pub fn resign(&mut self) {
         if self.raft.is_leader() && self.raft.status().transferring.is_none() {
             self.rank_successors();
+            // A new leader's Raft has not heard the earlier notices.
+            for (id, _) in self.members.iter().filter(|it| it.1.stopping.is_some()) {
+                self.raft.peer_stops(*id);
+            }
             // This fails if no other node is reachable, or if all of them are stopping.
             let _ = self.raft.transfer_leadership(None);
         }
