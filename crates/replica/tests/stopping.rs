@@ -97,3 +97,28 @@ fn leadership_goes_to_the_one_that_stays() {
     });
     assert_eq!(world.leader(), staying);
 }
+
+#[test]
+fn a_new_leader_hands_over_to_no_node_whose_stop_it_heard_as_a_follower() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let successor = 1 + 2 + 3 - leader - follower;
+    let mut announced = BTreeSet::new();
+    world.fate = Box::new(move |from, to, message| match message {
+        PeerMessage::Stopping(_) if !announced.insert((from, to)) => Fate::IsLost,
+        _ => Fate::Arrives,
+    });
+    for id in [follower, leader] {
+        let now = world.now;
+        world.replica(id).begin_shutdown(now);
+        world.run_ms(200);
+    }
+    assert_eq!(world.leader(), successor);
+    let now = world.now;
+    world.replica(successor).begin_shutdown(now);
+    for _ in 0..1_000 {
+        assert_eq!(world.replica(successor).raft().status().transferring, None);
+        world.run_ms(1);
+    }
+    assert_eq!(world.leader(), successor);
+}

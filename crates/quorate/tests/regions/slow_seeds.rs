@@ -91,10 +91,18 @@ fn run(
     seeds: &[&Node],
     change: impl Fn(&Exchange, resp::Value) -> Reply,
 ) -> (Result<Outcome, Failure>, String) {
+    run_as(false, seeds, change)
+}
+
+fn run_as(
+    dry_run: bool,
+    seeds: &[&Node],
+    change: impl Fn(&Exchange, resp::Value) -> Reply,
+) -> (Result<Outcome, Failure>, String) {
     let seeds = Vec::from_iter(seeds.iter().map(|it| Address::new("127.0.0.1", it.port)));
     let arguments = failover::Arguments {
         region: "west",
-        dry_run: false,
+        dry_run,
         accept_loss: true,
         timeout: Duration::from_secs(60),
     };
@@ -240,4 +248,39 @@ fn a_cluster_without_shards_fails_over_although_its_seed_is_slow() {
     });
     outcome.expect("a failover");
     assert_eq!(ask(seed, "GET kept"), "1");
+}
+
+/// Gives each shard in a view a time that is `gap_ms` later than that of the shard before it.
+fn spread_times(view: &mut resp::Value, gap_ms: i64) {
+    let resp::Value::Array(fields) = view else {
+        return;
+    };
+    if let [_, resp::Value::Integer(number), .., name, offset] = &mut fields[..]
+        && *name == resp::Value::Bulk(b"clock-off-ms".to_vec())
+    {
+        *offset = resp::Value::Integer(*number * gap_ms);
+    }
+    fields.iter_mut().for_each(|it| spread_times(it, gap_ms));
+}
+
+#[test]
+fn a_drill_fails_if_the_times_of_the_shards_differ_by_over_five_seconds() {
+    let shards = shards_with_standbys();
+    fill(&shards);
+    let seeds = [1, 2].map(|group| shards.node((group, 2)));
+    let drill = |gap_ms| {
+        let (outcome, _) = run_as(true, &seeds, |exchange, mut reply| {
+            if exchange.asks_for_view() {
+                spread_times(&mut reply, gap_ms);
+            }
+            Ok(reply)
+        });
+        outcome.map(|it| it.text)
+    };
+    drill(5_000).expect("a drill");
+    let failure = drill(5_001).expect_err("a refusal").to_string();
+    assert!(
+        failure.contains("the time of shard 2 is 5 s ahead of shard 1"),
+        "{failure}"
+    );
 }
