@@ -356,8 +356,8 @@ def main() -> None:
         f"each job or value had {VALUE_BYTES:,} random letters. After the fill, a read took {options.read_ms:g} ms more. "
         f"A turn lasted {options.seconds:g} s. A ratio is the median of the pairs' ratios, with `--trials {options.trials}`."
     )
-    if figures.refused_seconds:
-        method += f" While it was loading the keys, the spilling node answered `OOM` for up to {max(figures.refused_seconds):.0f} s in all."
+    if refused_seconds := round(max(figures.refused_seconds, default=0)):
+        method += f" While it was loading the keys, the spilling node answered `OOM` for up to {refused_seconds} s in all."
     lines = [*report.origin(described, "bench/run spill"), *report.paragraph(method), *figures.table()]
     print(*lines, sep="\n")
     if options.rows == ROWS and options.trials >= TRIALS:

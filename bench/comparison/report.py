@@ -51,9 +51,10 @@ def setting(machines: Sequence[Mapping[str, Any]]) -> str:
         return f"{values[0]} to {values[-1]}" if values[1:] else str(values[0])
 
     versions = dict.fromkeys(f"{name} {version}" for machine in machines for name, version in machine["versions"].items())
+    sync_us = "less than 1" if span("sync_us") == "0" else span("sync_us")
     return (
         f"{', '.join(versions)} on {span('date')}. The machine had {span('cores')} cores ({span('processor')}), {span('memory_gib')} GiB, "
-        f"Linux {span('kernel')} and {span('file_system')}, where syncing 4 KiB took {span('sync_us')} µs."
+        f"Linux {span('kernel')} and {span('file_system')}, where syncing 4 KiB took {sync_us} µs."
     ) + (f" Quorate came from {builds(machines)}." if builds(machines) else "")
 
 
