@@ -1,4 +1,4 @@
-# A tag such as v0.8.0 publishes the tarballs, the Debian packages, the image and the chart, if CI passes on its commit and on their programs.
+# A tag such as v0.9.0 publishes the tarballs, the Debian packages, the image and the chart, if CI passes on its commit and on their programs.
 # The image and the chart go to GitHub's registry. For another one, set the variables IMAGE and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
 name: Release
 

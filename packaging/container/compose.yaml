@@ -3,7 +3,7 @@
 name: quorate
 
 x-container: &container
-  image: ${QUORATE_IMAGE:-quorate:0.8.0}
+  image: ${QUORATE_IMAGE:-quorate:0.9.0}
   read_only: true
   cap_drop: [ALL]
 

@@ -9,12 +9,13 @@
 #![no_std]
 
 /// The highest level that this release supports.
-pub const NEWEST: u32 = 10;
+pub const NEWEST: u32 = 11;
 
 /// The first release that has each level, from level 1 on.
 #[doc(hidden)]
 pub const RELEASES: [&str; NEWEST as usize] = [
     "0.1.0", "0.2.0", "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0",
+    "0.9.0",
 ];
 
 // Level 2

@@ -138,7 +138,7 @@ fn charges_are_those_of_each_feature_level() {
 }
 
 /// The highest level of the last release. The charges up to it are never written again.
-const RELEASED_LEVEL: u32 = 9;
+const RELEASED_LEVEL: u32 = 10;
 
 /// Replicas of different releases must stop a write at the same point.
 fn check_charges(level: u32) {
