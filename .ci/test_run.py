@@ -75,7 +75,7 @@ class Stages(unittest.TestCase):
     def test_a_given_program_takes_the_place_of_the_debug_build(self) -> None:
         program = self.root / "bin/git"
         passed = self.ci(f"--program={program}")["passed"]
-        self.assertEqual((passed[:3], passed[-1]), (["tools", "build", "names"], "production"))
+        self.assertEqual((passed[:3], passed[-1]), (["tools", "build", "real"], "production"))
         self.assertIn(f"tests/real/run --quick incremental=0 program={program}\n", self.calls)
         self.assertNotIn("passed earlier", self.ci("--resume", "real"))
         self.ci("--program=absent", code=2)
