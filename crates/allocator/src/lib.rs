@@ -127,7 +127,6 @@ impl kv::Allocator for Allocator {
 
 /// Starts the return of free memory, and returns the allocator for the node. Call this before any
 /// other thread starts.
-#[doc(hidden)]
 pub fn prepare_for_serving() -> &'static dyn kv::Allocator {
     platform::share_libc_arena();
     purge::start();
@@ -135,7 +134,6 @@ pub fn prepare_for_serving() -> &'static dyn kv::Allocator {
 }
 
 /// Returns free memory to the system now, on the calling thread.
-#[doc(hidden)]
 pub fn return_free_memory() {
     // SAFETY: Any thread may call this at any time.
     unsafe { mi_collect(true) };

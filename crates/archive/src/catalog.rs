@@ -91,7 +91,6 @@ impl Timeline {
         self.id
     }
 
-    #[doc(hidden)]
     pub fn era(&self) -> u32 {
         self.objects()
             .next()

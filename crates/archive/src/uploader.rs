@@ -143,7 +143,6 @@ impl Uploader {
     }
 
     /// Sets the era of the last committed entry. Call it before each poll.
-    #[doc(hidden)]
     pub fn set_era(&mut self, era: u32) {
         self.era = era;
     }

@@ -36,7 +36,6 @@ record! {
     "mem_pressure" pub pressure: String = node.group.pressure().name().into();
     /// The number of that step, from 0 for none.
     "mem_pressure_step" pub pressure_step: u64 = node.group.pressure() as u64;
-    #[doc(hidden)]
     "" pub spill: SpillReport = SpillReport::of_group(node.group);
 }
 

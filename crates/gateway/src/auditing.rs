@@ -11,7 +11,6 @@ use crate::node::Gateway;
 /// A longer reply to EXEC is not parsed for its outcomes.
 const PARSED_BYTES_MAX: usize = 1 << 20;
 
-#[doc(hidden)]
 impl Gateway {
     /// Keeps the events from now on. The shell must take them in each turn.
     pub fn start_audit(&mut self) {

@@ -40,7 +40,7 @@ use std::ops::ControlFlow;
 use buggify::Point;
 use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::{encoded_length, push_command};
-use group::internal::{Requests, Rules};
+use group::{Requests, Rules};
 use kv::users::{Context, Denial, Reason, supplied};
 use kv::{Bound, CommandFlags, CommandSpec, Handler, error_text};
 use large::Size;

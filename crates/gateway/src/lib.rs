@@ -49,6 +49,7 @@
 //! not; the leader refused the only copy.
 
 pub mod report;
+pub mod resumption;
 
 mod accounts;
 mod all_shards;
@@ -73,7 +74,6 @@ mod region_step;
 mod relayed_replies;
 mod relaying;
 mod reply;
-mod resumption;
 mod round;
 mod session;
 mod setting_checks;
@@ -90,6 +90,7 @@ mod watch;
 pub use accounts::MemoryReport;
 pub use all_shards::MarkRequest;
 pub use attached::{FullCopy, Recording};
+pub use audit::{AuditEvent, AuditKind, Outcome as AuditOutcome};
 pub use blocked::RECEIPT_BYTES_MAX;
 pub use client::{
     AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, ClientId,
@@ -102,40 +103,24 @@ pub use commands::{COMMANDS, NodeParameter};
 pub use commands::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
+pub use commands::{NodeState, RegionReport, StandbyReport};
+pub use drain::{DrainTimes, Held};
 pub use errors::Failure;
+pub use metrics::AllMetrics;
 pub use metrics::{Figure, Metrics};
 pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use node::{Gateway, GroupRequest, Node, TurnOutput};
 pub use outbox::plan::Plan;
+pub use region_step::{RegionStep, Rejoin};
+pub use relay::follows_other_slots;
+pub use reply::{Answerer, Keeper};
 pub use reply::{PausedPlan, Reporter, Runner};
 pub use session::Orders;
 pub use session::blocked::Deferred;
 pub use session::output_limits::{Backlog, OutputLimits};
 pub use settings::ClusterSetting;
+pub use spilling::SpillReport;
 pub use stats::timing::{RequestTimes, Timing};
 pub use stats::{ACL_REASONS, Latencies, Traffic};
 pub use turn::steps::{SentStep, SourceWrites, Step, StepOutcome};
 pub use users::sources::UserNews;
-
-/// Items for Quorate's own crates. No release offers them.
-#[doc(hidden)]
-pub mod internal {
-    pub use relay::internal::follows_other_slots;
-
-    pub use crate::audit::{AuditEvent, AuditKind, Outcome as AuditOutcome};
-    pub use crate::commands::{RegionReport, StandbyReport};
-    pub use crate::drain::{DrainTimes, Held};
-    pub use crate::metrics::AllMetrics;
-    pub use crate::region_step::{RegionStep, Rejoin};
-    pub use crate::reply::{Answerer, Keeper};
-    pub use crate::spilling::SpillReport;
-
-    /// The words between a sidecar and a node.
-    pub mod resumption {
-        pub use crate::commands::NodeState;
-        pub use crate::resumption::{
-            ATTACH, DETACH, HOLD, NUMBER, Notice, OPEN, Position, REFUSAL, REPLAY, RESUME, SIGN,
-            STATE, VERSIONS,
-        };
-    }
-}

@@ -43,7 +43,6 @@ impl Node<'_> {
     }
 
     /// Takes the names of a client's verified certificate, before its first request.
-    #[doc(hidden)]
     pub fn client_certified(&mut self, client: ClientId, names: Vec<String>) {
         if let Some(session) = self
             .gateway

@@ -307,7 +307,6 @@ impl Gateway {
     }
 
     /// Takes a request for which the released [`GroupRequest`] has no variant.
-    #[doc(hidden)]
     #[inline]
     pub fn take_region_step(&mut self) -> Option<(RegionStep, Deferred)> {
         self.region_steps.pop()
@@ -394,7 +393,6 @@ impl Gateway {
 
     /// Does a tick's work for an LRU, LFU or LRM policy. CLIENT PAUSE stops the writes, which could evict.
     /// Returns true if the open batch has a write.
-    #[doc(hidden)]
     pub fn step_eviction(&mut self, group: &Group, is_busy: bool) -> bool {
         report_reads(group, &mut self.messages);
         let may_write = !is_busy && !self.is_stopping && self.pause_in_force().is_none();
@@ -510,7 +508,6 @@ impl Gateway {
     }
 
     /// Records whether the paused script waits for the spill disk. A slow disk is no reason to kill it.
-    #[doc(hidden)]
     pub fn note_spill_wait(&mut self, is_waiting: bool) {
         let since_us = self.script_runs_since_us.unwrap_or(self.now.mono_us);
         self.script_runs_since_us = (!is_waiting).then_some(since_us);
@@ -607,7 +604,6 @@ impl Gateway {
     }
 
     /// Asserts the invariants that hold between two turns. It visits all sessions, so only tests call it.
-    #[doc(hidden)]
     pub fn check_invariants(&self) {
         self.sessions.check_invariants(|client, session| {
             (session.wait.is_paused && self.pause.is_some()) || self.blocked.copies.contains(client)

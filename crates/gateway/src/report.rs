@@ -23,7 +23,6 @@ use shards::{Move, SLOT_COUNT, ShardId, SlotRange, SlotSet, Standing, Status};
 pub type Pairs<'a> = [(&'a str, &'a str)];
 
 /// A report that is written or parsed at its first use. Most reports are replaced before that.
-#[doc(hidden)]
 pub type Deferred<T> = LazyLock<T, Box<dyn FnOnce() -> T + Send + UnwindSafe>>;
 
 /// A type with a text of one line.
@@ -103,7 +102,6 @@ pub fn lines(text: &str) -> Vec<(&str, &str)> {
 }
 
 /// Appends the fields of a record. Commas separate the parts of a value, so its lists get spaces.
-#[doc(hidden)]
 pub fn nest(name: &str, parts: Vec<(String, String)>, out: &mut Vec<(String, String)>) {
     if name.is_empty() {
         return out.extend(parts);
@@ -114,7 +112,6 @@ pub fn nest(name: &str, parts: Vec<(String, String)>, out: &mut Vec<(String, Str
 }
 
 /// Returns the fields of a record.
-#[doc(hidden)]
 pub fn unnest<'a>(name: &'a str, pairs: &Pairs<'a>) -> Option<Vec<(&'a str, &'a str)>> {
     if name.is_empty() {
         return Some(pairs.to_vec());

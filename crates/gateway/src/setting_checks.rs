@@ -66,7 +66,6 @@ impl Refusal {
 
 impl Gateway {
     /// Returns true if this node's configuration says `spill yes`, and that has not reached the log.
-    #[doc(hidden)]
     pub fn awaits_spill_yes(&self, group: &Group) -> bool {
         self.configured(&SPILL) == Some(1) && group.store().configured_setting(&SPILL) != Some(1)
     }

@@ -142,7 +142,6 @@ impl ClusterSetting {
     ///
     /// Machines of one type differ a little. A replacement would otherwise log a new value, and so
     /// undo a CONFIG SET.
-    #[doc(hidden)]
     #[must_use]
     pub fn approximate(self) -> Self {
         let tolerance = self.value / 32;
@@ -150,7 +149,6 @@ impl ClusterSetting {
     }
 
     /// Marks a value as this share of the machine's memory. The voters' sizes will replace it.
-    #[doc(hidden)]
     #[must_use]
     pub fn share(self, percent: f64) -> Self {
         let percent = Some(percent);
@@ -158,7 +156,6 @@ impl ClusterSetting {
     }
 
     /// Returns a share of some memory, rounded down to whole mebibytes.
-    #[doc(hidden)]
     pub fn share_bytes(memory_bytes: u64, percent: f64) -> u64 {
         (memory_bytes as f64 * percent / 100.0) as u64 >> 20 << 20
     }

@@ -4,7 +4,7 @@
 //! may raise the limit, but never lowers it. So neither a change of leader nor a voter that is down
 //! evicts a key. The measured memory still protects the smaller voters.
 
-use group::internal::VoterSizes;
+use group::VoterSizes;
 use kv::{MAXMEMORY, SPILL};
 
 use crate::node::Node;

@@ -143,7 +143,6 @@ impl Gateway {
     }
 
     /// Takes the waiting reads of a node that refuses reads with this error.
-    #[doc(hidden)]
     pub fn take_refused_reads(&mut self, error: &'static str) -> Vec<(Plan, Failure)> {
         let mut failed = Vec::new();
         self.reads.give_up(Failure::Busy(error), &mut failed);

@@ -12,14 +12,12 @@ const USER_FIELD: &str = "tls-auth-clients-user";
 
 impl Gateway {
     /// Sets `feature-level-hold`, and the wall-clock time of this node's upgrade.
-    #[doc(hidden)]
     pub fn hold_feature_level(&mut self, holds: bool, since_ms: Option<u64>) {
         self.settings.holds_feature_level = holds;
         (self.started_with_hold, self.upgraded_ms) = (holds, since_ms);
     }
 
     /// Returns the highest level to which this node may raise its group, or 0 for any.
-    #[doc(hidden)]
     pub fn feature_level_limit(&self, group: &Group) -> u32 {
         let (state, agent) = (group.store().shards(), &self.sharding.agent);
         let (level, max) = (

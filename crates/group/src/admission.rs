@@ -34,7 +34,6 @@
 //! - A node at an address that should lead to **another node**.
 //! - A node of a **protocol version** that this release does not speak, older or newer.
 
-#[doc(hidden)]
 pub mod claims;
 mod refusal;
 pub mod runs;

@@ -250,7 +250,6 @@ impl Founding {
     }
 
     /// Asserts the invariants of the plan and the contacts. Only tests call it.
-    #[doc(hidden)]
     pub fn check_invariants(&self) {
         let plan = &self.plan;
         assert!(

@@ -198,7 +198,6 @@ impl Group {
     }
 
     /// Like [`Group::new`], but an empty state gets `spill`. A snapshot keeps the spill of its loader.
-    #[doc(hidden)]
     pub fn with_spill(
         config: Config,
         commands: &'static CommandTable,
@@ -484,7 +483,6 @@ impl Group {
     }
 
     /// Handles a peer's notice.
-    #[doc(hidden)]
     pub fn on_notice(&mut self, from: NodeId, notice: Notice) {
         match notice {
             Notice::Signal(signal) => self.raft.signal(from, signal),
@@ -508,7 +506,6 @@ impl Group {
 
     /// Keeps borrowed keys here for reads that wait. The log knows of no such wait, and the leader returns idle keys.
     /// All members hear of it, because any of them may lead before the next report.
-    #[doc(hidden)]
     pub fn report_awaited_keys(&mut self, keys: Vec<Vec<u8>>) {
         if keys.is_empty() || self.store().feature_level() < ::levels::SETTLING {
             return;

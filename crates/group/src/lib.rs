@@ -55,31 +55,26 @@ pub use apply::{
 pub use compaction::{Compaction, LastSnapshot};
 pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, SentinelConfig};
 pub use consistency::{Consistency, StateHash};
+pub use entry::fork::Fork;
 pub use group::{
     Answer, Begun, Consensus, Goal, Group, KEYS_LOST, MarkProgress, MarkStep, Member, MemberChange,
     MemorySample, Pressure, Progress, StartError, Write,
+};
+pub use group::{
+    ChangeRefusal, Condition, DiskSample, LARGE_WRITE_BYTES, Obstacle, RegionRole, Requests, Rules,
+    StandbyLag, Takeover, VoterSizes,
 };
 pub use log_clock::{ClockRequest, ClockResponse, LogClock};
 pub use message::{
     AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,
     Stopping, Subscribers,
 };
+pub use notice::{Capacity, Demand, Lineage, Received};
 pub use notice::{Notice, Placement};
 pub use replay::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use state::restore::{HeadSummary, adopt, summary};
+pub use state::snapshot::GAVE_WAY;
 pub use state::snapshot::{
     LoadedSnapshot, Retired, Snapshot, SnapshotError, SnapshotLoader, key_loader,
 };
 pub use state::{Admission, LastBatch, Machine};
-
-/// Items for Quorate's own crates. No release offers them.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::entry::fork::Fork;
-    pub use crate::group::{
-        ChangeRefusal, Condition, DiskSample, LARGE_WRITE_BYTES, Obstacle, RegionRole, Requests,
-        Rules, StandbyLag, Takeover, VoterSizes,
-    };
-    pub use crate::notice::{Capacity, Demand, Lineage, Received};
-    pub use crate::state::snapshot::GAVE_WAY;
-}

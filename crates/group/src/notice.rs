@@ -66,35 +66,25 @@ pub enum Notice {
     /// number of those members as a `u8`, each as a `u64`, and the zone. Numbers are little-endian.
     Placement(Placement, Vec<NodeId>),
     /// A member asks the leader for relief.
-    #[doc(hidden)]
     Demand(Demand),
     /// A member tells all others the bytes of its memory.
-    #[doc(hidden)]
     MemorySize(u64),
     /// A member tells the others of borrowed keys for which reads wait. Each follows its length, a little-endian `u32`.
-    #[doc(hidden)]
     AwaitedKeys(Vec<Vec<u8>>),
     /// In a cluster with regions, each node repeats this to its peers. The bytes are Borsh.
-    #[doc(hidden)]
     Lineage(Lineage),
     /// A voter repeats this while it writes a snapshot.
-    #[doc(hidden)]
     Snapshotting,
     /// A member tells all others what it can take. The bytes are Borsh.
-    #[doc(hidden)]
     Capacity(Capacity),
     /// A standby that takes no entries tells the leader the bytes of data that it could hold, as a little-endian `u64`.
-    #[doc(hidden)]
     Overfull(u64),
     /// The leader answers that its snapshots from this entry on are small enough. The index is a little-endian `u64`.
-    #[doc(hidden)]
     Fits(LogIndex),
     /// A voter repeats this while its last snapshot has crowded its memory. The bytes per second at which that snapshot
     /// advanced are a little-endian `u64`.
-    #[doc(hidden)]
     ViewPace(u64),
     /// A member with a nearly full data disk repeats its free bytes, as a little-endian `u64`.
-    #[doc(hidden)]
     FreeDisk(u64),
 }
 

@@ -161,13 +161,11 @@ pub fn addresses(log: Option<&GroupLog>) -> BTreeMap<NodeId, String> {
 }
 
 /// Returns the log's membership entries, for [`Group::recover_regions`](crate::Group::recover_regions).
-#[doc(hidden)]
 pub fn memberships(log: Option<&GroupLog>) -> Vec<Record> {
     log.into_iter().flat_map(changes).cloned().collect()
 }
 
 /// Returns the last entry that a failover has kept, if this membership entry ends the log of a superseded node.
-#[doc(hidden)]
 pub fn last_kept(membership: &Bytes) -> Option<LogIndex> {
     let (_, index) = roster(membership)?.regions.superseded?;
     Some(LogIndex(index))

@@ -83,22 +83,17 @@ pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
 };
 pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
-#[doc(hidden)]
 pub use data::Skew;
 pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
-#[doc(hidden)]
 pub use runtime::StoppedScript;
-#[doc(hidden)]
 pub use runtime::ViewLease;
 pub use runtime::indexes::{
     Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,
     SearchJobKind, Share,
 };
-#[doc(hidden)]
 pub use runtime::loans::{ReturnReader, ReturnedKey};
-#[doc(hidden)]
 pub use runtime::spill_room_args;
 pub use runtime::{
     AclCategories, ArgumentsLevel, Bound, CHANGES_BYTES_MAX, ChangesLost, CommandFlags, CommandId,
@@ -111,7 +106,6 @@ pub use runtime::{
 };
 pub use runtime::{ChangePart, Flush, LargeChange};
 pub use runtime::{error_text, routing, users};
-#[doc(hidden)]
 pub use spill::{
     FILE_BYTES as SPILL_FILE_BYTES, Fetch, FileRange, Spill, SpillDisk, SpillFigures, SpillHealth,
     SpillState,
@@ -124,12 +118,10 @@ pub use store::{
 };
 #[allow(deprecated)]
 pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
-#[doc(hidden)]
 pub use store::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX, Section, SectionBuilder};
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
-#[doc(hidden)]
 pub use system::{CLOCK_LAG_MAX, PLAIN_MODE, SPILL};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
@@ -139,7 +131,6 @@ pub use system::{
     SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
 };
 pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
-#[doc(hidden)]
 pub use system::{ClientSession, RequestId, SessionNote};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 
@@ -147,7 +138,6 @@ pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 pub mod export {
     pub use crate::store::{Affected, BlockKeys, Contents, Export, KeyReader, Payload, Survey};
     pub use crate::store::{CutError, InFlight, LentValues, LoanRecords};
-    #[doc(hidden)]
     pub use crate::store::{SavedFeed, Setup};
     pub use rdb::{Sink, Target};
 }
@@ -173,7 +163,6 @@ pub mod following {
 }
 
 /// The facts that a row states for the guards.
-#[doc(hidden)]
 pub mod facts {
     pub use crate::runtime::facts::{
         Audit, AuditKind, AuditedWords, Facts, ServedEarly, UNAUDITED, USUAL, audited, audited_by,

@@ -12,7 +12,6 @@
 pub const NEWEST: u32 = 11;
 
 /// The first release that has each level, from level 1 on.
-#[doc(hidden)]
 pub const RELEASES: [&str; NEWEST as usize] = [
     "0.1.0", "0.2.0", "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0",
     "0.9.0",
@@ -208,132 +207,101 @@ pub const UNIFORM_NAN: u32 = 7;
 // Level 8, of release 0.6.0
 
 /// A follower that asks for a transfer accepts any successor.
-#[doc(hidden)]
 pub const ANY_SUCCESSOR: u32 = 8;
 
 /// A relayed transaction obeys the fence of its chain, and sets it if it is refused.
-#[doc(hidden)]
 pub const CHAINED_TRANSACTIONS: u32 = 8;
 
 /// A follower declines the announcement of a sync if its own disk is late.
-#[doc(hidden)]
 pub const DECLINES: u32 = 8;
 
 /// A node that is being removed first sends its clients away. Clients can ask for a notice of that.
-#[doc(hidden)]
 pub const DRAIN: u32 = 8;
 
 /// RESTORE and FUNCTION RESTORE read the known types of a newer version of the RDB format.
-#[doc(hidden)]
 pub const NEWER_PAYLOADS: u32 = 8;
 
 /// `redis-mode` has the value `plain`.
-#[doc(hidden)]
 pub const PLAIN_MODE: u32 = 8;
 
 /// SCRIPT FLUSH is a change of the common state, and a shard refuses a supplied script from before it.
-#[doc(hidden)]
 pub const SCRIPT_FLUSHES: u32 = 8;
 
 /// A shard reduces its own groups of FT.AGGREGATE.
-#[doc(hidden)]
 pub const SHARD_TOTALS: u32 = 8;
 
 /// A home answers reads from its copy of a key that a silent borrower may only read.
-#[doc(hidden)]
 pub const READ_COPIES: u32 = 8;
 
 /// Light keys have weight while they are in use, and a key gains only the weight of its journeys.
-#[doc(hidden)]
 pub const SETTLING: u32 = 8;
 
 /// The log stores the difference between its time and the wall clocks.
-#[doc(hidden)]
 pub const SKEW: u32 = 8;
 
 /// A full store moves elements between lists, and runs the scripts that begin with a move or renew a lock. Its EVAL
 /// keeps new scripts.
-#[doc(hidden)]
 pub const MOVES: u32 = 8;
 
 /// The setting `spill` exists. With it, writes pay for the reads of disks, and snapshots have encoding 3.
-#[doc(hidden)]
 pub const SPILL: u32 = 8;
 
 /// The roster has regions and forks.
-#[doc(hidden)]
 pub const REGIONS: u32 = 8;
 
 /// A user's rules can name databases.
-#[doc(hidden)]
 pub const DATABASE_RULES: u32 = 8;
 
 /// A certificate proves a login, and a node replaces a password that its file has replaced.
-#[doc(hidden)]
 pub const LOGINS: u32 = 8;
 
 /// Voters tell each other that they write a snapshot, and take turns.
-#[doc(hidden)]
 pub const SNAPSHOT_TURNS: u32 = 8;
 
 /// A small PFADD runs without a budget, and so without a copy of its HyperLogLog.
-#[doc(hidden)]
 pub const SKETCH_BOUND: u32 = 8;
 
 // Level 9, of release 0.7.0
 
 /// Members tell each other the space on their disks. The data disk limits a store that spills, and its error says so.
-#[doc(hidden)]
 pub const CAPACITY: u32 = 9;
 
 /// A failover makes the numbers of a feed leap. Scripts and XGROUP recognize the ids of the lost region.
-#[doc(hidden)]
 pub const FEED_FORKS: u32 = 9;
 
 /// A cache accepts writes while it evicts down to a lowered `maxmemory`.
-#[doc(hidden)]
 pub const INTERIM_LIMIT: u32 = 9;
 
 /// With `spill yes`, the room also limits the growth of the bytes that cannot spill.
-#[doc(hidden)]
 pub const UNSPILLABLE: u32 = 9;
 
 /// A reopened home drops the returns of loans that it has ended. A sender can set pieces aside for late standbys.
-#[doc(hidden)]
 pub const LASTING_LOANS: u32 = 9;
 
 /// A standby without memory tells the leader how much data it could hold, and gets a snapshot once that suffices.
-#[doc(hidden)]
 pub const OVERFULL: u32 = 9;
 
 /// A relay ends the loans of a pipeline before its replies, and one rule limits their growth at the borrower.
-#[doc(hidden)]
 pub const PIPELINE_RETURNS: u32 = 9;
 
 /// Shards take turns with a key for which their operations compete.
-#[doc(hidden)]
 pub const KEY_TURNS: u32 = 9;
 
 /// In scripts and transactions too, the keys of a slot omit the databases that the user's rules forbid.
-#[doc(hidden)]
 pub const HIDDEN_DATABASES: u32 = 9;
 
 // Level 10, of release 0.8.0
 
 /// A journal's records, and the copies that a write makes beside its old values, must fit into the members' room.
 /// A deletion that names all that it removes needs no journal for its size.
-#[doc(hidden)]
 pub const JOURNAL_COPIES: u32 = 10;
 
 /// Every node takes an entry of any size from its peers, so the default limit on a write rises above 16 MiB.
 /// The budget of a write with over a million arguments grows with their number.
-#[doc(hidden)]
 pub const LARGE_WRITES: u32 = 10;
 
 /// The log merges an edit of one node's `acl-file` into the users.
-#[doc(hidden)]
 pub const FILE_EDITS: u32 = 10;
 
 /// Client sessions, with which a sidecar repeats writes at another node.
-#[doc(hidden)]
 pub const SESSIONS: u32 = 10;

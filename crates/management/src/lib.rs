@@ -5,7 +5,5 @@
 //! This crate offers no names. `server::config` and `server::status` export the released ones, so a new
 //! public member of those types must be hidden.
 
-#[doc(hidden)]
 pub mod config;
-#[doc(hidden)]
 pub mod status;

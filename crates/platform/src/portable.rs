@@ -66,7 +66,6 @@ pub fn lower_thread_priority() -> io::Result<()> {
 }
 
 /// Does nothing, so only TCP's own, longer limit applies.
-#[doc(hidden)]
 pub fn limit_unacknowledged(_socket: BorrowedFd<'_>, _limit: Option<Duration>) -> io::Result<()> {
     Ok(())
 }
@@ -99,31 +98,26 @@ pub fn write_vectored_at(file: &File, offset: u64, buffers: &[IoSlice<'_>]) -> i
 }
 
 /// Cannot tell, and so returns false.
-#[doc(hidden)]
 pub fn is_opened_once(_: &File) -> bool {
     false
 }
 
 /// Fails, because POSIX cannot free the middle of a file.
-#[doc(hidden)]
 pub fn punch_hole(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Fails, because POSIX gives each new file a name.
-#[doc(hidden)]
 pub fn create_unnamed(_directory: &Path) -> io::Result<File> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Returns `None`, because POSIX cannot read a quota.
-#[doc(hidden)]
 pub fn quota_free_bytes(_directory: &Path) -> Option<u64> {
     None
 }
 
 /// Cannot tell, and so returns false.
-#[doc(hidden)]
 pub fn may_hide_quota(_directory: &Path) -> bool {
     false
 }

@@ -8,7 +8,7 @@ pub(crate) mod charter;
 use std::time::Duration;
 
 use management::config::Address;
-use replica::internal::ChangeRefusal;
+use replica::ChangeRefusal;
 use resp::Value;
 
 use crate::console::{CallError, Console};

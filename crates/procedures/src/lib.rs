@@ -16,23 +16,13 @@
 //!
 //! This crate offers no names.
 
-#[doc(hidden)]
 pub mod admin;
-#[doc(hidden)]
 pub mod console;
-#[doc(hidden)]
 pub mod finish_upgrade;
-#[doc(hidden)]
 pub mod join;
-#[doc(hidden)]
 pub mod members;
-#[doc(hidden)]
 pub mod outcome;
-#[doc(hidden)]
 pub mod regions;
-#[doc(hidden)]
 pub mod sharding;
-#[doc(hidden)]
 pub mod survey;
-#[doc(hidden)]
 pub mod topology;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use management::{config::Address, status::NodeInfo};
-use replica::internal::{RegionReport, parse_report};
+use replica::{RegionReport, parse_report};
 
 use crate::console::{Console, Waiting};
 use crate::{admin::Admin, outcome::Failure, survey};

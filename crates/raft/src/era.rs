@@ -13,14 +13,12 @@ use crate::raft::Raft;
 use crate::types::{EntryId, NodeId, Term};
 
 impl Term {
-    #[doc(hidden)]
     #[inline]
     pub fn era(self) -> u32 {
         (self.0 >> u32::BITS) as u32
     }
 
     /// Returns the first term of an era. It has no leader.
-    #[doc(hidden)]
     pub fn first_of(era: u32) -> Term {
         Term(u64::from(era) << u32::BITS)
     }
@@ -28,19 +26,16 @@ impl Term {
 
 impl Raft {
     /// Names the learners of the latest configuration that must never delay a commit. They get no lease.
-    #[doc(hidden)]
     pub fn set_standbys(&mut self, standbys: BTreeSet<NodeId>) {
         self.standbys = standbys;
     }
 
-    #[doc(hidden)]
     #[inline]
     pub fn standbys(&self) -> &BTreeSet<NodeId> {
         &self.standbys
     }
 
     /// Leaves the present era for a later one. Does nothing if the node has reached it already.
-    #[doc(hidden)]
     pub fn enter_era(&mut self, era: u32) {
         if era > self.term.era() {
             self.become_follower(Term::first_of(era), None);
@@ -52,7 +47,6 @@ impl Raft {
     ///
     /// # Panics
     /// Panics if the log already has an entry of this era.
-    #[doc(hidden)]
     pub fn force_membership(&mut self, conf: ConfState, context: Bytes) {
         assert!(
             self.is_between_eras(),
@@ -65,21 +59,18 @@ impl Raft {
     }
 
     /// Returns true if the log has no entry of the present era.
-    #[doc(hidden)]
     #[inline]
     pub fn is_between_eras(&self) -> bool {
         self.log.last().term.era() < self.term.era()
     }
 
     /// Returns true if the term and the whole log are durable.
-    #[doc(hidden)]
     pub fn is_synced(&self) -> bool {
         self.writes.durable_promise() == self.promise()
             && self.log.durable() == self.log.last().index
     }
 
     /// Returns the last entry that is known to be committed.
-    #[doc(hidden)]
     pub fn committed(&self) -> EntryId {
         self.log.id(self.log.commit()).unwrap_or(self.log.base())
     }

@@ -84,7 +84,6 @@ impl Raft {
     }
 
     /// Tells the leader the name of this process once, so that it can use the first announcement.
-    #[doc(hidden)]
     pub fn expect_announcements(&mut self) {
         if matches!(&self.state, State::Follower(it) if !it.announced.is_named) {
             self.decline(LogIndex(0));
@@ -92,7 +91,6 @@ impl Raft {
     }
 
     /// Returns the announced index that waits for this follower's disk. All reads of the group wait too.
-    #[doc(hidden)]
     #[inline]
     pub fn open_announcement(&self) -> Option<LogIndex> {
         match &self.state {
@@ -102,7 +100,6 @@ impl Raft {
     }
 
     /// Declines the open announcement. The follower then waits for the leader's commit.
-    #[doc(hidden)]
     pub fn decline_announcement(&mut self) {
         if let Some(index) = self.open_announcement() {
             self.decline(index);

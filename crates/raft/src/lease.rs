@@ -139,7 +139,6 @@ impl Raft {
     }
 
     /// Like [`Raft::entries_after`], but ends with the entry at `last`.
-    #[doc(hidden)]
     pub fn entries_between(
         &self,
         index: LogIndex,

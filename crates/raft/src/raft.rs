@@ -207,7 +207,6 @@ impl Raft {
     }
 
     /// Like [`Raft::tick`], for a node that must start no election. It only retries and frees the work of its disk.
-    #[doc(hidden)]
     pub fn tick_storage(&mut self) {
         self.writes.tick(self.is_overtaken());
         self.read_back.tick();

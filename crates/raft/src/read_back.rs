@@ -163,7 +163,6 @@ impl Raft {
     }
 
     /// Like [`Raft::release_cache`], but also frees the committed entries that wait for a paused apply.
-    #[doc(hidden)]
     pub fn release_unapplied(&mut self) {
         self.log.drop_cached(self.log.commit());
     }

@@ -219,7 +219,6 @@ impl Raft {
 
     /// Returns the confirmed reads that wait for the commit of an entry in this node's log, with its index. Such a
     /// read may run at once if the unapplied entries up to that index cannot change its result.
-    #[doc(hidden)]
     pub fn held_reads(&self) -> impl Iterator<Item = (ReadToken, LogIndex)> {
         let is_held =
             |it: &(_, LogIndex)| it.1 > self.log.commit() && self.log.term(it.1) == Some(self.term);

@@ -185,7 +185,6 @@ impl Raft {
 
     /// Asks the caller to send a standby a snapshot that reaches `least`, although the log may still have the entries
     /// that it lacks. Returns false while any standby gets a snapshot, so that the others stay able to fail over.
-    #[doc(hidden)]
     pub fn send_snapshot_to_standby(&mut self, to: NodeId, least: LogIndex) -> bool {
         let State::Leader(leader) = &mut self.state else {
             return false;

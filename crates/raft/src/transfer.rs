@@ -46,7 +46,6 @@ impl Raft {
 
     /// Tells the leader how much it should prefer `peer` as its successor. A new leader or connection
     /// resets the rank to 0.
-    #[doc(hidden)]
     pub fn rank_successor(&mut self, peer: NodeId, rank: u32) {
         if let State::Leader(leader) = &mut self.state
             && let Some(progress) = leader.progress.get_mut(&peer)

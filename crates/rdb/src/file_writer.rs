@@ -142,7 +142,6 @@ impl<'a> FileWriter<'a> {
     }
 
     /// Adds an item that [`FileWriter::list`] has counted and not written.
-    #[doc(hidden)]
     pub fn item(&mut self, item: &[u8]) {
         self.text(item);
     }

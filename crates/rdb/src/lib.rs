@@ -31,7 +31,6 @@ pub mod json;
 mod lzf;
 mod malformed;
 mod module;
-#[doc(hidden)]
 pub mod newer;
 mod packed;
 pub mod payload;

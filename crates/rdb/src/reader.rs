@@ -47,11 +47,9 @@ pub const MODULE_DATA: &str = "module data";
 
 /// The [`Item::Skipped`] for a time that KeyDB's EXPIREMEMBER has given to a field or member of the
 /// last key. See [`Reader::member_expiry`].
-#[doc(hidden)]
 pub const MEMBER_EXPIRY: &str = "member's expiry";
 
 /// The [`Item::Skipped`] for data that modules attach to the next key.
-#[doc(hidden)]
 pub const KEY_METADATA: &str = "module metadata";
 
 /// The auxiliary fields that describe the file or its server, and hold no data. Redis, Valkey, KeyDB
@@ -204,14 +202,12 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Returns the member and the time of the last [`MEMBER_EXPIRY`], in milliseconds since 1970.
-    #[doc(hidden)]
     pub fn member_expiry(&self) -> (&[u8], u64) {
         (&self.member_expiry.0, self.member_expiry.1)
     }
 
     /// Describes the auxiliary fields so far that gave no item, although they may hold something
     /// that the user misses. The list is bounded.
-    #[doc(hidden)]
     pub fn ignored(&self) -> impl Iterator<Item = &str> {
         self.ignored.iter().map(String::as_str)
     }

@@ -63,18 +63,14 @@ mod table;
 mod tracking;
 mod wire;
 
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::job::follows_other_slots;
-    pub use crate::request::Pipelining;
-}
-
 pub use channel::{Context, Packet, Place};
 pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note, listing_note};
+pub use job::follows_other_slots;
 pub use job::{Operation, PipelineOrder, is_split, migrates_keys, spans_shards};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay};
 pub use replies::{SCRIPT_ERROR, split_array};
 pub use reports::{FORGOTTEN_US, KEPT_BYTES_MAX, Reports};
+pub use request::Pipelining;
 pub use request::Request;
 pub use tracking::{Changes, TrackedKeys, Tracking};

@@ -80,10 +80,8 @@ pub struct Counts {
     pub misses: u64,
     pub loan_timeouts: u64,
     /// The rounds in which the [`PipelineOrder`] has held a long pipeline back.
-    #[doc(hidden)]
     pub order_waits: u64,
     /// The requests that have asked for loans only to keep that order.
-    #[doc(hidden)]
     pub order_loans: u64,
 }
 
@@ -199,32 +197,27 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     /// Says whether all shards can reduce their own groups. Call it before a search.
-    #[doc(hidden)]
     pub fn want_totals(&mut self, wants_totals: bool) {
         self.shared.wants_totals = wants_totals;
     }
 
     /// Takes the number of flushes of scripts that this node has applied. Call it before a request with a script.
-    #[doc(hidden)]
     pub fn follow_script_flushes(&mut self, count: u64) {
         self.shared.scripts.follow_flushes(count);
     }
 
     /// Says whether the shards are well enough for loans that only save a pipeline some rounds.
-    #[doc(hidden)]
     pub fn let_pipelines_borrow(&mut self, may_stretch: bool) {
         self.shared.may_stretch = may_stretch;
     }
 
     /// Returns true if a client's PUBLISH should join its requests here. `is_long` is true if many more follow.
-    #[doc(hidden)]
     pub fn wants_message(&self, key: K, is_long: bool, now_us: u64) -> bool {
         let client = self.clients.get(key);
         client.is_some_and(|it| it.wants_message(&self.shared, is_long, now_us))
     }
 
     /// Appends a finished reply to that of a client's last request. Returns false if it must wait for [`Clients::resume`].
-    #[doc(hidden)]
     pub fn append_reply(&mut self, key: K, reply: &[u8]) -> bool {
         (self.clients.get_mut(key)).is_some_and(|it| it.append_reply(reply))
     }
@@ -269,7 +262,6 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     /// Makes a client's next WAIT also count the copies of an entry that its own session has logged.
-    #[doc(hidden)]
     pub fn note_local_write(&mut self, place: &Place<'_>, key: K, index: u64) {
         if let Some(client) = self.clients.get_mut(key) {
             client.note_local_write(place, index);
@@ -297,7 +289,6 @@ impl<K: Copy + Ord> Relay<K> {
         self.start_in_pipeline(place, key, request, pipelining)
     }
 
-    #[doc(hidden)]
     pub fn start_in_pipeline(
         &mut self,
         place: &Place<'_>,
@@ -458,7 +449,6 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     /// Names a client in the log with its next scripts, because only their shard sees which commands they call.
-    #[doc(hidden)]
     pub fn name_client(&mut self, key: K, origin: String) {
         self.shared.origins.insert(key, origin);
     }

@@ -7,9 +7,9 @@ mod survey;
 
 use std::collections::BTreeSet;
 
-use gateway::internal::RegionReport;
+use gateway::RegionReport;
 use gateway::report::{Field, lines};
-use group::internal::RegionRole;
+use group::RegionRole;
 use raft::Term;
 
 use self::survey::{Survey, minority};

@@ -81,35 +81,26 @@ pub use kv::{
     Allocator, DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, SearchJobKind,
     compression, following, is_panic_caught,
 };
-#[doc(hidden)]
 pub use kv::{
     FileRange, SPILL_FILE_BYTES, Section, SectionBuilder, Spill, SpillDisk, SpillHealth, SpillState,
 };
 
 pub use apply_position::ApplyPosition;
+pub use failover::{
+    Failover, FailoverError, Region, check_switchover, fail_over, parse_report, rehearse_failover,
+    take_back,
+};
+pub use gateway::follows_other_slots;
+pub use gateway::{
+    AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
+    SpillReport, StandbyReport,
+};
+pub use group::{ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests};
+pub use kv::StoppedScript;
 pub use output::Output;
+pub use reopening::{Enrolment, ShardReport};
 pub use replica::Replica;
-
-/// Items for Quorate's own crates. No release offers them.
-#[doc(hidden)]
-pub mod internal {
-    pub use gateway::internal::follows_other_slots;
-    pub use gateway::internal::{
-        AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
-        SpillReport, StandbyReport,
-    };
-    pub use group::internal::{
-        ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests,
-    };
-    pub use kv::StoppedScript;
-
-    pub use crate::failover::{
-        Failover, FailoverError, Region, check_switchover, fail_over, parse_report,
-        rehearse_failover, take_back,
-    };
-    pub use crate::reopening::{Enrolment, ShardReport};
-    pub use crate::replica::startup::Startup;
-}
+pub use replica::startup::Startup;
 
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.
 pub fn replay(snapshot: LoadedSnapshot, point: archive::Point) -> Result<Replay, ReplayError> {

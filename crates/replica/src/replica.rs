@@ -21,11 +21,11 @@ mod upkeep;
 use std::collections::VecDeque;
 
 use buggify::Point;
-use gateway::internal::{AllMetrics, Rejoin};
 use gateway::report::Deferred;
+use gateway::{AllMetrics, Rejoin};
 use gateway::{ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
 use gateway::{RaftReport, ServerReport, StatusReport};
-use group::internal::Received;
+use group::Received;
 use group::{Config, Disconnect, Group, Now, PeerInfo, PeerMessage, Placement};
 use raft::{Entry, NodeId, Raft, ReadRequestId, WriteId};
 
@@ -238,7 +238,6 @@ impl Replica {
     }
 
     /// Asserts the invariants of the gateway and the group, between two turns. Only tests call it.
-    #[doc(hidden)]
     pub fn check_invariants(&self) {
         self.gateway.check_invariants();
         self.group.check_invariants();
@@ -255,7 +254,6 @@ impl Replica {
     }
 
     /// Also returns the figures that [`Metrics`] has no field for.
-    #[doc(hidden)]
     pub fn all_metrics(&self) -> AllMetrics {
         AllMetrics::of(&self.gateway, &self.group)
     }
@@ -282,7 +280,6 @@ impl Replica {
     }
 
     /// Returns the contents of `acl-file` once they are settled, for [`UserNews::Baseline`] at the next start.
-    #[doc(hidden)]
     pub fn take_acl_baseline(&mut self) -> Option<crate::UsersFile> {
         self.gateway.take_acl_baseline()
     }
@@ -298,13 +295,11 @@ impl Replica {
     }
 
     /// See [`Gateway::defer_status_fields`].
-    #[doc(hidden)]
     pub fn defer_status_fields(&mut self, fields: Deferred<Vec<(String, String)>>) {
         self.gateway.defer_status_fields(fields);
     }
 
     /// See [`Node::status_records`].
-    #[doc(hidden)]
     pub fn status_records(&mut self) -> (ServerReport, RaftReport, StatusReport) {
         self.node().status_records()
     }

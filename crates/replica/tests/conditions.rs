@@ -1,6 +1,6 @@
 //! A node in each condition behaves as the table of conditions says.
 
-use replica::internal::{Condition, Requests};
+use replica::{Condition, Requests};
 
 use crate::common::{World, show};
 

@@ -1,6 +1,6 @@
 //! With `unready-client-timeout`, a node that cannot serve closes the connections of applications.
 
-use replica::internal::Condition;
+use replica::Condition;
 use replica::{ClientPort, PeerMessage};
 
 use crate::common::{Client, Fate, World};

@@ -1,7 +1,7 @@
 //! A node that stops or is removed sends its clients to other nodes first.
 
-use replica::internal::{DrainTimes, Held};
 use replica::{ClientPort, ClusterSetting, FeatureLevels};
+use replica::{DrainTimes, Held};
 
 use crate::common::{Client, World, show};
 

@@ -1,6 +1,6 @@
 //! Large writes beside nearly full disks.
 
-use replica::internal::DiskSample;
+use replica::DiskSample;
 
 use crate::common::World;
 

@@ -163,7 +163,6 @@ impl RequestParser {
     }
 
     /// Returns the sum of the [announced lengths](Self::announced_lengths). It visits each argument only once.
-    #[doc(hidden)]
     pub fn announced_bytes(&mut self) -> usize {
         let (count, bytes) = self.summed;
         let bytes = bytes + self.args.iter().skip(count).map(Range::len).sum::<usize>();

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use replica::Replica;
-use replica::internal::{AuditEvent, AuditOutcome};
+use replica::{AuditEvent, AuditOutcome};
 use rustix::fs::{Access, access};
 use serde_json::{Value, json};
 use tracing::{error, info};

@@ -111,11 +111,9 @@ pub enum ServeError {
     #[error("{0}")]
     Removed(String),
     /// The node must start again, and then sets its data aside.
-    #[doc(hidden)]
     #[error("this node rejoins as node {}: start it again", .0.node)]
-    Rejoins(replica::internal::Rejoin),
+    Rejoins(replica::Rejoin),
     /// The data is damaged, and the members' snapshots belong to another branch of the log.
-    #[doc(hidden)]
     #[error("{0}")]
     Forked(String),
     /// The replica cannot continue safely.

@@ -48,7 +48,6 @@
 pub mod config;
 pub mod inspect;
 pub mod peer;
-#[doc(hidden)]
 pub mod sidecar;
 pub mod status;
 
@@ -77,7 +76,6 @@ pub use config::Config;
 pub use config::reload::Loader;
 pub use data_dir::identity::{begin_charter, is_in_use, read_charter, write_charter};
 pub use data_dir::ownership::check_ownership;
-#[doc(hidden)]
 pub use data_dir::rejoin::finish_rejoin;
 pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
 /// The name in release 0.1.0.
@@ -85,14 +83,11 @@ pub use disaster_recovery::{RecoverError as RebirthError, SurvivingData as Remai
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
-#[doc(hidden)]
 pub use founding::{Unanswered, ask_peer, confirm_restored, foresee};
-#[doc(hidden)]
 pub use management::config::journal;
 pub use net::blocking::BlockingStream;
 pub use net::tls_failures::tls_error_in_words;
 pub use os::allocator::set_allocator;
-#[doc(hidden)]
 pub use ports::tls::{
     Certificate, DROPPED_LABEL, Names as CertificateNames, dropped_names, probe_client,
 };
@@ -103,9 +98,7 @@ pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_archive, check_certificate_files, is_running};
 pub use snapshots::{ParallelLoader, SnapshotStartError};
-#[doc(hidden)]
 pub use spill::SpillDirectory;
-#[doc(hidden)]
 pub use status::known_members::KnownMembers;
 
 /// The only Raft group. Messages and records name it so that later releases can add more.

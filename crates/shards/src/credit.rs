@@ -34,7 +34,6 @@ pub(crate) enum Trouble {
 
 impl Credit {
     /// The `growth_bytes_max` of a full home that still lets workers move their jobs, from [`levels::MOVES`].
-    #[doc(hidden)]
     pub const ONLY_MOVES: u64 = 1;
 
     /// Returns the credit of a borrower of which the log says nothing.
@@ -63,7 +62,6 @@ impl Credit {
     }
 
     /// Returns true if the home does not hear from the borrower.
-    #[doc(hidden)]
     pub fn is_silent(&self) -> bool {
         self.trouble == Some(Trouble::Silent)
     }

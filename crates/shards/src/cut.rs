@@ -13,7 +13,6 @@ const LONG_HOLD_MS: u64 = 1_000;
 
 /// The steps and attempts of a cut. The caller takes each step to all shards.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Cutter {
     pub step: CutStep,
     /// The state of each shard at its mark. The caller adds them before the last step ends.
@@ -24,7 +23,6 @@ pub struct Cutter {
 
 /// Finds the leader of a shard, lets it set a mark, or ends its pause and confirms the mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum CutStep {
     Find,
     Mark,

@@ -19,23 +19,17 @@ pub enum Directive {
     Trust(ShardId),
     /// A [`Directive::Gather`] for a wait that keeps losing its keys. They gain the anchor's whole weight. Below
     /// [`levels::KEY_TURNS`], any such operation sends it.
-    #[doc(hidden)]
     Insist(Request),
     /// Returns all keys of a shard, and keeps the present pieces for it until [`Directive::DropAside`]. They count
     /// towards no limit, and later pieces may be dropped before them.
-    #[doc(hidden)]
     SetAside(ShardId),
     /// Drops the pieces that were set aside up to this number.
-    #[doc(hidden)]
     DropAside(ShardId, u64),
     /// A relay asks a borrower to return those of these keys that only a pipeline has borrowed.
-    #[doc(hidden)]
     Release(Vec<Vec<u8>>),
     /// Changes nothing. The reply has the numbers of the last pieces that were made for a shard, and taken from it.
-    #[doc(hidden)]
     Reach(ShardId),
     /// A relay claims a turn with some keys for an anchor. It tells the anchor and their homes.
-    #[doc(hidden)]
     Claim(Turn, Vec<Vec<u8>>),
 }
 
@@ -51,7 +45,6 @@ impl Directive {
 }
 
 /// A time for which a key goes to no other anchor. It begins when another one first asks for the key.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Turn {
     pub shard: ShardId,
@@ -98,7 +91,6 @@ impl Anchor {
     pub const FIXED: u64 = u64::MAX;
 
     /// The least weight of a key that is in use.
-    #[doc(hidden)]
     pub const IN_USE: u64 = 1;
 
     /// Returns true if this anchor has the greater weight, or the same weight and the lower shard.

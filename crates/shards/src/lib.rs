@@ -89,7 +89,6 @@ pub use overview::{Move, Overview, ShardView, uneven_pair};
 pub use roster::{Contact, Member, Roster, Shard, ShardId, Status};
 pub use slots::{SLOT_COUNT, SlotRange, SlotSet};
 pub use space::Space;
-#[doc(hidden)]
 pub use state::Known;
 pub use state::{
     Attempt, Catalog, Content, Digest, Effect, Facts, Incoming, News, Outgoing, Piece, Posting,

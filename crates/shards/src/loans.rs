@@ -44,7 +44,6 @@ use crate::slots::SlotSet;
 use crate::state::{Standing, State};
 
 pub use crate::credit::Credit;
-#[doc(hidden)]
 pub use crate::directive::Turn;
 pub use crate::directive::{Access, Anchor, Directive, Request};
 
@@ -79,7 +78,6 @@ pub trait Stored {
     /// Returns the number of the oldest of all those pieces.
     fn oldest(&self, peer: ShardId) -> Option<u64>;
 
-    #[doc(hidden)]
     fn kept(&self, peer: ShardId) -> Kept {
         Kept {
             oldest: self.oldest(peer),
@@ -111,7 +109,6 @@ pub trait Stored {
     }
 
     /// Returns true if lent lists may take elements of others even while this shard is full.
-    #[doc(hidden)]
     fn takes_moves(&self) -> bool {
         false
     }
@@ -128,7 +125,6 @@ pub trait Stored {
 }
 
 /// The pieces that a shard has for another.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
     /// The number up to which they are [set aside](Directive::SetAside), or 0.
@@ -172,7 +168,6 @@ impl Entry {
 
 /// Any entry of a shard's log that concerns loans. [`Entry`] is released and closed, so a new one is a hidden variant
 /// of [`Directive`].
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AnyEntry {
     Entry(Entry),

@@ -10,7 +10,7 @@ mod send;
 
 use std::collections::VecDeque;
 
-use gateway::internal::resumption::Position;
+use gateway::resumption::Position;
 use resp::{Encoder, Limits, RequestParser};
 use smallvec::SmallVec;
 

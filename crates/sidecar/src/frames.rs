@@ -1,6 +1,6 @@
 //! Finds the ends of the frames that a node sends, without decoding them.
 
-use gateway::internal::resumption::SIGN;
+use gateway::resumption::SIGN;
 
 /// The node's bytes are no RESP.
 #[derive(Debug, PartialEq, Eq)]

@@ -34,7 +34,6 @@ mod sidecar;
 mod sockets;
 mod state;
 
-#[doc(hidden)]
 pub use crate::{
     figures::{Counts, NodeStatus, Status},
     sidecar::{Options, Sidecar},

@@ -8,7 +8,7 @@ mod probe;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use gateway::internal::resumption::NodeState;
+use gateway::NodeState;
 
 use self::probe::Probe;
 use crate::figures::NodeStatus;

@@ -1,7 +1,7 @@
 //! Says for each request what repeating it would do, and how it changes its connection.
 
 use gateway::COMMANDS;
-use gateway::internal::resumption::SIGN;
+use gateway::resumption::SIGN;
 use kv::{CommandFlags, CommandSpec, Handler, Topic};
 use resp::{Limits, ProtocolError, RequestParser};
 

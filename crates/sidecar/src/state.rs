@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gateway::internal::resumption::Position;
+use gateway::resumption::Position;
 use kv::Topic;
 use resp::Protocol;
 

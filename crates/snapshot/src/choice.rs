@@ -93,7 +93,6 @@ impl Directory {
     }
 
     /// Like [`Directory::choose_among`], but `begin` creates the loader of each file.
-    #[doc(hidden)]
     pub fn choose_with<L: Load>(
         &self,
         begin: impl Fn(&Meta) -> Result<L, Unloadable>,

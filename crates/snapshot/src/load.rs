@@ -72,7 +72,6 @@ impl Reader {
     }
 
     /// Like [`Reader::load`], for a loader that needs more arguments than [`Load::begin`] has.
-    #[doc(hidden)]
     pub fn load_with<L: Load>(
         mut self,
         begin: impl FnOnce(&Meta) -> Result<L, Unloadable>,

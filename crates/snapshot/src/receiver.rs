@@ -222,7 +222,6 @@ impl Received {
     }
 
     /// Like [`Received::load`], but `begin` creates the loader.
-    #[doc(hidden)]
     pub fn load_with<L: Load>(
         self,
         begin: impl FnOnce(&Meta) -> Result<L, Unloadable>,

@@ -120,7 +120,6 @@ pub trait File: Send {
     fn truncate(&mut self, len: u64) -> io::Result<()>;
 
     /// Returns the space of a range to the file system, which some cannot do. The range then reads as zeros.
-    #[doc(hidden)]
     fn punch_hole(&mut self, _offset: u64, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

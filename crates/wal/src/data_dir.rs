@@ -120,7 +120,6 @@ pub enum DataDirError {
     )]
     Outdated { path: PathBuf },
     /// Caller: a member has met this node while its original was running.
-    #[doc(hidden)]
     #[error(
         "{}: the member runs on another copy of this directory, as its file COPY says; leave this \
          node stopped; `quorate recover --force-new-cluster` can still read its data", path.display()
@@ -192,7 +191,6 @@ impl DataDir {
     }
 
     /// Refuses a directory that is foreign, outdated, removed or a copy. Changes nothing, and takes no lock.
-    #[doc(hidden)]
     pub fn check(vfs: &dyn Vfs, path: &Path, cluster: u64, node: u64) -> Result<(), DataDirError> {
         check_owner(path, read_identity(vfs, path)?, cluster, node)?;
         if vfs.exists(&path.join(COPY_NAME)).map_err(failed(path))? {
@@ -289,7 +287,6 @@ impl DataDir {
     }
 
     /// Makes every later start on this directory fail, but leaves it to the tools that read it.
-    #[doc(hidden)]
     pub fn set_copy(&mut self, reason: &str) -> Result<(), DataDirError> {
         let (vfs, line) = (self.vfs.as_ref(), format!("{reason}\n"));
         replace_file(vfs, &self.path, COPY_NAME, COPY_NEW_NAME, line.as_bytes())

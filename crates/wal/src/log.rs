@@ -303,7 +303,6 @@ impl Wal {
     }
 
     /// Returns true if the next records need [`Wal::prepare_next`] to find prepared space.
-    #[doc(hidden)]
     pub fn is_short_of_zeros(&self) -> bool {
         self.writer.is_short_of_zeros()
     }

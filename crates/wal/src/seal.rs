@@ -51,7 +51,6 @@ impl Seal {
 impl Wal {
     /// Seals the log if nothing was appended for a while. Call this whenever the log is idle, with the
     /// time of a monotonic clock. Returns the time until the next call, or `None` if no work is left.
-    #[doc(hidden)]
     pub fn seal_if_idle(&mut self, now: Duration) -> Result<Option<Duration>, WalError> {
         self.notice_appends(now);
         while let Some((idle, block_bytes)) = self.seal.next_stage() {
@@ -68,7 +67,6 @@ impl Wal {
     }
 
     /// Seals the log before a stop. Does no I/O if it has a seal, and writes nothing on a full disk.
-    #[doc(hidden)]
     pub fn seal(&mut self) -> Result<(), WalError> {
         self.notice_appends(self.seal.idle_since);
         let [(_, smallest), .., (_, largest)] = STAGES;

@@ -44,7 +44,6 @@ impl FullCopy {
     }
 
     /// Returns the client's address, for the log.
-    #[doc(hidden)]
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -70,7 +69,6 @@ impl FullCopy {
 
     /// Like [`FullCopy::write_fetching`], for a sink that keeps bytes back. `flush` sends those, after
     /// the frozen state has been dropped.
-    #[doc(hidden)]
     pub fn write_buffered(
         self,
         sink: Sink<'_>,

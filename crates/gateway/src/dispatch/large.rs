@@ -4,7 +4,7 @@
 //! So each gateway has an equal *share* of the tightest member's spare memory. The requests that
 //! are still arriving and the batches that are not applied use that share together.
 
-use group::internal::LARGE_WRITE_BYTES;
+use group::LARGE_WRITE_BYTES;
 
 use crate::client::ClientId;
 use crate::errors;

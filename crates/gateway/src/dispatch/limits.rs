@@ -1,8 +1,8 @@
 //! Requests that are refused for their size, or for lack of disk space.
 
+use group::LARGE_WRITE_BYTES;
 use group::entry::batch::HEADER_LENGTH;
 use group::entry::command::length_of_arguments;
-use group::internal::LARGE_WRITE_BYTES;
 use kv::CommandSpec;
 use kv::users::CHANGE;
 use resp::{Limits, RequestParser};

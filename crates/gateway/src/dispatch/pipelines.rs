@@ -3,7 +3,7 @@
 use group::entry::command::encoded_length;
 use kv::routing::names_channels;
 use kv::{Bound, CommandSpec, PIPELINE_ORDER, ShardRule, Store};
-use relay::internal::Pipelining;
+use relay::Pipelining;
 use relay::{Operation, PipelineOrder, Request};
 use shards::loans::Stored as _;
 use shards::{ShardId, Status};

@@ -30,7 +30,6 @@ impl Gateway {
     }
 
     /// Returns the contents of `acl-file` once they are settled, for [`UserNews::Baseline`] at the next start.
-    #[doc(hidden)]
     pub fn take_acl_baseline(&mut self) -> Option<UsersFile> {
         self.access.sources.take_baseline()
     }

@@ -63,7 +63,6 @@ impl Node<'_> {
 
     /// Answers the runs of these sorted tokens whose keys lie outside the `footprint` of the unapplied entries. Those end
     /// at `last` with the time `time_ms`, and cover the tokens' read indexes, but may never be committed.
-    #[doc(hidden)]
     pub fn run_held_reads(
         &mut self,
         tokens: &[ReadToken],

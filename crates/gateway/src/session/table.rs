@@ -230,7 +230,7 @@ impl Sessions {
     /// Appends a message to a client's output, and flushes it.
     pub(crate) fn send(&mut self, client: ClientId, message: &mut Message) {
         if let Some((session, account)) = self.find_with_account(client) {
-            if message.bytes().len() > group::internal::LARGE_WRITE_BYTES {
+            if message.bytes().len() > group::LARGE_WRITE_BYTES {
                 session.output.excuse(message.bytes().len());
             }
             match message.share(account) {

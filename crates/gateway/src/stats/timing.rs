@@ -295,7 +295,6 @@ impl Timing {
     }
 
     /// Reads the stopwatch. Returns 0 without one.
-    #[doc(hidden)]
     #[inline]
     pub fn read_us(&self) -> u64 {
         self.stopwatch.as_ref().map_or(0, |it| (it.0)())

@@ -79,7 +79,6 @@ impl Gateway {
     }
 
     /// Lets the shards drop their frozen states, because a [`FullCopy`] has read all that it needs.
-    #[doc(hidden)]
     pub fn end_copy_input(&mut self, client: ClientId) {
         self.all_shards.end_cut(client);
     }

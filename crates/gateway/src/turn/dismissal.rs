@@ -60,7 +60,6 @@ impl Node<'_> {
 
 impl Gateway {
     /// Sets `unready-client-timeout`. With 0, the node keeps its clients.
-    #[doc(hidden)]
     pub fn set_unready_client_timeout(&mut self, timeout_us: u64) {
         self.dismissal.timeout_us = timeout_us;
     }

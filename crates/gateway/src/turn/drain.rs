@@ -11,27 +11,23 @@ use crate::session::Session;
 
 impl Gateway {
     /// Sets the times of a later drain.
-    #[doc(hidden)]
     pub fn set_drain_times(&mut self, times: DrainTimes) {
         self.drain_times = times;
     }
 
     /// Returns true if the node stops or is being removed, so that no client should come to it.
-    #[doc(hidden)]
     #[inline]
     pub fn is_leaving(&self) -> bool {
         !matches!(self.drain, Drain::Unbegun) || self.is_stopping()
     }
 
     /// Returns true while the node sends its clients away.
-    #[doc(hidden)]
     #[inline]
     pub fn is_draining(&self) -> bool {
         matches!(self.drain, Drain::Running { .. })
     }
 
     /// Returns true while the drain closes connections.
-    #[doc(hidden)]
     #[inline]
     pub fn is_closing_clients(&self) -> bool {
         self.drain_phase() >= Some(Phase::ClosingQuiet)
@@ -54,7 +50,6 @@ impl Gateway {
     }
 
     /// Closes the connections whose last reply leaves in this turn. No command may be paused.
-    #[doc(hidden)]
     #[inline]
     pub fn close_answered(&mut self) {
         if self.dismissal.cutoff_us().is_some() {
@@ -78,14 +73,12 @@ impl Gateway {
     }
 
     /// Returns true if a client has just sent a request or got a reply.
-    #[doc(hidden)]
     pub fn client_is_busy(&self, client: ClientId) -> bool {
         let is_busy = |it: &Session| self.now.since_us(it.heard_us.max(it.active_us)) < QUIET_US;
         self.sessions.find(client).is_some_and(is_busy)
     }
 
     /// Lets the drain go on as if an application were still connected.
-    #[doc(hidden)]
     pub fn prolong_drain(&mut self) {
         if let Drain::Running { used_us, .. } = &mut self.drain {
             *used_us = self.now.mono_us;
@@ -190,7 +183,6 @@ impl Gateway {
 
 impl Node<'_> {
     /// Begins the drain, unless it has begun. It ends at once if it would help no client.
-    #[doc(hidden)]
     pub fn begin_drain(&mut self) {
         if !matches!(self.gateway.drain, Drain::Unbegun) {
             return;
@@ -211,7 +203,6 @@ impl Node<'_> {
     }
 
     /// Continues the drain. `is_busy` is true while a command is paused, and a reply may be half written.
-    #[doc(hidden)]
     pub fn tick_drain(&mut self, is_busy: bool) {
         let can_go_on = self.can_send_clients_on();
         let gateway = &mut *self.gateway;

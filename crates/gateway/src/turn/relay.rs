@@ -39,7 +39,6 @@ impl Gateway {
 
 impl Node<'_> {
     /// Takes the packets that have come from other nodes. Call it before the turn's first round, which then serves their reads.
-    #[doc(hidden)]
     pub fn receive_packets(&mut self) {
         let Some(mut relaying) = self.gateway.relaying.take_if(|it| !it.inbox.is_empty()) else {
             return;

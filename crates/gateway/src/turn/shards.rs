@@ -60,7 +60,6 @@ impl Gateway {
     }
 
     /// Drops this turn's requests to other shards while this group may be a copy. They would outdate the original's.
-    #[doc(hidden)]
     #[inline]
     pub fn mute_if_displaced(&mut self, group: &group::Group) {
         let relayed = self.relaying.as_mut().map(|it| &mut it.links);
@@ -106,7 +105,6 @@ impl Gateway {
     }
 
     /// Returns the borrowed keys for which reads of several streams wait, a few times in each lease.
-    #[doc(hidden)]
     pub fn take_awaited_loans(&mut self, store: &kv::Store) -> Vec<Vec<u8>> {
         self.blocked.streams.take_report(store, self.now.mono_us)
     }

@@ -49,7 +49,6 @@ impl Gateway {
     }
 
     /// Returns `tcp-keepalive`.
-    #[doc(hidden)]
     pub fn keepalive_seconds(&self) -> u64 {
         self.settings.keepalive_seconds
     }
@@ -71,7 +70,6 @@ impl Gateway {
 
     /// Returns true if a subscriber exceeds its hard limit only by one large message. A limit that
     /// `client-output-buffer-limit` has set counts every byte, as in Redis.
-    #[doc(hidden)]
     pub fn is_client_output_excused(&self, client: ClientId) -> bool {
         let limits = self.settings.class_limits.subscriber;
         (self.sessions.find(client).map(|it| &it.output)).is_some_and(|it| {
@@ -201,7 +199,6 @@ impl Gateway {
     }
 
     /// Sets those fields without writing them. The first INFO that shows them does that.
-    #[doc(hidden)]
     pub fn defer_status_fields(&mut self, fields: Deferred<Vec<(String, String)>>) {
         self.stats.status_fields = Some(fields);
     }

@@ -21,7 +21,6 @@ const RENEWED_PER_NOTE: usize = 1_024;
 
 impl Node<'_> {
     /// Follows a complete entry, or the start from a snapshot.
-    #[doc(hidden)]
     #[inline]
     pub fn keep_for_sessions(&mut self) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());

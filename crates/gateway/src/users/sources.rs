@@ -14,7 +14,6 @@ pub enum UserNews {
         request: u64,
     },
     /// The contents of `acl-file` from which the node's next edit counts. It must come before the first `File`.
-    #[doc(hidden)]
     Baseline(UsersFile),
     /// The password in `requirepass-file`.
     Requirepass(Vec<u8>),

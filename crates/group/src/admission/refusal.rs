@@ -40,11 +40,9 @@ pub enum RefusalReason {
     OtherHistory = 14,
     /// It runs on a copy of a living member's directory, and announces the same address. It stops, but
     /// may start again, because that address may soon lead to it.
-    #[doc(hidden)]
     Copy = 15,
     /// The same, but it announces another address. It must not start again, or it would pass for a
     /// member that has moved as soon as the original is down.
-    #[doc(hidden)]
     CopyElsewhere = 16,
 }
 
@@ -73,7 +71,6 @@ impl RefusalReason {
     }
 
     /// Returns true if the refused node must stop, because its data directory is not the member's.
-    #[doc(hidden)]
     pub fn rejects_directory(self) -> bool {
         matches!(
             self,

@@ -49,16 +49,13 @@ pub trait Sink {
     }
 
     /// Notes the start of a record, with its [origin](crate::entry::batch::push_origin).
-    #[doc(hidden)]
     #[inline]
     fn begin_record(&mut self, _origin: &[u8]) {}
 
     /// Notes the start of a session's record, with the state that the session had before it.
-    #[doc(hidden)]
     fn begin_request(&mut self, _numbered: &Numbered, _session: &ClientSession) {}
 
     /// Takes the place of a write or a transaction whose session has ended or moved on.
-    #[doc(hidden)]
     fn refuse_request(&mut self, _group: &Group) {}
 
     /// Notes the start of a transaction, or the refusal of any whole record.

@@ -67,7 +67,6 @@ impl BatchHeader {
 }
 
 /// The place of a record in a client session.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Numbered {
     pub id: RequestId,
@@ -252,7 +251,6 @@ impl<'a> BatchReader<'a> {
     }
 
     /// The place of the record that was read last in its session, if it has one.
-    #[doc(hidden)]
     #[inline]
     pub fn numbered(&self) -> Option<&Numbered> {
         self.numbered.as_ref()
@@ -317,7 +315,6 @@ pub fn push_caller(out: &mut Vec<u8>, caller: &Caller) {
 }
 
 /// Appends the encoded caller of the next record, with its *origin*: a text that names the client for the audit log.
-#[doc(hidden)]
 pub fn push_origin(out: &mut Vec<u8>, origin: &[u8], caller: &[u8]) {
     push_command(out, CommandId(CALLER), 0, [origin, caller].into_iter());
 }

@@ -65,7 +65,6 @@ impl FeatureLevels {
     }
 
     /// Names a level with its release, as in "level 8 (release 0.6.0)".
-    #[doc(hidden)]
     pub fn name(level: u64) -> String {
         match FeatureLevels::release(level) {
             Some(release) => format!("level {level} (release {release})"),
@@ -74,7 +73,6 @@ impl FeatureLevels {
     }
 
     /// Returns the first release that has a level, unless that is later than this one.
-    #[doc(hidden)]
     pub fn release(level: u64) -> Option<&'static str> {
         let place = usize::try_from(level.checked_sub(1)?).ok()?;
         levels::RELEASES.get(place).copied()

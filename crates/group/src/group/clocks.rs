@@ -20,13 +20,11 @@ pub(super) struct SkewChange {
 
 impl Group {
     /// Returns the time of the wall clocks as the cluster knows it.
-    #[doc(hidden)]
     pub fn wall_ms(&self) -> u64 {
         self.log_clock.wall_ms()
     }
 
     /// Returns the lead of the log's time over the clocks of a majority, if both are known.
-    #[doc(hidden)]
     pub fn log_time_off_ms(&self) -> Option<i64> {
         self.log_clock.lead_ms(&self.raft.conf().voters)
     }

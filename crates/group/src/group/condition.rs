@@ -173,7 +173,6 @@ const SUPERSEDED: Rules = Rules {
 
 impl Group {
     /// Returns the first of this node's conditions.
-    #[doc(hidden)]
     pub fn condition(&self) -> Option<Condition> {
         Condition::ALL.into_iter().find(|it| self.is_in(*it))
     }
@@ -181,7 +180,6 @@ impl Group {
     /// Returns the first answer that one of this node's conditions gives to a question.
     ///
     /// The question comes first, so the compiler drops the tests of conditions without an answer.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn ask_conditions<T>(&self, question: impl Fn(Rules) -> Option<T>) -> Option<T> {
         for condition in Condition::ALL {
@@ -195,7 +193,6 @@ impl Group {
     }
 
     /// Returns true if the rules of all of this node's conditions pass a test.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn conditions_allow(&self, test: impl Fn(Rules) -> bool) -> bool {
         self.ask_conditions(|it| (!test(it)).then_some(()))
@@ -203,7 +200,6 @@ impl Group {
     }
 
     /// Returns the error that reads and writes get at once, if any.
-    #[doc(hidden)]
     #[inline]
     pub fn refusal(&self) -> Option<&'static str> {
         self.ask_conditions(|it| match it.requests {
@@ -213,7 +209,6 @@ impl Group {
     }
 
     /// Returns the cause of this node's first condition.
-    #[doc(hidden)]
     pub fn cause(&self) -> Option<&'static str> {
         self.condition().map(|it| it.rules().cause)
     }

@@ -63,7 +63,6 @@ impl Failover {
     }
 }
 
-#[doc(hidden)]
 impl Group {
     /// Enters an era for a failover. The seal counts once this same process [is synced](raft::Raft::is_synced).
     pub fn seal(&mut self, era: u32) -> Result<(), ChangeRefusal> {

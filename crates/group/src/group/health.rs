@@ -117,14 +117,12 @@ impl Group {
 
     /// Returns true if this node is ready, or has been until a long command began. It changes only
     /// at a tick and at the end of a probe.
-    #[doc(hidden)]
     #[inline]
     pub fn is_available(&self) -> bool {
         self.health.is_available
     }
 
     /// Returns true if this node has never been available, and nothing shows that it will not be.
-    #[doc(hidden)]
     pub fn is_starting(&self) -> bool {
         !self.health.was_available
             && self.refusal().is_none()

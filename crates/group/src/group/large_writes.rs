@@ -41,13 +41,11 @@ pub(crate) struct LargeWrites {
 
 impl Group {
     /// Raises the limit on a write for the feature levels at which every node takes any entry.
-    #[doc(hidden)]
     pub fn allow_large_writes(&mut self, bytes_max: usize) {
         self.large_writes.bytes_max = bytes_max;
     }
 
     /// Returns the limit on a write at a feature level.
-    #[doc(hidden)]
     pub fn write_bytes_max(&self, feature_level: u32) -> usize {
         match feature_level >= levels::LARGE_WRITES {
             true => (self.config.entry_bytes_max).max(self.large_writes.bytes_max),
@@ -56,13 +54,11 @@ impl Group {
     }
 
     /// Returns the number of equal shares into which the gateways divide the members' spare room.
-    #[doc(hidden)]
     pub fn share_count(&self) -> u64 {
         (self.members.len() as u64).max(SHARE_COUNT_MIN)
     }
 
     /// Returns the size of the largest write that the members have memory for at this moment.
-    #[doc(hidden)]
     pub fn affordable_write_bytes(&self) -> usize {
         let share_bytes = self.spare_memory_bytes() / self.share_count();
         let bytes_max = self.write_bytes_max(self.machine.feature_level());
@@ -70,7 +66,6 @@ impl Group {
     }
 
     /// Returns the free space of the fullest data disk. Standbys count only for themselves.
-    #[doc(hidden)]
     pub fn spare_disk_bytes(&self) -> u64 {
         let is_recent = |at_us: u64| self.now.since_us(at_us) < KEPT_US;
         let counts = |id: NodeId| id == self.config.node || !self.is_standby(id);

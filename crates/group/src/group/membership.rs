@@ -73,7 +73,6 @@ impl Changes {
 impl Group {
     /// Reads the rosters of the recovered log, if it has regions. A failover cannot wait until they are committed.
     /// Call it before any input.
-    #[doc(hidden)]
     pub fn recover_regions(&mut self, memberships: &[wal::Record]) {
         let unapplied = self.consensus.applied.next().0..=self.raft.last_index().0;
         let records = memberships

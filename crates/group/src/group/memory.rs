@@ -74,33 +74,28 @@ impl Group {
     }
 
     /// Takes a sample of the data disk. Without samples, that disk sets no limit.
-    #[doc(hidden)]
     pub fn set_disk_sample(&mut self, sample: DiskSample) {
         self.memories.disk_sample = Some(sample);
         self.report_free_disk(sample.free_bytes);
     }
 
     /// Returns the memory that every member can spare for the entries of large writes.
-    #[doc(hidden)]
     #[inline]
     pub fn spare_memory_bytes(&self) -> u64 {
         self.memories.spare_bytes.unwrap_or(u64::MAX)
     }
 
     /// Lends the allocator, which counts the copies that writes make between two samples.
-    #[doc(hidden)]
     pub fn set_allocator(&mut self, allocator: &'static dyn Allocator) {
         self.memories.allocator = Some(allocator);
     }
 
     /// Lets views give way if the memory runs short. The shell must then check [`kv::Blocks::is_complete`].
-    #[doc(hidden)]
     pub fn allow_revocation(&mut self) {
         self.memories.may_revoke_views = true;
     }
 
     /// Does a step of freeing old values, if the memory waits for that.
-    #[doc(hidden)]
     #[inline]
     pub fn free_passed_values(&mut self) {
         if self.machine.store.is_freeing_passed_values() {
@@ -126,7 +121,6 @@ impl Group {
     }
 
     /// As the leader, notes the bytes by which a member's data may still grow.
-    #[doc(hidden)]
     pub fn on_room(&mut self, from: NodeId, bytes: u64) {
         self.control_memory(Input::Room(from, bytes));
     }
@@ -151,7 +145,6 @@ impl Group {
     }
 
     /// Keeps the entries behind a paused apply from filling a scarce memory.
-    #[doc(hidden)]
     pub fn release_unapplied(&mut self) {
         if self.memories.conduct.spares_cache {
             self.raft.release_unapplied();
@@ -165,7 +158,6 @@ impl Group {
     }
 
     /// Like [`Group::changed_relief`], for the arguments that store a spill room.
-    #[doc(hidden)]
     pub fn changed_spill_room(&self) -> Option<[Vec<u8>; 4]> {
         let room = (self.memories.limits.spill_room).filter(|_| self.raft.is_leader());
         room.map(kv::spill_room_args)
@@ -195,7 +187,6 @@ impl Group {
     }
 
     /// Returns the sizes of the voters' memory, if this node knows any.
-    #[doc(hidden)]
     pub fn voter_sizes(&self) -> Option<VoterSizes> {
         self.memories.control.voter_sizes(&self.situation())
     }
@@ -219,21 +210,18 @@ impl Group {
 
     /// Returns true if no further entry may begin before the next sample, because this node is
     /// freeing memory.
-    #[doc(hidden)]
     #[inline]
     pub fn pauses_apply(&self) -> bool {
         self.memories.conduct.pauses_apply || self.waits_for_views()
     }
 
     /// Returns true if not even the rest of an entry may be applied, because it would copy more for views.
-    #[doc(hidden)]
     #[inline]
     pub fn waits_for_views(&self) -> bool {
         self.memories.conduct.view_wait.is_some() || self.store().has_used_allowance()
     }
 
     /// Returns true if that wait lasts for as long as the views advance.
-    #[doc(hidden)]
     pub fn waits_for_needed_views(&self) -> bool {
         let wait = self.memories.conduct.view_wait;
         wait.is_some_and(|it| it != ViewWait::Brief)
@@ -246,28 +234,24 @@ impl Group {
 
     /// Returns true if this node serves nobody, because its memory is full and only its own spill
     /// disk is bad.
-    #[doc(hidden)]
     #[inline]
     pub fn is_aside(&self) -> bool {
         self.memories.conduct.is_aside
     }
 
     /// Returns true if the cluster refuses new data because of this node's data disk.
-    #[doc(hidden)]
     pub fn lacks_snapshot_space(&self) -> bool {
         let limit = self.memories.control.disk_limit(&self.situation());
         self.is_limiting(self.config.node) && limit.is_some_and(|it| it.room_bytes == 0)
     }
 
     /// Returns true if the running snapshot must end soon, because the log is using up its space.
-    #[doc(hidden)]
     pub fn is_log_crowding_snapshot(&self) -> bool {
         (self.memories.control.outlook).is_some_and(|it| it.wants_snapshot)
     }
 
     /// Returns true if this standby takes no entries, because they might end its process. Nobody
     /// slows down for it.
-    #[doc(hidden)]
     #[inline]
     pub fn is_overfull_standby(&self) -> bool {
         self.is_settled_standby() && self.memory_sample().is_some_and(standby::is_overfull)

@@ -55,7 +55,6 @@ impl Group {
     }
 
     /// Returns a member's priority if it is fit to take over, or else 0.
-    #[doc(hidden)]
     pub fn successor_rank(&self, id: NodeId) -> u32 {
         let is_fit = self.members.get(&id).is_some_and(|member| {
             member.votes

@@ -70,7 +70,6 @@ pub struct StandbyLag {
     pub nodes_up: u64,
 }
 
-#[doc(hidden)]
 impl Group {
     /// Sets this node's region. Call it before any peer connects.
     pub fn set_region(&mut self, region: &str) {

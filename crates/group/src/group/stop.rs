@@ -57,7 +57,6 @@ impl Group {
     }
 
     /// Returns true if the removal of this node is committed, and only its last step is missing.
-    #[doc(hidden)]
     pub fn is_being_removed(&self) -> bool {
         let own = self.config.node;
         // A recovery can take a removal back, and so could a promotion before level 8.
@@ -67,14 +66,12 @@ impl Group {
     }
 
     /// Returns true if a member takes clients, and has not said that it stops.
-    #[doc(hidden)]
     pub fn stays(&self, id: NodeId) -> bool {
         let is_staying = |it: &Member| it.is_alive && it.stopping.is_none();
         self.serves(id) && self.members.get(&id).is_some_and(is_staying)
     }
 
     /// Returns true if a majority keeps serving without this node.
-    #[doc(hidden)]
     pub fn can_spare_this_node(&self) -> bool {
         let voters = &self.raft.conf().voters;
         let others = voters.iter().filter(|id| **id != self.config.node);
@@ -82,7 +79,6 @@ impl Group {
     }
 
     /// Returns true if the leader's predecessor has handed over to it. A learner sees no votes, and assumes that.
-    #[doc(hidden)]
     pub fn was_handed_over(&self) -> bool {
         self.handover_term == Some(self.consensus.term) || !self.is_voter()
     }

@@ -144,13 +144,11 @@ impl Group {
     }
 
     /// Replaces the members and the consensus that this view shows. Only tests of commands call it.
-    #[doc(hidden)]
     pub fn pretend(&mut self, members: BTreeMap<NodeId, Member>, consensus: Consensus) {
         (self.members, self.consensus) = (members, consensus);
     }
 
     /// Shows another leader, or none. Only tests of commands call it.
-    #[doc(hidden)]
     pub fn pretend_to_follow(&mut self, leader: Option<NodeId>, now_us: u64) {
         (self.consensus.role, self.consensus.leader) = (raft::Role::Follower, leader);
         if leader.is_some() {
@@ -182,7 +180,6 @@ impl Group {
     }
 
     /// Asserts the invariants of Raft, the group and its shard's state. Only tests call it.
-    #[doc(hidden)]
     pub fn check_invariants(&self) {
         self.raft.check_invariants();
         self.changes.check_invariants();

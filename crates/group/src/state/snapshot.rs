@@ -184,7 +184,6 @@ impl SnapshotLoader {
     }
 
     /// Like [`snapshot::Load::begin`], for a state that can move data to `spill`.
-    #[doc(hidden)]
     pub fn begin_with(meta: &snapshot::Meta, spill: &Arc<Spill>) -> Result<Self, Unloadable> {
         let loader = SnapshotLoader::with_spill(&meta.head, Arc::clone(spill))?;
         let last = loader.meta().last;
@@ -199,7 +198,6 @@ impl SnapshotLoader {
     }
 
     /// Like [`SnapshotLoader::new`], for a state that can move data to `spill`.
-    #[doc(hidden)]
     pub fn with_spill(head: &[u8], spill: Arc<Spill>) -> Result<Self, SnapshotError> {
         let bytes = head.len() as u64;
         let head = Head::decode(head)?;
@@ -233,13 +231,11 @@ impl SnapshotLoader {
     }
 
     /// Returns a builder for some of the blocks that are still to come. It can work on another thread.
-    #[doc(hidden)]
     pub fn section_builder(&self) -> SectionBuilder {
         self.keys.section_builder()
     }
 
     /// Adds the next section.
-    #[doc(hidden)]
     pub fn section(&mut self, section: Section) -> Result<(), SnapshotError> {
         self.bytes += section.uncompressed_bytes() as u64;
         Ok(self.keys.section(section)?)

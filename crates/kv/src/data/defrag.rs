@@ -36,7 +36,6 @@ pub trait Allocator: Debug + Sync + RefUnwindSafe {
 
     /// Returns a count that follows the allocations and frees of this thread. The store reads it after each write
     /// that may have copied shared data, so it should be cheap.
-    #[doc(hidden)]
     fn thread_bytes(&self) -> i64 {
         self.live_bytes().cast_signed()
     }

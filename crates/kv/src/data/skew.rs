@@ -18,7 +18,6 @@ const SHRINKING_PART: u64 = 120;
 const TIME_MS_MAX: u64 = 1 << 56;
 
 /// The difference between the wall clocks and the log's time. The default is no difference.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skew {
     /// The log time at which the difference was measured. Earlier times have the same difference.

@@ -72,7 +72,6 @@ pub trait Effects {
     }
 
     /// Reports the reply that ends the wait of a user's session. Every replica gets it.
-    #[doc(hidden)]
     fn request_answered(&mut self, _id: RequestId, _user: u64, _reply: &[u8]) {}
 
     /// Reports that the shard refuses requests that it has served so far, such as all for these slots.

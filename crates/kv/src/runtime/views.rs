@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use crate::data::{EntryRef, FrozenKeyspace, FrozenSegment};
 
 /// The record of one view and its clones, which outlasts their keys.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct ViewLease(Arc<Lease>);
 

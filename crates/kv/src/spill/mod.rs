@@ -233,7 +233,6 @@ impl Spill {
         self.disk.as_ref().is_some_and(|it| it.is_memory_short())
     }
 
-    #[doc(hidden)]
     pub fn is_memory_critical(&self) -> bool {
         self.disk.as_ref().is_some_and(|it| it.is_memory_critical())
     }

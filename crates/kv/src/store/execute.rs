@@ -192,7 +192,6 @@ impl Store {
     }
 
     /// Returns that error, and leaves it for [`Store::take_stop_error`].
-    #[doc(hidden)]
     pub fn stop_error(&self) -> String {
         self.state.work().stop_error()
     }

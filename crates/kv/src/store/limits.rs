@@ -6,14 +6,12 @@ use crate::system::{MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, Relief, S
 
 impl Store {
     /// Returns the difference between the wall clocks and the log time.
-    #[doc(hidden)]
     #[inline]
     pub fn skew(&self) -> Skew {
         self.state.skew()
     }
 
     /// Applies an entry that replaces the skew.
-    #[doc(hidden)]
     pub fn set_skew(&mut self, skew: Skew) {
         self.state.set_skew(skew);
     }
@@ -47,19 +45,16 @@ impl Store {
     }
 
     /// Returns the part of [`Store::data_bytes`] that no node can spill. It is equal on all replicas.
-    #[doc(hidden)]
     pub fn unspillable_bytes(&self) -> u64 {
         self.state.unspillable_bytes()
     }
 
     /// Returns the arguments of the QUORATE SET that stores a room which was just measured.
-    #[doc(hidden)]
     pub fn room_args(&self, room: MemoryRoom) -> [Vec<u8>; 4] {
         room.to_args_with(self.state.next_unspillable_start())
     }
 
     /// Returns the bytes that the log lets one script or transaction rewrite, or `None` if the spill disks are ample.
-    #[doc(hidden)]
     pub fn spill_room(&self) -> Option<u64> {
         self.state.spill_room()
     }
@@ -78,7 +73,6 @@ impl Store {
     }
 
     /// Returns the part of the data that `maxmemory` does not limit, because it belongs to loans.
-    #[doc(hidden)]
     pub fn exempt_bytes(&self) -> u64 {
         self.data_bytes() - self.state.limited_bytes()
     }

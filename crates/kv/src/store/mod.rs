@@ -116,7 +116,6 @@ impl Store {
     }
 
     /// Creates an empty data set that can move data to `spill`.
-    #[doc(hidden)]
     pub fn with_spill(spill: Arc<Spill>) -> Self {
         Store::from_parts(empty_databases([0; 16]), [0; 16], (0, 0), spill)
     }
@@ -221,13 +220,11 @@ impl Store {
     }
 
     /// Adds the event `lost` to every feed. Call it between commands. The next entry serves the readers that wait.
-    #[doc(hidden)]
     pub fn feed_gap(&mut self) {
         crate::runtime::feeds::append_gap(&mut self.state);
     }
 
     /// Sets the time of the last entry that the last failover has kept. Snapshots of the store do not have it.
-    #[doc(hidden)]
     pub fn set_fork_time(&mut self, time_ms: Option<u64>) {
         self.state.fork_ms = time_ms;
     }

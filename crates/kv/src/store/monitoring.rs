@@ -67,7 +67,6 @@ impl Store {
     }
 
     /// Returns the percentage of the expiring keys that are due at `now_ms`, and not removed yet.
-    #[doc(hidden)]
     pub fn overdue_percentage(&self, now_ms: u64) -> f64 {
         let (mut due_count, mut count) = (0, 0);
         for keys in self.databases().iter().map(|it| it.volatile()) {
@@ -94,7 +93,6 @@ impl Store {
     }
 
     /// Returns the scripts that a limit has stopped shortly before the log's time `now_ms`, latest first.
-    #[doc(hidden)]
     pub fn stopped_scripts(&self, now_ms: u64) -> Vec<StoppedScript> {
         let stops = self.local.counters(&self.state).stops.borrow();
         stops.recent(now_ms).cloned().collect()

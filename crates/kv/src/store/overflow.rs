@@ -6,7 +6,6 @@
 use super::Store;
 use crate::system::SPILL;
 
-#[doc(hidden)]
 impl Store {
     pub fn set_overflow(&mut self, is_on: bool) {
         self.state.set_overflow(is_on);

@@ -115,7 +115,6 @@ impl Store {
     }
 
     /// Refuses the rest of the current record's chain.
-    #[doc(hidden)]
     pub fn fence_chain(&mut self) {
         loans::fence(&mut self.state);
     }

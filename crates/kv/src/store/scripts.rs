@@ -13,7 +13,6 @@ impl Store {
     }
 
     /// Returns the number of flushes of all shards' scripts that this shard has applied.
-    #[doc(hidden)]
     pub fn script_flush_count(&self) -> u64 {
         self.state.script_flush_count()
     }

@@ -69,7 +69,6 @@ impl Store {
     }
 
     /// Returns true while a search would wait long for an index, or lack its partitions. A starting node is not ready until then.
-    #[doc(hidden)]
     pub fn are_indexes_behind(&self) -> bool {
         self.local.workers.borrow().are_behind(&self.state)
     }
@@ -87,13 +86,11 @@ impl Store {
     }
 
     /// Adds the jobs that free unloaded indexes. Call it instead of [`Store::take_search_jobs`] while a command is paused.
-    #[doc(hidden)]
     pub fn take_last_search_jobs(&self, jobs: &mut Vec<SearchJob>) {
         self.local.workers.borrow_mut().take_last_jobs(jobs);
     }
 
     /// Unloads the indexes whose documents a paused write has changed, because they keep the old ones alive.
-    #[doc(hidden)]
     pub fn unload_changed_indexes(&self) {
         (self.local.workers.borrow_mut()).unload_changed(&self.state);
     }

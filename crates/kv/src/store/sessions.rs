@@ -44,7 +44,6 @@ pub(super) struct SessionIndex {
     unstored: Option<u64>,
 }
 
-#[doc(hidden)]
 impl Store {
     /// Begins a record of a batch. Returns the state that its session had before, or `None` if the
     /// record must not run. A read changes no session.

@@ -46,7 +46,6 @@ pub(super) struct Sweeper {
     warming: VecDeque<(u8, Key, Fetch)>,
 }
 
-#[doc(hidden)]
 impl Store {
     /// Returns true if this node has or makes bales.
     #[inline]

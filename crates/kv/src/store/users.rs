@@ -73,7 +73,6 @@ impl Store {
 }
 
 /// The checks above assume database 0. These take the request's own.
-#[doc(hidden)]
 impl Store {
     #[inline(always)]
     pub fn authorize_write_in(

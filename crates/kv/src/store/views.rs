@@ -8,7 +8,6 @@ use super::Store;
 use crate::data::Allocator;
 use crate::runtime::ViewLease;
 
-#[doc(hidden)]
 impl Store {
     /// Lets the writes that share data take this many bytes more than this thread has now. Without an allocator, they
     /// have no limit.

@@ -141,7 +141,6 @@ pub const REDIS_MODE: Setting = Setting {
 };
 
 /// The value of [`REDIS_MODE`] in which each node is an ordinary master, without CLUSTER.
-#[doc(hidden)]
 pub const PLAIN_MODE: u64 = 2;
 
 /// Sets elements aside until the waiting client's node confirms that the client is connected.
@@ -238,7 +237,6 @@ pub const SEARCH_TIMEOUT: Setting = Setting {
 
 /// The seconds by which the log's time may lag behind the clocks. It jumps forward if it lags by more.
 /// The default is a year, which only clocks that were unset exceed.
-#[doc(hidden)]
 pub const CLOCK_LAG_MAX: Setting = Setting {
     name: "clock-lag-max",
     default: 365 * 24 * 3_600,
@@ -248,7 +246,6 @@ pub const CLOCK_LAG_MAX: Setting = Setting {
 };
 
 /// Lets nodes compress backlogs, and move them and rarely used values to their disks.
-#[doc(hidden)]
 pub const SPILL: Setting = Setting {
     name: "spill",
     default: 0,

@@ -70,7 +70,6 @@ impl Value for bucket::Address {
 
 impl Config {
     /// Returns the uploader's settings, or `None` if the archive is off.
-    #[doc(hidden)]
     pub fn uploader(&self) -> Option<archive::Config> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         self.archive.as_ref().map(|_| archive::Config {

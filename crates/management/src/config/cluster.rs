@@ -98,7 +98,6 @@ fn share_of(memory_bytes: u64, percent: &str) -> Result<u64, String> {
 
 impl Config {
     /// Returns the settings of the cluster that have a value here.
-    #[doc(hidden)]
     pub fn cluster_settings(&self) -> Vec<ClusterSetting> {
         let settings = [
             self.maxmemory.as_ref().map(|it| &it.1),

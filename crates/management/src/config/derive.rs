@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replica::internal::{DrainTimes, Held};
+use replica::{DrainTimes, Held};
 
 use super::value::{Value, quoted, words};
 use super::{ByteSize, Config, Origin};
@@ -31,7 +31,6 @@ words! {
 impl Config {
     /// Returns the size of the writes that a node takes at every feature level. Its buffers and
     /// timeouts follow from this size.
-    #[doc(hidden)]
     pub fn usual_entry_size(&self) -> ByteSize {
         match self.origin("max-entry-size") {
             // A program may have set the field itself.
@@ -43,14 +42,12 @@ impl Config {
     }
 
     /// Returns `io-threads`, or its default for the cores that affinity and the cgroup allow.
-    #[doc(hidden)]
     pub fn io_thread_count(&self) -> u32 {
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         self.io_threads.unwrap_or_else(|| io_threads_for(cores()))
     }
 
     /// Divides `shutdown-timeout`. Closing gets half of the time after the notice, and the last requests get the rest.
-    #[doc(hidden)]
     pub fn drain_times(&self) -> DrainTimes {
         let notice = self.drain_time.unwrap_or(self.shutdown_timeout / 2);
         let closing = notice.min(self.shutdown_timeout.saturating_sub(notice) / 2);

@@ -19,7 +19,6 @@ mod cluster;
 mod derive;
 mod error;
 mod home;
-#[doc(hidden)]
 pub mod journal;
 pub mod logging;
 mod placement;
@@ -45,14 +44,10 @@ use std::{
 
 use replica::FeatureLevels;
 
-#[doc(hidden)]
 pub use self::cluster::Spilling;
-#[doc(hidden)]
 pub use self::derive::DrainHold;
-#[doc(hidden)]
 pub use self::restore::{RestoreEntry, RestoreTime, RestoreTimeline};
 use self::table::settings;
-#[doc(hidden)]
 pub use self::tls::{AllowedNames, PeerTlsMode, TlsMode, TlsProtocols, UserField};
 pub use self::{
     archive::Keep,
@@ -539,7 +534,6 @@ impl Config {
     }
 
     /// Returns the names of the settings whose values differ from those of `other`.
-    #[doc(hidden)]
     pub fn differences(&self, other: &Config) -> Vec<&'static str> {
         let differs = |setting: &&Setting| match setting.key {
             "requirepass" => {
@@ -648,7 +642,6 @@ impl Config {
     }
 
     /// Returns true if other machines reach the client port, but no setting says by which address.
-    #[doc(hidden)]
     pub fn lacks_client_host(&self) -> bool {
         self.advertise_client.is_none()
             && self.bind[0].is_wildcard()
@@ -660,7 +653,6 @@ impl Config {
     }
 
     /// Returns true if the client ports take only TLS.
-    #[doc(hidden)]
     pub fn requires_client_tls(&self) -> bool {
         self.has_client_tls() && self.tls_mode == TlsMode::Require
     }

@@ -27,12 +27,10 @@ impl Value for Zone {
 
 impl Config {
     /// Returns the setting `region`, or an empty name.
-    #[doc(hidden)]
     pub fn region_name(&self) -> &str {
         self.region.as_ref().map_or("", |it| &it.0)
     }
 
-    #[doc(hidden)]
     pub fn placement(&self) -> Placement {
         let zone = self.zone.as_ref().or(self.availability_zone.as_ref());
         Placement::new(zone.map_or("", |it| &it.0), self.leader_priority).unwrap_or_default()

@@ -16,7 +16,6 @@ pub struct Parameters {
 }
 
 impl Parameters {
-    #[doc(hidden)]
     pub fn checked(&self) -> &[NodeParameter] {
         &self.checked
     }
@@ -45,7 +44,6 @@ impl Value for Parameters {
 
 impl Config {
     /// Returns the parameters whose settings the replica does not otherwise see.
-    #[doc(hidden)]
     pub fn redis_parameters(&self) -> BTreeMap<&'static str, String> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let level = match self.log_level {

@@ -28,7 +28,6 @@ impl Value for MasterName {
 
 impl Config {
     /// Returns the replica's settings as a Sentinel. `bound` holds the addresses of `sentinel-bind`.
-    #[doc(hidden)]
     pub fn sentinel(&self, bound: &[SocketAddr]) -> SentinelConfig {
         let password = self.sentinel_password.as_ref();
         SentinelConfig {

@@ -9,7 +9,6 @@ use super::{Address, Config, ConfigError, Problem, TlsClientAuth};
 impl Config {
     /// Returns the direct address that clients are told, or an empty text if there is none. `bound`
     /// holds the addresses of `direct-bind`, whose port the system may have chosen.
-    #[doc(hidden)]
     pub fn direct_address(&self, bound: &[SocketAddr]) -> String {
         let (Some(direct), Some(bound)) = (&self.direct_bind, bound.first()) else {
             return String::new();
@@ -28,7 +27,6 @@ impl Config {
     }
 
     /// Returns the protection of the client ports.
-    #[doc(hidden)]
     pub fn protection(&self) -> Protection {
         match (self.requires_client_tls(), self.tls_client_auth) {
             (false, _) => Protection::None,

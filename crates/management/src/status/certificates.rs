@@ -104,13 +104,11 @@ impl CertificatesInUse {
 
 impl NodeInfo {
     /// Returns `None` for a node without TLS, or of a release up to 0.7.0.
-    #[doc(hidden)]
     pub fn certificates_in_use(&self) -> Option<&CertificatesInUse> {
         self.shell.certificates.as_ref()?.in_use.as_ref()
     }
 
     /// Returns the peer addresses of new shards that have told this node that they wait.
-    #[doc(hidden)]
     pub fn waiting_shard_addresses(&self) -> Option<&str> {
         self.shell.waiting_shards.as_deref()
     }

@@ -163,7 +163,6 @@ impl Status {
 }
 
 impl NodeInfo {
-    #[doc(hidden)]
     pub fn has_hung_disk(&self) -> bool {
         self.status.stalled.contains(&self.id)
     }

@@ -14,13 +14,11 @@ const HELD_SECONDS_MAX: u64 = 7 * 86_400;
 
 impl NodeInfo {
     /// Returns the highest feature level that its program knows.
-    #[doc(hidden)]
     pub fn known_feature_level(&self) -> u64 {
         self.raft.level_known
     }
 
     /// Returns the settings with which it holds the level back, each with the value that ends that.
-    #[doc(hidden)]
     pub fn level_holds(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let is_capped = (1..self.raft.level_known).contains(&self.raft.level_max);
         let cap = is_capped.then_some(("feature-level-max", "0"));

@@ -54,7 +54,7 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
-use replica::internal::RegionRole;
+use replica::RegionRole;
 
 pub use self::certificates::{CertificateReport, CertificatesInUse, PortCertificate, Validity};
 pub use self::health::time_text;
@@ -125,7 +125,6 @@ impl Status {
     }
 
     /// Lets problems name the keys that the rows hold. Use it for rows that a login has fetched.
-    #[doc(hidden)]
     pub fn showing_keys(self) -> Status {
         Status {
             shows_keys: true,
@@ -134,7 +133,6 @@ impl Status {
     }
 
     /// The status at a node that knows nothing current.
-    #[doc(hidden)]
     pub fn unknown(reason: String) -> Status {
         Status {
             outage: Some(reason),
@@ -235,7 +233,6 @@ impl Status {
 
     /// Returns the numbers of voters, of voters that answer, and of further failures that writes
     /// survive.
-    #[doc(hidden)]
     pub fn voter_counts(&self) -> [usize; 3] {
         [
             self.voters().len(),
@@ -259,7 +256,6 @@ impl Status {
     ///
     /// Nodes describe themselves at different moments. Where possible this subtracts only indexes
     /// of one description, or a busy cluster would seem to lag.
-    #[doc(hidden)]
     pub fn lag(&self, node: &NodeInfo) -> u64 {
         let apparent = self.commit().saturating_sub(node.raft.applied);
         let unreplicated = self.leader_info().and_then(|leader| {

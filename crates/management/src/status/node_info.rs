@@ -35,13 +35,9 @@ pub struct NodeInfo {
     /// True if it speaks TLS to other nodes.
     pub has_peer_tls: Option<bool>,
     // The public fields above are drawn from these records.
-    #[doc(hidden)]
     pub server: ServerReport,
-    #[doc(hidden)]
     pub raft: RaftReport,
-    #[doc(hidden)]
     pub status: StatusReport,
-    #[doc(hidden)]
     pub shell: ShellReport,
 }
 
@@ -155,7 +151,6 @@ impl NodeInfo {
     }
 
     /// Returns "ready", or the reason why the node is not.
-    #[doc(hidden)]
     pub fn state(&self) -> Option<&str> {
         match self.shell.state.as_deref() {
             Some("ready" | "catching up") if self.script.is_some() => Some("running a script"),

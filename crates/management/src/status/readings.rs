@@ -1,7 +1,7 @@
 //! The observer's inputs from the shell.
 
+use replica::AllMetrics;
 use replica::Traffic;
-use replica::internal::AllMetrics;
 use replica::report::Deferred;
 
 use super::{CertificateReport, NodeInfo};

@@ -1,6 +1,6 @@
 //! The regions of a cluster, and the lag of its standbys.
 
-use replica::internal::{RegionReport, RegionRole, StandbyReport};
+use replica::{RegionReport, RegionRole, StandbyReport};
 use serde_json::{Value, json};
 
 use super::health::time_text;
@@ -10,7 +10,6 @@ use super::{NodeInfo, Row, Status, grouped, node_list};
 /// This limit equals that of the alert in packaging/monitoring.
 const LAG_MS_MAX: u64 = 10_000;
 
-#[doc(hidden)]
 impl NodeInfo {
     /// Returns `None` if the node knows of no regions.
     pub fn region(&self) -> Option<&RegionReport> {
@@ -53,7 +52,6 @@ impl NodeInfo {
 
 impl Status {
     /// Returns the first reason why the standbys have not all applied the log up to `index`.
-    #[doc(hidden)]
     pub fn standby_obstacle(&self, index: u64) -> Option<String> {
         let (Some(regions), Some((_, report))) = (self.regions(), self.standby()) else {
             return Some("there is no standby".to_owned());
@@ -65,7 +63,6 @@ impl Status {
             .or_else(|| self.changes().into_iter().next())
     }
 
-    #[doc(hidden)]
     pub fn is_standby(&self, row: &Row) -> bool {
         (self.regions().zip(row.id)).is_some_and(|(it, id)| it.standbys.contains(&id))
     }

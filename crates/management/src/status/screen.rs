@@ -28,7 +28,6 @@ type Part = (Rank, String);
 
 impl Status {
     /// Returns the output of `quorate status` for a terminal of `width` characters.
-    #[doc(hidden)]
     pub fn to_screen(&self, width: usize) -> String {
         let mut parts = self.verdict_parts(width);
         parts.extend(self.detail_parts(width));

@@ -7,7 +7,6 @@ use super::problems::{Problem, Severity};
 use super::{Absence, NodeInfo, Row, Status, node_list};
 use crate::config::Address;
 
-#[doc(hidden)]
 impl Status {
     /// Returns a ready node to ask again, if the voters that it may still hear would make a quorum.
     pub fn witness(&self) -> Option<(&Address, &NodeInfo)> {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replica::internal::StoppedScript;
+use replica::StoppedScript;
 use replica::{Replica, record};
 use tracing::warn;
 
@@ -144,7 +144,6 @@ impl StopWatch {
 impl super::NodeInfo {
     /// Returns the recent stops by script and limit, for the metrics. The last item counts the
     /// scripts without a label, and is always there.
-    #[doc(hidden)]
     pub fn script_stops(&self) -> Vec<(&str, &str, u64)> {
         let reports = || self.shell.stopped_scripts.values();
         let others = reports().filter(|it| !it.has_label).map(|it| it.count);

@@ -60,7 +60,6 @@ pub fn write_vectored_at(file: &File, offset: u64, buffers: &[IoSlice<'_>]) -> i
 }
 
 /// Returns true if no process has opened this file a second time. Only then does the kernel grant a write lease.
-#[doc(hidden)]
 pub fn is_opened_once(file: &File) -> bool {
     use std::ffi::c_int;
     use std::os::fd::AsRawFd as _;

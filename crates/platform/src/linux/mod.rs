@@ -9,7 +9,6 @@ mod sockets;
 mod uncached;
 
 pub use files::{allocate, forget_cached, is_locked, make_writable, write_vectored_at};
-#[doc(hidden)]
 pub use files::{create_unnamed, is_opened_once, punch_hole};
 pub use huge_pages::HugePages;
 pub use memory::{
@@ -18,8 +17,6 @@ pub use memory::{
 pub use process::{
     boot_id, descriptor_count, is_off_network, lower_thread_priority, monotonic, usage,
 };
-#[doc(hidden)]
 pub use quota::{may_hide_quota, quota_free_bytes};
-#[doc(hidden)]
 pub use sockets::limit_unacknowledged;
 pub use uncached::UncachedReads;

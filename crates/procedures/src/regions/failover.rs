@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use management::config::Address;
 use management::status::utc_text;
-use replica::internal::{Failover, FailoverError, fail_over, rehearse_failover};
+use replica::{Failover, FailoverError, fail_over, rehearse_failover};
 use serde_json::json;
 
 use super::nodes::Nodes;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use management::{config::Address, status::NodeInfo};
-use replica::internal::{Region, RegionReport};
+use replica::{Region, RegionReport};
 use resp::Value;
 
 use super::{NODE_TIMEOUT, STEP_TIMEOUT, step};

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use management::{config::Address, status::NodeInfo};
-use replica::internal::{RegionRole, take_back};
+use replica::{RegionRole, take_back};
 use serde_json::json;
 use wal::Charter;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use management::{config::Address, status::Status};
-use replica::internal::{ChangeRefusal, check_switchover, parse_report};
+use replica::{ChangeRefusal, check_switchover, parse_report};
 use serde_json::json;
 
 use super::leader_of;

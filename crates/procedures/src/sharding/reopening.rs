@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use management::config::Address;
-use replica::internal::{Enrolment, ShardReport};
+use replica::{Enrolment, ShardReport};
 
 use super::view::{FIRST, View};
 use super::{Control, ask_view};

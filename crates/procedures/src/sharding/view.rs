@@ -1,7 +1,7 @@
 //! One node's view of the shards: the reply of QUORATE SHARD STATUS.
 
 use management::config::Address;
-use replica::internal::ShardReport;
+use replica::ShardReport;
 use resp::Value;
 use shards::{ShardId, ShardView, Status};
 
@@ -165,7 +165,6 @@ impl View {
     }
 
     /// Returns the number of each shard, with the peer addresses and the client addresses of its nodes.
-    #[doc(hidden)]
     pub fn addresses(&self) -> impl Iterator<Item = (u32, &[String], &[Address])> {
         (self.shards.iter()).map(|it| (it.number, &it.peer_addresses[..], &it.addresses[..]))
     }

@@ -5,7 +5,7 @@
 
 use kv::routing::Need;
 use kv::{CommandSpec, ShardRule};
-use replica::internal::follows_other_slots;
+use replica::follows_other_slots;
 
 /// With this many changes of slot, a pipeline borrows its keys even among two shards.
 const CHANGES_MIN: u32 = 40;

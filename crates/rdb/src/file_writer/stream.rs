@@ -76,7 +76,6 @@ impl FileWriter<'_> {
     }
 
     /// Does [`FileWriter::stream`] or [`FileWriter::whole_stream`], with names and values that may be owned.
-    #[doc(hidden)]
     pub fn stream_of<T: Deref<Target = [u8]>, I: Iterator<Item = Entry<T>>>(
         &mut self,
         (key, is_whole): (KeyHead<'_>, bool),

@@ -65,11 +65,9 @@ pub enum Damage {
     #[error("damaged: {0} bytes follow the end of the RDB file")]
     Trailing(u64),
     /// A newer file has an unknown type, at this key.
-    #[doc(hidden)]
     #[error("{}", .0.explain(.1))]
     NewerType(UnknownType, Vec<u8>),
     /// A newer file has an unknown item that is not a key.
-    #[doc(hidden)]
     #[error(
         "the opcode {number} of RDB version {version} is unknown: upgrade Quorate, or copy the keys with \
          `quorate import --from`, without --follow"

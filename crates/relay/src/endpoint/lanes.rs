@@ -1,7 +1,7 @@
 //! Serves the connections of lanes, and tells each relay how this shard takes writes.
 
 use group::Group;
-use group::internal::LARGE_WRITE_BYTES;
+use group::LARGE_WRITE_BYTES;
 
 use crate::channel::{Context, Control, Frame, Place};
 use crate::reports::Reports;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gateway::internal::RegionReport;
-use group::internal::RegionRole;
+use gateway::RegionReport;
+use group::RegionRole;
 
 use super::{Failover, Region};
 

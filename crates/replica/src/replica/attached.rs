@@ -19,7 +19,6 @@ impl Replica {
     }
 
     /// Lets the shards drop their frozen states, because a copy has read all that it needs.
-    #[doc(hidden)]
     pub fn end_copy_input(&mut self, client: ClientId) {
         self.gateway.end_copy_input(client);
     }

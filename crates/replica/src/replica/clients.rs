@@ -78,7 +78,6 @@ impl Replica {
     }
 
     /// Returns true if a subscriber exceeds its hard limit only by one large message.
-    #[doc(hidden)]
     pub fn is_client_output_excused(&self, client: ClientId) -> bool {
         self.gateway.is_client_output_excused(client)
     }
@@ -155,7 +154,6 @@ impl Replica {
     }
 }
 
-#[doc(hidden)]
 impl Replica {
     /// Takes the users that a client's verified certificate names, before its first request.
     pub fn client_certified(&mut self, now: Now, client: ClientId, names: Vec<String>) {
@@ -184,7 +182,7 @@ impl Replica {
 
     /// Returns the new events, and the count of lost ones, to which the shell adds its own.
     #[inline]
-    pub fn audit_events(&mut self) -> (&mut Vec<gateway::internal::AuditEvent>, &mut u64) {
+    pub fn audit_events(&mut self) -> (&mut Vec<gateway::AuditEvent>, &mut u64) {
         self.gateway.audit_events()
     }
 }

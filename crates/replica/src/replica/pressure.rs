@@ -1,13 +1,12 @@
 //! Samples the node's memory, and takes the steps that [`Pressure`] lists.
 
-use group::internal::DiskSample;
+use group::DiskSample;
 use group::{MemorySample, Now, Pressure};
 
 use super::Replica;
 
 impl Replica {
     /// Reports the space of the data directory, which limits data that spills.
-    #[doc(hidden)]
     pub fn sample_disk(&mut self, sample: DiskSample) {
         self.group.set_disk_sample(sample);
     }

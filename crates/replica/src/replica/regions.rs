@@ -1,21 +1,19 @@
 //! The shell's calls about regions, and the steps of QUORATE REGION.
 
-use gateway::internal::{RegionStep, Rejoin};
-use group::internal::ChangeRefusal;
+use gateway::{RegionStep, Rejoin};
+use group::ChangeRefusal;
 use raft::NodeId;
 
 use super::Replica;
 
 impl Replica {
     /// Returns the member that this node must become, without its data. It must stop after this turn.
-    #[doc(hidden)]
     #[inline]
     pub fn rejoin(&self) -> Option<&Rejoin> {
         self.rejoin.as_ref()
     }
 
     /// Takes the new peer addresses that an operator has named. The shell tries each besides the recorded one.
-    #[doc(hidden)]
     #[inline]
     pub fn take_address_hints(&mut self) -> Vec<(NodeId, String)> {
         std::mem::take(&mut self.address_hints)

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use gateway::internal::DrainTimes;
+use gateway::DrainTimes;
 use gateway::{COMMANDS, ClusterSetting, Gateway, NodeParameter, OutputLimits};
 use group::{Config, Group, LoadedSnapshot, Now, Placement, StartError};
 use kv::Spill;
@@ -92,7 +92,6 @@ impl Replica {
     ///
     /// # Panics
     /// Panics if the snapshot was loaded with another spill, because its data would never reach the node's disk.
-    #[doc(hidden)]
     pub fn open(startup: Startup<'_>) -> Result<Self, StartError> {
         let Startup {
             config,

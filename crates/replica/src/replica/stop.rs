@@ -3,7 +3,7 @@
 //! A node that is being removed sends its clients away too. It then serves until the leader has removed it.
 
 use gateway::ClientId;
-use gateway::internal::DrainTimes;
+use gateway::DrainTimes;
 use group::Now;
 
 use super::Replica;
@@ -11,13 +11,11 @@ use super::stage::Stage;
 
 impl Replica {
     /// Changes the times for which the node drains before it stops or is removed.
-    #[doc(hidden)]
     pub fn set_drain_times(&mut self, times: DrainTimes) {
         self.gateway.set_drain_times(times);
     }
 
     /// Changes `unready-client-timeout`.
-    #[doc(hidden)]
     pub fn set_unready_client_timeout(&mut self, timeout_us: u64) {
         self.gateway.set_unready_client_timeout(timeout_us);
     }
@@ -42,32 +40,27 @@ impl Replica {
     }
 
     /// Returns true if the node stops or is being removed.
-    #[doc(hidden)]
     pub fn is_leaving(&self) -> bool {
         self.gateway.is_leaving()
     }
 
     /// Returns false once a stopping node wants no new connections.
-    #[doc(hidden)]
     pub fn accepts_clients(&self) -> bool {
         let is_closing = self.group.raft().is_stopping() && self.is_closing_clients();
         !is_closing && !self.gateway.is_stopping()
     }
 
     /// Returns true while a drain closes connections.
-    #[doc(hidden)]
     pub fn is_closing_clients(&self) -> bool {
         self.gateway.is_closing_clients()
     }
 
     /// Returns true if a client has just sent a request or got a reply.
-    #[doc(hidden)]
     pub fn client_is_busy(&self, client: ClientId) -> bool {
         self.gateway.client_is_busy(client)
     }
 
     /// Keeps the drain going for a client whose replies may still be on their way. The drain's limit stays.
-    #[doc(hidden)]
     pub fn prolong_drain(&mut self) {
         self.gateway.prolong_drain();
     }

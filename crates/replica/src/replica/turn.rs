@@ -3,7 +3,7 @@
 //! Requests come in, batches go to the leader, committed entries are applied, and replies go out.
 //! Every replica makes the same changes. The client's node also produces the replies.
 
-use gateway::internal::Keeper;
+use gateway::Keeper;
 use gateway::{ClientId, GroupRequest, MarkRequest, PausedPlan, Plan, Reporter, Runner};
 use group::{Admission, Cursor, Now};
 use raft::{Entry, EntryKind, LogIndex};

@@ -10,12 +10,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, NodeId, SendSnapshot, SnapshotMeta};
-use replica::internal::{DrainTimes, GAVE_WAY, Startup};
 use replica::{
     ClientId, ClientInfo, Config, Disconnect, FeatureLevels, LoadedSnapshot, Now, Output,
     OutputLimits, PeerInfo, PeerMessage, Placement, Replica, Snapshot, SnapshotLoader, Spill,
     StartError, Witness, Write, storage,
 };
+use replica::{DrainTimes, GAVE_WAY, Startup};
 use resp::{ReplyBuffer, Value};
 use shards::Protection;
 use vfs::{Crash, MemVfs};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use replica::DiskSample;
 use replica::SpillState;
-use replica::internal::DiskSample;
 
 use super::{MIB, Machines};
 use crate::common::spill_disk::Disk;

@@ -1,6 +1,6 @@
 //! The audit log names the client and the outcome on every path of a request.
 
-use replica::internal::AuditEvent;
+use replica::AuditEvent;
 use replica::{UserNews, UsersFile};
 
 use super::subjects::{Node, Subject, Who};

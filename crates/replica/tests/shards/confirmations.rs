@@ -2,7 +2,7 @@
 
 use group::PeerMessage;
 use raft::Message;
-use replica::internal::{RegionReport, RegionRole, parse_report};
+use replica::{RegionReport, RegionRole, parse_report};
 use shards::Standing;
 
 use super::Shards;

@@ -45,7 +45,6 @@ pub(crate) use self::pipeline::{Pipeline, Sink};
 pub const TOP_ROWS: &[u8] = b"_TOPROWS";
 
 /// Replaces [`TOP_ROWS`] once all shards know it. A shard then also reduces its own groups.
-#[doc(hidden)]
 pub const TOTALS: &[u8] = b"_TOTALS";
 
 /// A checked FT.AGGREGATE or FT.HYBRID.

@@ -198,7 +198,6 @@ impl Index {
 
     /// Like [`Index::tend`]. `is_loading` says that many documents will follow at once. Partitions
     /// of vectors then wait, because each doubling of a field would replace them.
-    #[doc(hidden)]
     pub fn tend_while(&mut self, steps: u64, is_loading: bool) -> bool {
         let slot_count = |it: &Index| it.state.numbers.slot_count();
         let is_sparse = |it: &Index| it.free.len() * FREE_SHARE > slot_count(it).into();
@@ -215,7 +214,6 @@ impl Index {
     }
 
     /// Returns true if a large `HNSW` field waits for its first partitions. Its queries are exact but slow until then.
-    #[doc(hidden)]
     pub fn lacks_partitions(&self) -> bool {
         self.state.fields.lacks_partitions()
     }

@@ -11,7 +11,6 @@ pub use management::config::{
     MemoryLimit, Origin, Parameters, PeerCompression, PipelineOrder, Problem, ReadLease, RedisMode,
     Secret, Setting, Splitting, TestVfs, TlsClientAuth, Zone, expand_home, text_file, value,
 };
-#[doc(hidden)]
 pub use management::config::{
     AllowedNames, DrainHold, PeerTlsMode, RestoreEntry, RestoreTime, RestoreTimeline, Spilling,
     TlsMode, TlsProtocols, UserField,

@@ -158,7 +158,6 @@ impl SurvivingData {
     }
 
     /// Like [`SurvivingData::of`], for data that may exceed the memory.
-    #[doc(hidden)]
     pub fn with_spill(
         path: &Path,
         cluster_name: &str,

@@ -207,7 +207,6 @@ impl Waiting {
     }
 
     /// Returns a function that shows the work's progress in the log, on the admin port and to systemd.
-    #[doc(hidden)]
     pub fn reporter(&self) -> impl Fn(&str) + Send + use<> {
         let (phase, published) = (self.phase, Arc::clone(&self.published));
         move |progress| {

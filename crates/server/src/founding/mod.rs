@@ -71,7 +71,6 @@ pub enum Start {
     /// It restores its cluster from the archive.
     Restore,
     /// It restores the state that `restore-from` names.
-    #[doc(hidden)]
     RestorePoint,
 }
 
@@ -141,7 +140,6 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
 ///
 /// # Errors
 /// Fails if no other node has the cluster's data, or if one has met this node before.
-#[doc(hidden)]
 pub fn confirm_restored(config: &Config) -> Result<Start, ServeError> {
     let Some(cluster) = unstarted_restore(config)? else {
         return Ok(Start::Serve);
@@ -187,7 +185,6 @@ pub fn confirm_restored(config: &Config) -> Result<Start, ServeError> {
 ///
 /// # Errors
 /// Fails as [`prepare`] or [`confirm_restored`] would then.
-#[doc(hidden)]
 pub fn foresee(config: &Config) -> Result<Start, ServeError> {
     let bucket = crate::archive::open_bucket(config)?;
     if !has_data(config)? {

@@ -50,7 +50,7 @@ use std::sync::Arc;
 use mio::net::TcpStream;
 use mio::{Registry, Waker};
 use raft::{LogIndex, NodeId};
-use replica::internal::Fork;
+use replica::Fork;
 use replica::report::Deferred;
 use replica::{Disconnect, Membership, PeerInfo, PeerMessage};
 use tracing::{debug, error, info, warn};

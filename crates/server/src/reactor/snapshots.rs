@@ -1,8 +1,8 @@
 //! Passes snapshot requests from the replica to the snapshot threads, and completions back.
 
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot};
+use replica::DiskSample;
 use replica::Now;
-use replica::internal::DiskSample;
 
 use super::{Parts, Reactor};
 use crate::snapshots::{Completion, Memory};

@@ -88,7 +88,6 @@ pub(crate) fn check_first(config: &Config) -> Result<Option<Bucket>, ServeError>
 /// # Errors
 /// Fails if the store refuses one, or does not answer. [`ServeError::is_archive_mistake`] tells a
 /// mistake from an outage.
-#[doc(hidden)]
 pub fn check_archive(config: &Config) -> Result<(), ServeError> {
     // `check` reports the faults of the variables.
     let Ok(Some(bucket)) = open_bucket(config) else {
@@ -111,7 +110,6 @@ pub fn check_archive(config: &Config) -> Result<(), ServeError> {
 impl ServeError {
     /// Returns true if this fault of [`check_archive`] lasts until somebody corrects the address,
     /// the variables or the rights. A store that is away or full needs no change to the node.
-    #[doc(hidden)]
     pub fn is_archive_mistake(&self) -> bool {
         use bucket::ErrorKind::{Denied, NoSuchBucket, Settings};
         use io::ErrorKind::{InvalidFilename, NotADirectory, PermissionDenied, ReadOnlyFilesystem};

@@ -54,7 +54,6 @@ pub struct ParallelLoader {
 
 impl ParallelLoader {
     /// Like [`Load::begin`], for a state that can move data to `spill`.
-    #[doc(hidden)]
     pub fn begin_with(meta: &Meta, spill: &Arc<Spill>) -> Result<Self, Unloadable> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         Ok(ParallelLoader {

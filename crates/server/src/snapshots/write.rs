@@ -183,7 +183,7 @@ impl Writing {
             }
             Err(Failure::Stopped) => {}
             Err(Failure::GaveWay) => self.outbox.complete(Completion::WriteFailed {
-                reason: replica::internal::GAVE_WAY.to_owned(),
+                reason: replica::GAVE_WAY.to_owned(),
             }),
             Err(Failure::File(error)) => {
                 error!(index = last.index.0, "no snapshot was written: {error}");

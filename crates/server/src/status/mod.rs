@@ -12,7 +12,6 @@ mod published;
 pub use management::status::{
     Absence, LongScript, MemberInfo, NodeInfo, Row, Status, aligned, grouped, uneven_text,
 };
-#[doc(hidden)]
 pub use management::status::{CertificatesInUse, PortCertificate};
 pub(crate) use management::status::{ShardInfo, ShardTable, page};
 

@@ -30,44 +30,37 @@ pub trait Host {
     }
 
     /// Returns true if this group was recovered from the whole log of a node, and not from an earlier moment.
-    #[doc(hidden)]
     fn has_whole_log(&self) -> bool {
         false
     }
 
     /// Returns the index of the last applied entry.
-    #[doc(hidden)]
     fn applied(&self) -> u64 {
         0
     }
 
     /// Returns false while a failover to the group's standbys could lose the entry at an index.
-    #[doc(hidden)]
     fn survives_failover(&self, _index: u64) -> bool {
         true
     }
 
     /// Returns true if a node of this enrolled shard has left its recorded address, and this node reaches none that
     /// has stayed. The group may then be a copy.
-    #[doc(hidden)]
     fn is_displaced(&self) -> bool {
         false
     }
 
     /// Returns the term and the index of the last committed entry.
-    #[doc(hidden)]
     fn committed(&self) -> (u64, u64) {
         (0, 0)
     }
 
     /// Returns true if the log certainly lacks the entry with this term and index.
-    #[doc(hidden)]
     fn lacks_entry(&self, _entry: (u64, u64)) -> bool {
         false
     }
 
     /// Returns the part of [`Space::memory_room_bytes`] that is room on a spill disk.
-    #[doc(hidden)]
     fn disk_room_bytes(&self) -> u64 {
         0
     }

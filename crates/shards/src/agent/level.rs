@@ -19,13 +19,11 @@ pub(super) const TOKEN: u64 = 1 << 62;
 
 impl<C> Agent<C> {
     /// Returns the highest level that a cluster has named to this group, or 0.
-    #[doc(hidden)]
     pub fn named_level(&self) -> u32 {
         self.named_level
     }
 
     /// Returns the highest level of another shard, if this node leads a closed one.
-    #[doc(hidden)]
     pub fn level_to_open(&self, state: &State) -> Option<u32> {
         let is_closed = state.standing() == Standing::Closed;
         let peers = &self.leader.as_ref().filter(|_| is_closed)?.peers;
@@ -34,7 +32,6 @@ impl<C> Agent<C> {
     }
 
     /// Returns the level of the first shard if that could rise and does not, or 0 while its level is unknown.
-    #[doc(hidden)]
     pub fn held_level_of_first(&self, state: &State) -> Option<u32> {
         if !state.is_sharded() || state.is_first() {
             return None;

@@ -115,7 +115,6 @@ impl<C: Default> Agent<C> {
     }
 
     /// On a leader, returns the last index whose writes on lent keys survive a failover once the standbys have it.
-    #[doc(hidden)]
     pub fn lasting_index(&self, stored: &dyn Stored, term: u64) -> u64 {
         let index_of = |peer| {
             let exchange = self.loans.exchanges.get(&peer);

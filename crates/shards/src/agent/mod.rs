@@ -267,7 +267,6 @@ impl<C: Default> Agent<C> {
     }
 
     /// Like [`Agent::request`], for a client whose rights nobody can check. It can only enrol a shard's own standbys.
-    #[doc(hidden)]
     pub fn request_anonymously(&mut self, token: u64, request: Request, now_us: u64) {
         self.requests.add(token, request, self.terms, true, now_us);
         self.polled_version = None;

@@ -356,7 +356,6 @@ impl State {
     }
 
     /// Returns the nodes of this shard, as its log last recorded them.
-    #[doc(hidden)]
     pub fn contact(&self) -> &Contact {
         &self.own.contact
     }
@@ -406,7 +405,6 @@ impl State {
     }
 
     /// Asserts the invariants of the slots and the map. Only tests call it.
-    #[doc(hidden)]
     pub fn check_invariants(&self) {
         self.own.slots.check_invariants();
         self.map.check_invariants();

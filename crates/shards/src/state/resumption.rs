@@ -7,7 +7,6 @@ use crate::roster::{Contact, Roster, Shard, ShardId, Status};
 use super::{Catalog, Standing, State, Step};
 
 /// A shard as the best informed roster lists it.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
     pub number: ShardId,
@@ -20,7 +19,6 @@ impl State {
     ///
     /// The first shard begins a cluster that waits for all known shards. A removed shard retires. A group whose log
     /// has missed the first `add-shard` becomes a closed first shard, of the cluster with this `origin`.
-    #[doc(hidden)]
     pub fn steps_to_resume(&self, origin: u64, known: &[Known]) -> Vec<Step> {
         if !self.is_sharded() {
             let (identity, contact) = (origin, Contact::default());

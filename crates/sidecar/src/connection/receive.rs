@@ -1,6 +1,6 @@
 //! Takes a node's frames, and matches them with the requests. The client gets only whole frames.
 
-use gateway::internal::resumption::{Notice, SIGN};
+use gateway::resumption::{Notice, SIGN};
 use kv::Topic;
 use resp::{Encoder, Protocol};
 

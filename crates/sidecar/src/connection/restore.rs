@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use gateway::internal::resumption::{ATTACH, HOLD, OPEN, REFUSAL, REPLAY, RESUME, VERSIONS};
+use gateway::resumption::{ATTACH, HOLD, OPEN, REFUSAL, REPLAY, RESUME, VERSIONS};
 use resp::{Protocol, encode_request};
 
 use super::send::UNKNOWN;

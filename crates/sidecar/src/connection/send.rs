@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use gateway::internal::resumption::{DETACH, NUMBER};
+use gateway::resumption::{DETACH, NUMBER};
 
 use super::{Connection, Control, QUEUED_BYTES_MAX, Stage};
 use crate::context::Context;

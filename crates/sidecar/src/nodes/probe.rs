@@ -1,7 +1,7 @@
 //! The link on which the sidecar asks one address for its node's state.
 
-use gateway::internal::resumption::{NodeState, STATE};
 use gateway::report::{Field, lines};
+use gateway::{NodeState, resumption::STATE};
 
 use crate::buffer::Buffer;
 use crate::frames::{self, Scanner};

@@ -54,14 +54,12 @@ impl NeededSnapshot {
 
     /// Returns true if another node's snapshot that ends in this term may belong to another branch than the log.
     /// It must not repair the log then, because that would drop the only list of the writes that a failover has lost.
-    #[doc(hidden)]
     pub fn is_across_fork(self, term: u64) -> bool {
         // No term has a later era than the unknown one.
         self.ends_at_fork() || term >> u32::BITS > self.term >> u32::BITS
     }
 
     /// Returns true if a failover, and no leader, has written the log's last entry. The log of a superseded node ends so.
-    #[doc(hidden)]
     pub fn ends_at_fork(self) -> bool {
         self.term != 0 && self.term.trailing_zeros() >= u32::BITS
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId, ReadEntries, Role, Term};
 use replica::founding::{Founding, LISTEN_US, must_listen};
-use replica::internal::{DrainTimes, Startup};
 use replica::{ClientId, ClusterSetting, Config, Membership, Now, Output, Replica, Write, storage};
+use replica::{DrainTimes, Startup};
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 use wal::known_peers::PeerRun;

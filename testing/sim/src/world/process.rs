@@ -5,8 +5,8 @@
 //! them written and not synced.
 
 use raft::{NodeId, WriteId};
-use replica::internal::{DrainTimes, Held};
 use replica::{Disconnect, Output, PeerMessage, Replica, Write, storage};
+use replica::{DrainTimes, Held};
 use vfs::Crash;
 use wal::{Preparation, Record, RecordKind, Space, WalError};
 

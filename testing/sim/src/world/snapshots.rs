@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use raft::{EntryId, SnapshotMeta};
-use replica::internal::GAVE_WAY;
+use replica::GAVE_WAY;
 use replica::{LoadedSnapshot, Snapshot, SnapshotLoader, Spill};
 use snapshot::{CheckedFiles, Directory, Found, Meta, Position, SnapshotError, Writer};
 use vfs::Vfs;

@@ -33,7 +33,6 @@ impl Node<'_> {
     }
 
     /// Like [`Node::await_change`], for a transfer whose target the leader may replace.
-    #[doc(hidden)]
     pub fn await_failover(&mut self, deferred: Deferred, begun: Result<Begun, String>) {
         let Ok(Begun::Proposed(goal, _)) = begun else {
             return self.await_change(deferred, begun);

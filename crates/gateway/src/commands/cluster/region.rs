@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use group::Takeover;
 use group::entry::roster::is_address;
-use group::internal::Takeover;
-use group::internal::{ChangeRefusal, RegionRole, StandbyLag};
+use group::{ChangeRefusal, RegionRole, StandbyLag};
 use kv::facts::ServedEarly;
 use raft::{EntryId, NodeId};
 
@@ -112,7 +112,6 @@ values! {
 
 impl Node<'_> {
     /// Answers a step that the group has taken or refused.
-    #[doc(hidden)]
     pub fn answer_region_step(&mut self, deferred: Deferred, outcome: Result<(), ChangeRefusal>) {
         let mut fields = Fields::default();
         fields.extend(&written(&RegionReport::of(

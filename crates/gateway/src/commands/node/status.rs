@@ -91,16 +91,13 @@ record! {
     /// The setting `feature-level-hold`.
     "feature_level_hold" pub holds_level: bool = gateway.settings.holds_feature_level;
     /// The time for which the node has known a higher level than the cluster has, or 0.
-    #[doc(hidden)]
     "feature_level_held_seconds" pub held_seconds: u64 = gateway.held_seconds(group);
     /// The lead of the node's wall clock over the median of the voters.
     "clock_off_ms" pub clock_off_ms: Option<i64> =
         group.log_clock().off_ms(gateway.config.node, &group.ids(true).collect());
     /// The lead of the log's time over the clocks of a majority.
-    #[doc(hidden)]
     "log_time_off_ms" pub log_time_off_ms: Option<i64> = group.log_time_off_ms();
     /// The time until they meet, while the log allows for their difference.
-    #[doc(hidden)]
     "log_time_meets_ms" pub log_time_meets_ms: Option<u64> =
         group.store().skew().end_ms().checked_sub(group.due_ms());
     /// The newest entry after which a majority was found to have this node's data.
@@ -151,35 +148,25 @@ record! {
     /// `None` before release 0.5.0.
     "memory_accounts" pub memory: Option<MemoryReport> = Some(node.memory_report());
     /// A client library that needs `redis-mode plain`, if one has connected and the cluster lacks that mode.
-    #[doc(hidden)]
     "needs_plain_mode" pub misled_library: Option<String> =
         node.gateway.misled_library.filter(|_| !is_plain(node, false)).map(Into::into);
     /// True if the default user does not ask for this node's configured password.
-    #[doc(hidden)]
     "requirepass_ignored" pub ignores_requirepass: Option<bool> = node.ignores_requirepass().then_some(true);
     /// The reason why a setting of the cluster in this node's configuration cannot take effect.
-    #[doc(hidden)]
     "setting_refused" pub refused_setting: Option<String> = node.check_configured_settings().map(|it| it.of_configuration());
     /// Sentences about a `maxmemory` that is configured as a share.
-    #[doc(hidden)]
     "share_note_" pub share_notes: BTreeMap<u64, String> = numbered(node.share_notes());
     /// The part of the data that belongs to loans, and so does not count towards `maxmemory`.
-    #[doc(hidden)]
     "exempt_bytes" pub exempt_bytes: Option<u64> = Some(node.group.store().exempt_bytes()).filter(|it| *it > 0);
     /// A sentence for each setting of this node that waits for a feature level.
-    #[doc(hidden)]
     "setting_waits_" pub waiting_settings: BTreeMap<u64, String> = numbered(node.waiting_settings());
     /// True if a certificate without a user gets all rights.
-    #[doc(hidden)]
     "certificate_fallback_open" pub has_open_fallback: Option<bool> = node.has_open_fallback().then_some(true);
-    #[doc(hidden)]
     "acl_file_awaits_level" pub has_early_users: Option<bool> = node.gateway.access.sources.awaits_level().then_some(true);
     /// `None` without regions.
-    #[doc(hidden)]
     "region" pub region: Option<RegionReport> =
         node.group.has_regions().then(|| RegionReport::of(node.group, node.gateway.config.node));
     /// Only a leader with standbys has it.
-    #[doc(hidden)]
     "standby" pub standby: Option<StandbyReport> = node.group.standby_lag().map(StandbyReport::of);
     /// The latest flushes, oldest first.
     "flush_" pub flushes: BTreeMap<u64, FlushReport> = numbered(node.group.store().flushes().map(FlushReport::of));
@@ -226,10 +213,8 @@ record! {
     "intent" pub intent: String = describe_intent(member.intent);
     /// `None` if it has no zone, and until it has been heard.
     "zone" pub zone: Option<String> = Some(node.group.zone(id)).filter(|it| !it.is_empty()).map(Into::into);
-    #[doc(hidden)]
     "region" pub region: Option<String> = Some(node.group.region(id)).filter(|it| !it.is_empty()).map(Into::into);
     /// `None` if it is 0, and until the member has been heard.
-    #[doc(hidden)]
     "priority" pub leader_priority: Option<u64> = Some(node.group.leader_priority(id).into()).filter(|it| *it > 0);
 }
 
@@ -256,7 +241,6 @@ impl Node<'_> {
     }
 
     /// Returns the records of [`Node::status_report`], without the shell's fields.
-    #[doc(hidden)]
     pub fn status_records(&self) -> (ServerReport, RaftReport, StatusReport) {
         (
             ServerReport::of(self, &self.gateway.config.info, false),

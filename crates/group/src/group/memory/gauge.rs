@@ -23,7 +23,6 @@ pub struct MemorySample {
 
 impl MemorySample {
     /// Returns true if a store that spills should move data to its disk.
-    #[doc(hidden)]
     pub fn calls_for_spilling(self) -> bool {
         self.is_in_force() && self.free_bytes < SPILL_RESERVES * self.reserve_bytes()
     }

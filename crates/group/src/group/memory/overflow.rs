@@ -11,7 +11,6 @@ use crate::group::Group;
 /// With less free memory, a load that goes on gets its process killed.
 const USED_UP_BYTES_MAX: u64 = 4 << 20;
 
-#[doc(hidden)]
 impl MemorySample {
     /// Returns true if a load must spill. A node that refuses growth has over twice this memory free, so it can
     /// load its own data without that.
@@ -26,7 +25,6 @@ impl MemorySample {
     }
 }
 
-#[doc(hidden)]
 impl Group {
     /// Begins to spill if a sample calls for it. `is_configured` is true while a `spill yes` of this node's
     /// configuration has not reached the log.

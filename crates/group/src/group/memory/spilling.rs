@@ -6,7 +6,6 @@ use raft::NodeId;
 use super::inputs::needs_renewal;
 use crate::group::Group;
 
-#[doc(hidden)]
 impl Group {
     /// Does a short step of spilling. It changes no state.
     #[inline]

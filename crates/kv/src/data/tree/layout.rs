@@ -27,7 +27,6 @@ pub trait Layout: 'static {
     const WEIGHT: Option<fn(&[u8]) -> u64> = None;
 
     /// True if a long tree may keep its middle compressed. The marks must then be whole keys.
-    #[doc(hidden)]
     const HAS_BALES: bool = false;
 
     /// Writes an element. Called twice: for the length, then for the bytes.

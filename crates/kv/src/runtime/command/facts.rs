@@ -12,7 +12,6 @@ use super::spec::{CommandSpec, Group};
 use crate::runtime::gate::Prefetch;
 
 /// The facts of one command. A row states them with [`CommandSpec::facts`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Facts {
@@ -30,7 +29,6 @@ pub struct Facts {
 }
 
 /// The requests of a command that get a line in the audit log.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub enum Audit {
     Never,
@@ -40,7 +38,6 @@ pub enum Audit {
 }
 
 /// The field `event` of a line in the audit log.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditKind {
     Login,
@@ -57,7 +54,6 @@ pub enum AuditKind {
 }
 
 /// The arguments that a line of the audit log shows. None may be a password or a value.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditedWords {
     /// This many of the first ones.
@@ -77,7 +73,6 @@ pub enum AuditedWords {
 }
 
 /// The unready nodes that serve a command, although they refuse other administrative ones.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServedEarly {
     Never,
@@ -143,7 +138,6 @@ pub(crate) enum Growth {
 }
 
 /// The facts of a row that states none. Each builder below changes one of them.
-#[doc(hidden)]
 pub const USUAL: Facts = Facts {
     audit: None,
     audited_words: AuditedWords::First(2),
@@ -156,14 +150,12 @@ pub const USUAL: Facts = Facts {
 };
 
 /// The facts of a command that needs no line in the audit log.
-#[doc(hidden)]
 pub const UNAUDITED: Facts = Facts {
     audit: Some(Audit::Never),
     ..USUAL
 };
 
 /// Begins the facts of a command whose requests all get a line.
-#[doc(hidden)]
 pub const fn audited(kind: AuditKind) -> Facts {
     Facts {
         audit: Some(Audit::Always(kind)),
@@ -172,7 +164,6 @@ pub const fn audited(kind: AuditKind) -> Facts {
 }
 
 /// Begins the facts of a command whose arguments decide.
-#[doc(hidden)]
 pub const fn audited_by(kind_of: fn(&[&[u8]]) -> Option<AuditKind>) -> Facts {
     Facts {
         audit: Some(Audit::ByArguments(kind_of)),
@@ -239,7 +230,6 @@ impl AuditKind {
     }
 }
 
-#[doc(hidden)]
 impl CommandSpec {
     /// States the command's facts.
     ///

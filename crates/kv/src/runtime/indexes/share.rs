@@ -58,7 +58,6 @@ impl<'a> Share<'a> {
     }
 
     /// Does the same for shards that all reduce their own groups.
-    #[doc(hidden)]
     pub fn request_for_totals<'r>(args: &[&'r [u8]]) -> Vec<&'r [u8]> {
         Share::request_with(search::aggregate::TOTALS, args)
     }

@@ -50,7 +50,6 @@ pub struct Misses {
     /// The weight with which the shard has refused to pass the keys on. Otherwise 0, unless a write may not enlarge them here.
     pub weight: u64,
     /// The shard that has this weight, if the key only passes its home on the way there.
-    #[doc(hidden)]
     pub promised_to: Option<ShardId>,
     /// True if the operation uses databases 1 to 15.
     pub needs_first: bool,
@@ -164,7 +163,6 @@ impl Misses {
     }
 
     /// Returns true if a key is named as lent only for a pipeline.
-    #[doc(hidden)]
     pub fn is_of_pipeline(&self, key: &[u8]) -> bool {
         self.of_pipelines.contains(key)
     }

@@ -9,7 +9,6 @@ use super::{Arrival, Passage, Unpacker};
 use crate::data::Skew;
 
 /// Reads the entries of loans in the order of a log.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct ReturnReader {
     /// The last piece of each sender, and its unfinished bundle, unless the beginning of that is missing.
@@ -17,7 +16,6 @@ pub struct ReturnReader {
 }
 
 /// A key that a borrower has changed and returned.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReturnedKey {
     pub key: Vec<u8>,

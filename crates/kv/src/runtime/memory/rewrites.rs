@@ -58,7 +58,6 @@ impl State {
 }
 
 /// Returns the arguments of the QUORATE SET that stores a spill room, or removes it.
-#[doc(hidden)]
 pub fn spill_room_args(bytes: Option<u64>) -> [Vec<u8>; 4] {
     let text = bytes.map_or("none".to_owned(), |it| it.to_string());
     [Vec::new(), b"SET".into(), NAME.into(), text.into()]

@@ -83,7 +83,6 @@ impl Caller {
 }
 
 /// The flushes that a script has called.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScriptFlushes(u32);
 

@@ -55,7 +55,6 @@ pub enum NodeChange<'a> {
 }
 
 /// The effect of a file on one user. Invariant: the two sides differ.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct UserChange {
     /// `None` for a new user.
@@ -96,7 +95,6 @@ impl NodeChange<'_> {
 impl Users {
     /// Returns the arguments of the [`CHANGE`] by which the default user follows a new `requirepass-file`. Returns `None`
     /// if a command has already added the new password or removed the old one, or if an `acl-file` is in use.
-    #[doc(hidden)]
     pub fn password_change(&self, old: Sha256, new: Sha256) -> Option<Vec<Vec<u8>>> {
         let default = self.named(DEFAULT_NAME).filter(|_| self.files.is_empty())?;
         let args = [&b"node"[..], b"password", old.as_bytes(), new.as_bytes()];

@@ -74,7 +74,6 @@ impl Databases {
 }
 
 /// The databases whose names a user must not learn from a report about all databases.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HiddenDatabases(u16);
 

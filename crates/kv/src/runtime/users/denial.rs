@@ -72,13 +72,11 @@ impl Denial {
     }
 
     /// Returns the refused command, if its own rules have refused it.
-    #[doc(hidden)]
     pub fn command(&self) -> Option<CommandId> {
         self.command
     }
 
     /// Returns the reason's name in ACL LOG.
-    #[doc(hidden)]
     pub fn reason_name(&self) -> &'static str {
         if self.is_of_database {
             "database"

@@ -12,7 +12,6 @@ use super::{DEFAULT_NAME, Users, UsersFile};
 impl Users {
     /// Returns true if `after` is only a copy of a version that the log has applied. Going back to an earlier
     /// version is an edit, if the node has seen that happen.
-    #[doc(hidden)]
     pub fn has_seen(
         &self,
         before: Option<&UsersFile>,
@@ -24,7 +23,6 @@ impl Users {
     }
 
     /// Returns the names of the users whose lines differ, and the arguments of the [`CHANGE`](super::CHANGE) for them.
-    #[doc(hidden)]
     pub fn file_edit<'a>(
         &self,
         (before, after): (&'a UsersFile, &'a UsersFile),

@@ -85,7 +85,6 @@ impl UsersFile {
         self.digest
     }
 
-    #[doc(hidden)]
     pub fn names(&self) -> impl Iterator<Item = &[u8]> {
         self.users.keys().map(Vec::as_slice)
     }
@@ -95,14 +94,12 @@ impl UsersFile {
     }
 
     /// Returns the form in which a node keeps the file: each of [`UsersFile::to_args`] after its length, in 4 bytes.
-    #[doc(hidden)]
     pub fn to_bytes(&self) -> Vec<u8> {
         let framed = |arg: Vec<u8>| [&(arg.len() as u32).to_le_bytes()[..], &arg].concat();
         self.to_args().flat_map(framed).collect()
     }
 
     /// Reads the result of [`UsersFile::to_bytes`].
-    #[doc(hidden)]
     pub fn from_bytes(table: &CommandTable, mut bytes: &[u8]) -> Option<UsersFile> {
         let mut args = Vec::new();
         while !bytes.is_empty() {

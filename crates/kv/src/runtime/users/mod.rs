@@ -30,13 +30,10 @@ use super::command::CommandTable;
 use crate::system::{System, tables};
 
 pub(crate) use caller::Acting;
-#[doc(hidden)]
 pub use caller::ScriptFlushes;
 pub use caller::{Caller, Proof};
-#[doc(hidden)]
 pub use change::UserChange;
 pub use change::{CHANGE, NodeChange, hide_passwords};
-#[doc(hidden)]
 pub use databases::HiddenDatabases;
 pub use denial::{Context, Denial, Reason};
 pub use file::{FileError, UsersFile};
@@ -56,7 +53,6 @@ impl UserId {
     /// The id of the default user.
     pub const DEFAULT: UserId = UserId(0);
 
-    #[doc(hidden)]
     pub fn number(self) -> u64 {
         self.0
     }

@@ -13,7 +13,6 @@ impl Sha256 {
     pub(super) const BYTES: usize = 32;
 
     /// Takes the place of the password in a login by certificate. No known text has this digest.
-    #[doc(hidden)]
     pub const CERTIFICATE: Sha256 = Sha256([0; Sha256::BYTES]);
 
     /// Hashes a text.

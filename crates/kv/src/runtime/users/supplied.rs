@@ -14,7 +14,6 @@ use crate::runtime::{CommandSpec, CommandTable, State};
 use crate::system::tables;
 
 /// The marked name of SCRIPT. Its SHOW returns the source [with the shard's count](with_flush_count).
-#[doc(hidden)]
 pub const MARKED_SCRIPT: &[u8] = b"sCRIPT";
 
 /// The count is a comment of Lua: this text, and then a fixed number of digits.
@@ -47,7 +46,6 @@ pub(super) fn sent_command(table: &CommandTable, name: &[u8]) -> Option<&'static
 }
 
 /// Appends a count of flushes to a source. It omits 0 where it can, as earlier releases expect.
-#[doc(hidden)]
 pub fn with_flush_count(mut source: Vec<u8>, count: u64) -> Vec<u8> {
     if count > 0 || split_flush_count(&source).0.len() < source.len() {
         source.extend_from_slice(COUNT_LABEL);
@@ -57,7 +55,6 @@ pub fn with_flush_count(mut source: Vec<u8>, count: u64) -> Vec<u8> {
 }
 
 /// Reverses [`with_flush_count`].
-#[doc(hidden)]
 pub fn split_flush_count(text: &[u8]) -> (&[u8], u64) {
     let split = || {
         let (rest, digits) = text.split_last_chunk::<COUNT_DIGITS>()?;

@@ -244,7 +244,6 @@ impl User {
     }
 
     /// Does the same, but also takes [`Sha256::CERTIFICATE`].
-    #[doc(hidden)]
     pub fn accepts_proof(&self, proof: Option<Sha256>) -> bool {
         self.accepts(proof) || (self.is_on && proof == Some(Sha256::CERTIFICATE))
     }
@@ -277,7 +276,6 @@ impl User {
     }
 
     /// Does the same in any database.
-    #[doc(hidden)]
     pub fn check_in(&self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<(), Denial> {
         self.check_with(None, spec, database, args)
     }
@@ -421,7 +419,6 @@ impl User {
 
     /// Returns the databases that no rule `db=` names, if the user has such rules. A selector with keys and without
     /// that rule reaches all databases.
-    #[doc(hidden)]
     pub fn hidden_databases(&self) -> HiddenDatabases {
         if !self.limits_databases() {
             return HiddenDatabases::default();
@@ -431,7 +428,6 @@ impl User {
     }
 
     /// Returns the rules of ACL LIST, without the digests of passwords. It marks those that `before` lacks.
-    #[doc(hidden)]
     pub fn audited_rules(&self, before: Option<&User>) -> Vec<Vec<u8>> {
         let mut rules = Vec::from_iter(self.flags().map(Vec::from));
         rules.extend(self.passwords.iter().map(|password| {

@@ -39,7 +39,6 @@ pub struct Pop<'a> {
 
 impl Pop<'_> {
     /// Returns true if every replica keeps the reply for a session.
-    #[doc(hidden)]
     pub fn is_of_session(&self) -> bool {
         self.request_id.is_some()
     }

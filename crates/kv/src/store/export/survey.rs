@@ -108,7 +108,6 @@ impl Survey {
     }
 
     /// Returns each pattern, with the number of keys that it matches in all databases.
-    #[doc(hidden)]
     pub fn match_counts(&self) -> impl Iterator<Item = (&[u8], u64)> {
         let patterns = self.patterns.iter().map(Vec::as_slice);
         patterns.zip(self.match_counts.iter().copied())
@@ -244,7 +243,6 @@ impl Survey {
     }
 
     /// Returns the feeds, users and settings. No file holds them.
-    #[doc(hidden)]
     pub fn setup(&self) -> &Setup {
         &self.setup
     }

@@ -43,7 +43,6 @@ impl Store {
     }
 
     /// Returns true if any feed of database 0 has only this shard's changes.
-    #[doc(hidden)]
     pub fn has_own_feeds(&self) -> bool {
         self.state.feeds.own().any(|it| it.definition().shows(0))
     }

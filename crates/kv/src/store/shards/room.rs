@@ -30,7 +30,6 @@ impl Store {
     }
 
     /// Returns the part of the room for slots that spilling adds.
-    #[doc(hidden)]
     pub fn disk_room_for_slots(&self) -> u64 {
         let memory_room = self.memory_room().unwrap_or(0);
         if self.setting(&SPILL) == 0 || memory_room == 0 {

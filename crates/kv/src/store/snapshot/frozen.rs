@@ -73,7 +73,6 @@ impl Frozen {
     }
 
     /// Returns the record that says whether the store has revoked this view.
-    #[doc(hidden)]
     pub fn lease(&self) -> ViewLease {
         self.view.lease().clone()
     }
@@ -187,13 +186,11 @@ impl Blocks {
     }
 
     /// See [`Frozen::lease`].
-    #[doc(hidden)]
     pub fn lease(&self) -> ViewLease {
         self.view.lease().clone()
     }
 
     /// Returns true after the last block. The blocks of a revoked view end before that.
-    #[doc(hidden)]
     pub fn is_complete(&self) -> bool {
         self.encoder.block.is_none()
     }

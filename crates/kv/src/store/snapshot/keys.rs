@@ -33,7 +33,6 @@ impl Default for KeyReader {
 
 impl KeyReader {
     /// Creates a reader that can move the middle of a long list or stream to `spill`.
-    #[doc(hidden)]
     pub fn with_spill(spill: Arc<Spill>) -> Self {
         KeyReader {
             open: None,

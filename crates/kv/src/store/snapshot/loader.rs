@@ -101,7 +101,6 @@ impl SnapshotLoader {
     }
 
     /// Like [`SnapshotLoader::new`], but the loader and its store can move data to `spill`.
-    #[doc(hidden)]
     pub fn with_spill(secret: [u8; 16], applied: u64, time_ms: u64, spill: Arc<Spill>) -> Self {
         SnapshotLoader {
             secret,
@@ -129,7 +128,6 @@ impl SnapshotLoader {
     }
 
     /// Returns a builder for some of the blocks that are still to come.
-    #[doc(hidden)]
     pub fn section_builder(&self) -> SectionBuilder {
         SectionBuilder {
             placement: Placement::new(self.secret),
@@ -139,7 +137,6 @@ impl SnapshotLoader {
     }
 
     /// Adds the next section.
-    #[doc(hidden)]
     pub fn section(&mut self, mut section: Section) -> Result<(), LoadError> {
         let (database, continues) = (section.keys.database, section.continuation.is_some());
         if continues != self.open.is_some() {

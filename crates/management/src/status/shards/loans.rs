@@ -2,7 +2,7 @@
 //!
 //! Every replica of a shard has the same loans. An operation counts only at the node of its client.
 
-use replica::internal::AllMetrics;
+use replica::AllMetrics;
 use replica::{Metrics, record};
 use serde_json::{Value, json};
 use shards::ShardId;

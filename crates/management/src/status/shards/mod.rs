@@ -119,7 +119,6 @@ impl Status {
     }
 
     /// Returns the number of each other shard, and the client address of its last known leader.
-    #[doc(hidden)]
     pub fn other_leaders(&self) -> impl Iterator<Item = (u32, &str)> {
         self.other_shards()
             .map(|it| (it.number.0, it.leader.as_str()))
@@ -195,7 +194,6 @@ impl NodeInfo {
     }
 
     /// Returns true if the node belongs to a new, recovered or restored shard that no cluster has added.
-    #[doc(hidden)]
     pub fn awaits_enrolment(&self) -> bool {
         (self.shell.membership.as_ref()).is_some_and(|it| !it.is_enrolled)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use management::config::Address;
 use management::status::NodeInfo;
-use replica::internal::Failover;
+use replica::Failover;
 use serde_json::json;
 use shards::{ShardId, ShardView};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use raft::{EntryId, NodeId};
-use replica::internal::{Region, RegionReport, RegionRole, fail_over, parse_report};
+use replica::{Region, RegionReport, RegionRole, fail_over, parse_report};
 use resp::Value;
 use vfs::Crash;
 

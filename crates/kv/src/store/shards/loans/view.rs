@@ -80,13 +80,11 @@ impl Store {
         })
     }
 
-    #[doc(hidden)]
     pub fn is_borrowed(&self, key: &[u8]) -> bool {
         self.state.loans.borrowed.get(key).is_some()
     }
 
     /// Counts a borrowed key as used at a log time, so that this node does not send it home as idle.
-    #[doc(hidden)]
     pub fn renew_loan(&self, key: &[u8], time_ms: u64) {
         self.state.loans.borrowed.renew(key, time_ms);
     }

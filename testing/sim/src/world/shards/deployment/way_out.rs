@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use management::status::Status;
 use procedures::survey::survey;
 use raft::NodeId;
-use replica::internal::RegionRole;
+use replica::RegionRole;
 use shards::{SLOT_COUNT, ShardId, SlotSet, Standing};
 
 use super::applications::Stage as Load;
