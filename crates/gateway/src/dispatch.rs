@@ -272,8 +272,10 @@ impl Node<'_> {
         {
             *name = unmarked;
         }
+        let session = self.session(client);
         if name.first() == Some(&crate::resumption::SIGN)
-            || self.session(client).attachment.is_some()
+            || session.attachment.is_some()
+            || session.deadline.is_some()
         {
             return self.start_for_sidecar(client, run, &request);
         }
@@ -700,7 +702,15 @@ impl Node<'_> {
         if gathered > 0 && is_full {
             self.gateway.outbox.close_batch(now_us, timeout_us);
         }
-        self.session(client).input.waiting_since_us = None;
+        let session = self.session(client);
+        session.input.waiting_since_us = None;
+        let limit_us = match session.deadline {
+            Some(crate::resumption::Deadline::At(limit_us)) => {
+                Some(limit_us).filter(|_| self.is_numbered(client))
+            }
+            _ => None,
+        };
+        self.gateway.outbox.limit_next(limit_us, now_us, timeout_us);
         None
     }
 

@@ -45,7 +45,7 @@
 //! # What a client is told
 //!
 //! An error says whether the command took effect. `NOQUORUM`: it did not; it was never handed to a
-//! leader. `UNCERTAIN`: it may have; it was handed over, and the deadline passed. `DISKFULL`: it did
+//! leader. `UNCERTAIN`: it may have; it was handed over, and enters no log from now on. `DISKFULL`: it did
 //! not; the leader refused the only copy.
 
 pub mod report;

@@ -312,8 +312,13 @@ impl Gateway {
         self.region_steps.pop()
     }
 
-    /// Closes the open batch, and proposes or forwards the unsent ones. `time_ms` is the log's time, if it is known.
-    pub fn send_batches(&mut self, time_ms: Option<u64>, propose: impl FnMut(Bytes, u64) -> bool) {
+    /// Closes the open batch, and proposes or forwards the unsent ones. `clocks` are the log's time and the
+    /// leader's clock, if they are known.
+    pub fn send_batches(
+        &mut self,
+        clocks: (Option<u64>, Option<group::PeerClock>),
+        propose: impl FnMut(Bytes, u64) -> bool,
+    ) {
         let now_us = self.now.mono_us;
         // To keep it open while others are uncommitted saves no measurable processor time, and slows writes between zones.
         self.outbox.close_batch(now_us, self.timeout_us());
@@ -324,7 +329,7 @@ impl Gateway {
         }
         self.stats.batches_resent +=
             self.outbox
-                .hand_over(propose, now_us, time_ms, &mut self.messages);
+                .hand_over(propose, now_us, clocks, &mut self.messages);
     }
 
     /// Returns the messages to peers. The caller must empty the list.

@@ -8,6 +8,9 @@
 //! applied an entry of that leader's term. Otherwise each leader that fails to commit would add
 //! another copy, leaving its successor even more to replicate.
 //!
+//! No copy with commands enters a log after its clients were answered. Each forwarded copy has a
+//! [deadline](PeerClock), the clients wait for it, and later copies hold only the notes.
+//!
 //! Clients are answered in batch order. Even a refused batch waits until earlier ones are answered.
 
 pub(crate) mod plan;
@@ -19,7 +22,7 @@ use buggify::Point;
 use bytes::Bytes;
 use group::entry::batch::{BatchHeader, HEADER_LENGTH, without_abandoned_pops};
 use group::entry::command::{encoded_length, push_command};
-use group::{Config, Forward, ForwardRefused, PeerMessage, Refusal};
+use group::{Config, Forward, ForwardRefused, PeerClock, PeerMessage, Refusal};
 use kv::{CommandId, WAIT_NOTE, WaitNote};
 use raft::{NodeId, Term};
 
@@ -84,6 +87,12 @@ const PATIENCE_US_PER_BYTE: u64 = 8;
 /// backlog from delaying heartbeats on the same connection.
 const HANDED_BYTES_MAX: u64 = 4 << 20;
 
+/// The time that a batch has left after it has waited for something other than a majority.
+const GRACE_US: u64 = 1_000_000;
+
+/// Writes share a batch only if their deadlines differ by at most this time, because the earliest holds for all.
+const DEADLINE_SPREAD_US: u64 = 1_500_000;
+
 /// The limit on the notes of one batch. Every leader accepts this much, because it is the lowest
 /// `max-entry-size`. A larger note gets a batch of its own.
 const NOTE_BYTES_MAX: usize = 16 << 10;
@@ -99,6 +108,8 @@ pub(crate) struct Gathering {
     notes: Vec<WaitNote>,
     /// The encoded size of the notes.
     note_bytes: usize,
+    /// See [`Unapplied::limit_us`].
+    pub(crate) limit_us: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -109,7 +120,7 @@ struct Unapplied {
     offset: u64,
     payload: Payload,
     /// The payload without abandoned pops. It waits for a leader that can have no other copy, so that all copies
-    /// in the log are equal.
+    /// with commands in the log are equal.
     reduced: Option<Vec<u8>>,
     /// The term in which it was last sent.
     handed_term: Option<Term>,
@@ -119,6 +130,10 @@ struct Unapplied {
     notes: Vec<WaitNote>,
     bytes: usize,
     deadline_us: u64,
+    /// The deadline of a sidecar or a relay. The commands enter no log later, but their clients may wait longer.
+    limit_us: Option<u64>,
+    /// The time until which a leader may append a forwarded copy with the commands.
+    valid_us: u64,
     created_us: u64,
     /// The number of times it was sent. A refusal is certain only if that is 1.
     hands: u32,
@@ -270,10 +285,24 @@ impl Outbox {
         }
     }
 
+    /// Prepares for a write that must enter the log before `limit_us`, if it has such a limit.
+    #[inline]
+    pub(crate) fn limit_next(&mut self, limit_us: Option<u64>, now_us: u64, timeout_us: u64) {
+        let present_us = self.gathering.limit_us;
+        if limit_us == present_us {
+            return;
+        }
+        let end_us = |limit_us: Option<u64>| limit_us.unwrap_or(u64::MAX).min(now_us + timeout_us);
+        if end_us(limit_us).abs_diff(end_us(present_us)) > DEADLINE_SPREAD_US {
+            self.close_batch(now_us, timeout_us);
+        }
+        self.gathering.limit_us = limit_us.into_iter().chain(self.gathering.limit_us).min();
+    }
+
     /// Closes the batch being gathered, if there is anything in it.
     pub(crate) fn close_batch(&mut self, now_us: u64, timeout_us: u64) {
         if self.gathering.is_empty() {
-            return;
+            return self.gathering.limit_us = None;
         }
         self.gathering.begin();
         let gathered = std::mem::take(&mut self.gathering);
@@ -293,6 +322,8 @@ impl Outbox {
             notes: gathered.notes,
             bytes,
             deadline_us: now_us + timeout_us,
+            limit_us: gathered.limit_us,
+            valid_us: 0,
             created_us: now_us,
             hands: 0,
             refused: None,
@@ -333,20 +364,22 @@ impl Outbox {
     }
 
     /// Proposes unsent batches if this node leads, or forwards them otherwise. A leader proposes
-    /// nothing until it knows the log time, `time_ms`. Returns the number of batches resent.
+    /// nothing until it knows the log time, `time_ms`, and a follower forwards nothing until it knows
+    /// the leader's `clock`. Returns the number of batches resent.
     pub(crate) fn hand_over(
         &mut self,
         mut propose: impl FnMut(Bytes, u64) -> bool,
         now_us: u64,
-        time_ms: Option<u64>,
+        (time_ms, clock): (Option<u64>, Option<PeerClock>),
         messages: &mut Vec<(NodeId, PeerMessage)>,
     ) -> u64 {
         let Some((leader, term)) = self.target.filter(|_| !self.target_resigned) else {
             return 0;
         };
-        let time_ms = match time_ms {
-            None if leader == self.node => return 0,
-            time_ms => time_ms.unwrap_or(0),
+        let (time_ms, clock) = match (time_ms, clock) {
+            (Some(time_ms), _) if leader == self.node => (time_ms, None),
+            (_, Some(clock)) if leader != self.node => (0, Some(clock)),
+            _ => return 0,
         };
         if self.handed == 0 {
             self.progress_us = now_us;
@@ -357,6 +390,12 @@ impl Outbox {
             let is_late = self.handed > 0 && buggify::point(Point::OneBatchPerTurn);
             let may_be_inherited = batch.hands > 0 && self.awaits_inherited;
             if is_late || may_be_inherited || batch.offset - first_offset >= HANDED_BYTES_MAX {
+                break;
+            }
+            let deadline_us = batch.append_deadline_us();
+            if deadline_us.is_some_and(|it| now_us >= it) {
+                // The next tick answers its clients.
+                batch.deadline_us = batch.created_us;
                 break;
             }
             if batch.sequence == 0 {
@@ -371,17 +410,17 @@ impl Outbox {
                 batch.payload = Payload::Open(reduced);
             }
             let payload = batch.payload.seal(&header);
-            if leader == self.node {
-                if !propose(payload, time_ms) {
-                    batch.unnumber_if_never_handed();
-                    break;
-                }
-            } else {
+            if let Some(clock) = clock {
+                batch.valid_us = batch.valid_us.max(deadline_us.unwrap_or(0));
                 let forward = Forward {
                     term,
                     batch: payload,
+                    deadline_us: deadline_us.map(|it| clock.translate(it)),
                 };
                 messages.push((leader, PeerMessage::Forward(forward)));
+            } else if !propose(payload, time_ms) {
+                batch.unnumber_if_never_handed();
+                break;
             }
             again += u64::from(batch.hands > 0);
             batch.hands += 1;
@@ -529,6 +568,13 @@ impl Outbox {
         }
     }
 
+    /// Keeps the deadlines from passing while the batches wait for something other than a majority.
+    pub(crate) fn postpone_deadlines(&mut self, now_us: u64) {
+        for batch in (self.unapplied.iter_mut()).filter(|it| it.deadline_us > now_us) {
+            batch.deadline_us = batch.deadline_us.max(now_us + GRACE_US);
+        }
+    }
+
     /// Checks deadlines and resends lost batches. Appends failed plans to `failed`.
     pub(crate) fn tick(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
         self.expire(now_us, failed);
@@ -559,15 +605,15 @@ impl Outbox {
         }
     }
 
-    /// Fails batches whose deadline has passed. Sent batches stay, to avoid a gap in the sequence.
-    /// Unsent batches are dropped, except for their notes.
+    /// Fails batches whose deadline has passed, and removes their commands. Sent batches stay, to avoid a gap in
+    /// the sequence. Unsent batches are dropped, unless they have notes.
     fn expire(&mut self, now_us: u64, failed: &mut Vec<(Plan, Failure)>) {
-        let mut dropped = 0;
-        for batch in &mut self.unapplied {
-            // A batch on its way gets one more second for each MiB.
+        let (mut dropped, mut is_held_up) = (0, false);
+        for batch in self.unapplied.iter_mut().filter(|it| it.plan.is_some()) {
             let is_on_its_way = self.target.is_some() && batch.hands > 0;
-            let extra_us = u64::from(is_on_its_way) * (batch.bytes as u64 >> 20) * 1_000_000;
-            if batch.deadline_us + extra_us > now_us {
+            let end_us = batch.deadline_us + u64::from(is_on_its_way) * batch.travel_us();
+            if end_us.max(batch.valid_us) > now_us {
+                is_held_up = batch.deadline_us <= now_us;
                 break;
             }
             let waited_ms = (now_us - batch.created_us) / 1000;
@@ -576,27 +622,18 @@ impl Outbox {
                 (None, 0) => Failure::NeverHanded { waited_ms },
                 (None, _) => Failure::Uncertain { waited_ms },
             };
-            batch.withdraw_pops(|_| true);
-            if let Some(plan) = batch.plan.take() {
-                self.refused_count -= usize::from(batch.refused.is_some());
-                failed.push((plan, failure));
-                if batch.hands == 0 {
-                    self.unapplied_bytes -= batch.drop_commands();
-                }
-            }
-            dropped += usize::from(batch.hands == 0 && batch.notes.is_empty());
+            self.refused_count -= usize::from(batch.refused.is_some());
+            failed.extend(batch.plan.take().map(|plan| (plan, failure)));
+            self.unapplied_bytes -= batch.drop_commands();
+            dropped += usize::from(!batch.is_needed());
         }
-        if dropped == 0 {
-            return;
+        if is_held_up {
+            self.postpone_deadlines(now_us);
         }
-        let unapplied_bytes = &mut self.unapplied_bytes;
-        self.unapplied.retain(|batch| {
-            let stays = batch.hands > 0 || !batch.notes.is_empty() || batch.deadline_us > now_us;
-            if !stays {
-                *unapplied_bytes -= batch.bytes;
-            }
-            stays
-        });
+        if dropped > 0 {
+            self.unapplied.retain(Unapplied::is_needed);
+            self.unapplied_bytes = self.unapplied.iter().map(|it| it.bytes).sum();
+        }
     }
 
     pub(crate) fn check_invariants(&self) {
@@ -612,6 +649,22 @@ impl Outbox {
 }
 
 impl Unapplied {
+    /// Returns the time before which a copy must enter the log, or `None` if the batch has lost its commands.
+    fn append_deadline_us(&self) -> Option<u64> {
+        let has_commands = self.plan.is_some() && self.refused.is_none();
+        let own_us = self.deadline_us + self.travel_us();
+        has_commands.then(|| own_us.min(self.limit_us.unwrap_or(u64::MAX)))
+    }
+
+    /// Returns the extra time of a batch on its way: one second for each MiB.
+    fn travel_us(&self) -> u64 {
+        (self.bytes as u64 >> 20) * 1_000_000
+    }
+
+    fn is_needed(&self) -> bool {
+        self.plan.is_some() || self.hands > 0 || !self.notes.is_empty()
+    }
+
     /// Keeps the blocking commands of some clients from each leader that has not got them.
     fn withdraw_pops(&mut self, is_gone: impl Fn(ClientId) -> bool) {
         let writers = self.plan.iter().flat_map(Plan::writers);

@@ -15,11 +15,15 @@
 //! | `@hold` | delivers no messages until `@replay` | none |
 //! | `@replay INDEX ORDINAL SKIPPED` | sends the messages from a [`Position`] on | `OK` |
 //! | `@detach` | ends the attachment | `OK` |
+//! | `@until [TIME]` | gives all further requests this [deadline](group::PeerClock), or none | none |
+//! | `@again` | ends the dropping of requests that follows [`Notice::Late`] | none |
 //!
 //! Every replica keeps the reply to a numbered request. If that request arrives again after
 //! `@resume`, it gets the kept reply instead of running.
 //!
-//! An attached connection also gets [`Notice`]s between its replies. A script can forge any reply,
+//! A request must start before its deadline, and a numbered one must also enter the log before it.
+//!
+//! A sidecar's connection also gets [`Notice`]s between its replies. A script can forge any reply,
 //! but no notice.
 
 pub(crate) mod backlog;
@@ -38,6 +42,8 @@ pub const VERSIONS: &[u8] = b"@versions";
 pub const HOLD: &[u8] = b"@hold";
 pub const REPLAY: &[u8] = b"@replay";
 pub const DETACH: &[u8] = b"@detach";
+pub const UNTIL: &[u8] = b"@until";
+pub const AGAIN: &[u8] = b"@again";
 
 /// The first byte of a control's name, and of a notice.
 pub const SIGN: u8 = b'@';
@@ -68,6 +74,8 @@ pub enum Notice {
     Lost,
     /// `CLIENT KILL` closes the connection.
     Killed,
+    /// The first unanswered request has missed its deadline. The node drops it and all others until `@again`.
+    Late,
 }
 
 impl Notice {
@@ -85,6 +93,7 @@ impl Notice {
             Notice::Ids(ids) => line("ids", ids),
             Notice::Lost => "@lost".to_owned(),
             Notice::Killed => "@killed".to_owned(),
+            Notice::Late => "@late".to_owned(),
         };
         out.extend_from_slice(line.as_bytes());
         out.extend_from_slice(b"\r\n");
@@ -112,9 +121,18 @@ impl Notice {
             "@ids" => Notice::Ids(words.map(str::to_owned).collect()),
             "@lost" => Notice::Lost,
             "@killed" => Notice::Killed,
+            "@late" => Notice::Late,
             _ => return None,
         })
     }
+}
+
+/// The deadline of a sidecar's requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Deadline {
+    /// Holds a time of this node's monotonic clock.
+    At(u64),
+    Missed,
 }
 
 /// The session of a connection.

@@ -113,6 +113,7 @@ pub(crate) struct Session {
     pub(crate) tracker: Option<Box<Tracker>>,
     /// Present once a sidecar has given the connection a replicated session.
     pub(crate) attachment: Option<Box<Attachment>>,
+    pub(crate) deadline: Option<crate::resumption::Deadline>,
     /// The client has asked for the node's state, as a sidecar does on a connection of its own.
     pub(crate) is_probe: bool,
     /// The client has sent MONITOR.

@@ -118,6 +118,11 @@ impl Gateway {
         self.outbox.resend_lost(self.now.mono_us);
     }
 
+    /// Gives the writes more time, because they wait for this node's own work.
+    pub fn postpone_writes(&mut self) {
+        self.outbox.postpone_deadlines(self.now.mono_us);
+    }
+
     /// Takes the writes and reads whose deadline has passed, and retries the others.
     pub fn take_overdue(
         &mut self,

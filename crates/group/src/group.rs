@@ -51,6 +51,7 @@ use crate::expiry::ExpiryPace;
 use crate::log_clock::LogClock;
 use crate::message::{Forward, ForwardRefused, PeerMessage, Refusal};
 use crate::notice::Notice;
+use crate::peer_clock::PeerClock;
 use crate::state::Machine;
 use crate::state::snapshot::LoadedSnapshot;
 use crate::storage;
@@ -111,6 +112,8 @@ pub struct Group {
     changes: Changes,
     /// The log's time, by which keys expire, and the members' clocks.
     log_clock: LogClock,
+    /// The monotonic clocks of the peers, from their questions for this node's clocks.
+    peer_clocks: BTreeMap<NodeId, PeerClock>,
     skew_change: clocks::SkewChange,
     /// Decides when to take a snapshot, and how far to cut the log.
     pub(crate) compaction: Compaction,
@@ -236,6 +239,7 @@ impl Group {
             handover_term: None,
             members: start::members(&config),
             log_clock: LogClock::new(config.node, now),
+            peer_clocks: BTreeMap::new(),
             skew_change: Default::default(),
             compaction: Compaction::default(),
             repairs: Repairs::default(),
@@ -388,7 +392,7 @@ impl Group {
 
     /// Handles a new connection to a peer.
     pub fn peer_connected(&mut self, peer: NodeId, info: PeerInfo) {
-        self.ask_for_clock(peer, info.feature_level);
+        self.ask_for_clock(peer);
         if let Some(member) = self.members.get_mut(&peer) {
             member.connect(info.clone());
         }
@@ -537,12 +541,17 @@ impl Group {
         let oversized = forward.batch.len() > limit + limit.min(FORWARD_SLACK_BYTES_MAX)
             && self.machine.feature_level() < ::levels::LARGE_WRITES;
         let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
+        let is_late = (forward.deadline_us).is_some_and(|it| self.now.mono_us >= it);
         let reason = if oversized {
             Refusal::Malformed
         } else if forward.term < self.raft.term() {
             // The gateway may send a later leader the batch without its abandoned pops.
             Refusal::NotLeader
-        } else if has_no_time || self.holds_batches() || buggify::point(Point::ForwardRefusedBusy) {
+        } else if is_late
+            || has_no_time
+            || self.holds_batches()
+            || buggify::point(Point::ForwardRefusedBusy)
+        {
             Refusal::Busy
         } else if !self.admit_batch(from, forward.batch.len())
             || buggify::point(Point::ForwardRefusedFull)

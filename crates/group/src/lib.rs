@@ -23,6 +23,7 @@
 //! | `compaction/` | decides when to take a snapshot, and how far to cut the log |
 //! | `consistency` | compares the members' state hashes |
 //! | `log_clock/` | the log's time, by which keys expire |
+//! | `peer_clock` | deadlines in the clock of another process |
 //! | `expiry` | paces the removal of expired keys |
 //! | `config` | the settings, and the facts that come with each input |
 //! | [`entry`] | the payload of each kind of entry |
@@ -44,6 +45,7 @@ mod group;
 mod log_clock;
 mod message;
 mod notice;
+mod peer_clock;
 mod replay;
 mod state;
 
@@ -71,6 +73,7 @@ pub use message::{
 };
 pub use notice::{Capacity, Demand, Lineage, Received};
 pub use notice::{Notice, Placement};
+pub use peer_clock::PeerClock;
 pub use replay::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use state::restore::{HeadSummary, adopt, summary};
 pub use state::snapshot::GAVE_WAY;

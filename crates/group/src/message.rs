@@ -109,6 +109,8 @@ pub struct Forward {
     pub term: Term,
     /// The encoded batch, appended as it is.
     pub batch: Bytes,
+    /// The receiver appends it only before this time on [its own clock](crate::PeerClock).
+    pub deadline_us: Option<u64>,
 }
 
 /// The definite refusal of one [`Forward`]. The gateway may send the batch to another leader.
@@ -129,7 +131,7 @@ pub struct ForwardRefused {
 pub enum Refusal {
     /// The receiver does not lead.
     NotLeader,
-    /// Too much is waiting to be committed; try again.
+    /// Too much is waiting to be committed, or the batch has come too late; try again.
     Busy,
     /// The leader's disk is full.
     DiskFull,

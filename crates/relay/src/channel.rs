@@ -190,6 +190,10 @@ pub(crate) enum Control {
     Zone(String),
     /// The size of the largest batch that the endpoint's shard has memory for. Earlier releases skip it.
     BatchLimit(u64),
+    /// A reading of the endpoint's monotonic clock. The first comes before the first offer.
+    Clock(u64),
+    /// The lane's next batch may enter the log only before this time on [that clock](group::PeerClock).
+    Deadline(u64),
 }
 
 #[derive(Debug, PartialEq, Eq)]

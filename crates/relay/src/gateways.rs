@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use group::PeerClock;
 use shards::{Member, ShardId};
 
 use crate::channel::{Channel, Packet, Place};
@@ -53,7 +54,8 @@ pub(crate) struct Outbound {
     pub(crate) offer: Option<Offer>,
     /// Its last limit on a batch.
     pub(crate) batch_bytes_max: u64,
-    /// True if the endpoint has answered without one.
+    pub(crate) clock: Option<PeerClock>,
+    /// True if the endpoint has answered without an offer.
     pub(crate) is_of_old_release: bool,
     /// True if caches depend on the channel, so that its silence must end it soon.
     pub(crate) has_tracking: bool,
@@ -169,6 +171,13 @@ impl Gateways {
         Some(id)
     }
 
+    /// Takes a reading of the clock of a channel's node.
+    pub(crate) fn note_clock(&mut self, id: u64, reading_us: u64, now_us: u64) {
+        if let Some(outbound) = self.channels.get_mut(&id) {
+            outbound.clock = Some(PeerClock::new(reading_us, now_us));
+        }
+    }
+
     /// Takes the zone that the node of a channel has named.
     pub(crate) fn note_zone(&mut self, id: u64, zone: &str, now_us: u64) {
         let Some(outbound) = self.channels.get_mut(&id).filter(|_| !self.zone.is_empty()) else {
@@ -220,6 +229,7 @@ impl Gateways {
                 connection_count: 0,
                 offer: None,
                 batch_bytes_max: u64::MAX,
+                clock: None,
                 is_of_old_release: false,
                 has_tracking: false,
                 address: address.to_owned(),

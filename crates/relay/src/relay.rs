@@ -491,6 +491,10 @@ impl<K: Copy + Ord> Relay<K> {
                     }
                     continue;
                 }
+                Frame::Control(Control::Clock(reading_us)) => {
+                    (self.shared.gateways).note_clock(id, reading_us, place.now_us);
+                    continue;
+                }
                 Frame::Control(Control::Zone(zone)) => {
                     self.shared.gateways.note_zone(id, &zone, place.now_us);
                     continue;

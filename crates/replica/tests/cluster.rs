@@ -196,9 +196,9 @@ fn an_isolated_leader_serves_no_stale_read_and_says_that_it_does_not_know() {
     assert!(reply.starts_with("-NOQUORUM"), "{reply}");
     world.heal();
     world.run_ms(2_000);
-    // The batch was kept and resent, to avoid a gap in the sequence.
-    assert_eq!(world.show(elsewhere, &["GET", "n"]), "1");
-    assert_eq!(world.show(client, &["INCR", "n"]), "2");
+    // The batch is resent without its command, to avoid a gap in the sequence.
+    assert_eq!(world.show(elsewhere, &["GET", "n"]), "nil");
+    assert_eq!(world.show(client, &["INCR", "n"]), "1");
 }
 
 #[test]

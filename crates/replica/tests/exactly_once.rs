@@ -209,6 +209,7 @@ fn a_peer_that_sends_rubbish_for_a_batch_harms_nobody() {
         let forward = PeerMessage::Forward(replica::Forward {
             term: raft::Term(1),
             batch: bytes.into(),
+            deadline_us: None,
         });
         let now = world.local_now(leader);
         world
@@ -238,6 +239,7 @@ fn a_node_whose_numbers_were_used_before_stops() {
     let forward = PeerMessage::Forward(replica::Forward {
         term: raft::Term(1),
         batch: batch.into(),
+        deadline_us: None,
     });
     let now = world.local_now(leader);
     world

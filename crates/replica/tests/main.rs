@@ -51,6 +51,7 @@ mod stopping;
 mod table;
 mod timing;
 mod trouble;
+mod uncertain;
 mod users;
 mod waits;
 mod watching;

@@ -221,6 +221,7 @@ fn of_replicas() -> Vec<(&'static str, Frame)> {
     let forward = Forward {
         term: Term(300),
         batch: Bytes::from_static(b"a batch"),
+        deadline_us: None,
     };
     vec![
         ("forward", other(PeerMessage::Forward(forward))),

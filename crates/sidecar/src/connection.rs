@@ -3,6 +3,7 @@
 //! A request's bytes stay until its whole reply has gone to the client. A link is only a means: when
 //! it ends, the connection holds all that the next link needs.
 
+mod deadline;
 mod receive;
 mod recover;
 mod restore;
@@ -53,6 +54,10 @@ pub(crate) struct Connection {
     is_waiting: bool,
     /// The time since which its requests have had no working link.
     troubled_us: Option<u64>,
+    /// The latest deadline that any link has given its node.
+    valid_us: u64,
+    /// The errors of a closing client. They wait for `valid_us`, until which a node may still run a request.
+    last_errors: Vec<u8>,
     /// The run of the node that has turned the last link away, and the time of that.
     refused: Option<(u64, u64)>,
     /// The ids after which the first request reads, if it is an `XREAD` that has begun to wait.
@@ -86,6 +91,10 @@ struct Link {
     controls: VecDeque<Control>,
     /// The first requests, which this link has got.
     sent: Sent,
+    /// The deadline that the node has for further requests, or 0.
+    deadline_us: u64,
+    /// The time to start that requests get after one has missed its deadline, until the next reply.
+    patience_us: u64,
     is_attached: bool,
     /// True once the node sends notices.
     has_had_session: bool,
@@ -154,6 +163,8 @@ impl Connection {
             link: None,
             is_waiting: false,
             troubled_us: None,
+            valid_us: 0,
+            last_errors: Vec::new(),
             refused: None,
             stream_ids: None,
             aliases: Vec::new(),
@@ -192,9 +203,8 @@ impl Connection {
         if self.has_finished || context.is_stopping {
             self.wind_down(context);
         }
-        if matches!(self.stage, Stage::Closing(_)) && context.sockets.output(self.client).is_empty()
-        {
-            self.close(context);
+        if matches!(self.stage, Stage::Closing(_)) {
+            self.go_on_closing(context);
         }
         if self.wants_input(self.client, &context.sockets) {
             context.sockets.release(self.client);
@@ -231,7 +241,12 @@ impl Connection {
         let link = self.link.as_ref();
         let of_link = link.map_or(0, |it| it.input.memory() + sockets.memory(it.socket));
         let parsed = self.requests.len() * size_of::<Request>() + size_of_val(self.parser.args());
-        self.input.memory() + parsed + self.state.memory() + sockets.memory(self.client) + of_link
+        self.input.memory()
+            + self.last_errors.len()
+            + parsed
+            + self.state.memory()
+            + sockets.memory(self.client)
+            + of_link
     }
 
     /// Returns the size of the largest copy that its next event may make, when a buffer grows or a
@@ -303,6 +318,7 @@ impl Connection {
         }
         if let Some(link) = self.link.as_mut().filter(|it| it.sent.count > 0) {
             link.sent.remove(&request);
+            link.patience_us = 0;
         }
         self.input.consume(request.length);
         self.parsed_bytes -= request.length;

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use gateway::NodeState;
+use group::PeerClock;
 
 use self::probe::Probe;
 use crate::figures::NodeStatus;
@@ -225,6 +226,11 @@ impl Nodes {
             Some(state) if state.is_available => Health::Serves,
             _ => Health::Gone,
         }
+    }
+
+    /// Returns the clock of a node, if it takes deadlines.
+    pub(crate) fn clock(&self, run: u64) -> Option<PeerClock> {
+        self.probes.iter().find(|it| it.run() == Some(run))?.clock
     }
 
     /// Returns the era to which the sessions belong.

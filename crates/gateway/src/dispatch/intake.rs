@@ -43,11 +43,12 @@ impl Log for Node<'_> {
         }
     }
 
-    fn log(&mut self, session: ClientId, record: &[u8]) -> u64 {
+    fn log(&mut self, session: ClientId, record: &[u8], deadline_us: Option<u64>) -> u64 {
         let (now_us, timeout_us) = (self.gateway.now.mono_us, self.gateway.timeout_us());
         let outbox = &mut self.gateway.outbox;
         outbox.close_batch(now_us, timeout_us);
         let gathering = outbox.gathering();
+        gathering.limit_us = deadline_us;
         gathering.records().extend_from_slice(record);
         gathering.plan.name(session, now_us);
         outbox.close_batch(now_us, timeout_us);

@@ -13,7 +13,7 @@ use crate::commands::{COMMANDS, NodeState};
 use crate::node::Node;
 use crate::report::written;
 use crate::resumption::kept::Fate;
-use crate::resumption::{self as words, Attachment, Notice, Position, REFUSAL};
+use crate::resumption::{self as words, Attachment, Deadline, Notice, Position, REFUSAL};
 
 const REPLY_LOST: &str = "UNCERTAIN the node that had the command has failed, and this node does not \
     have its reply; the command may or may not have taken effect";
@@ -23,7 +23,7 @@ const NEVER_RAN: &str = "NOQUORUM the node that had the command has failed, and 
     command; nothing was written";
 
 impl Node<'_> {
-    /// Starts a request that may be a control, or that comes from an attached connection.
+    /// Starts a request that may be a control, or that comes from a sidecar.
     #[inline(never)]
     pub(super) fn start_for_sidecar(
         &mut self,
@@ -31,10 +31,20 @@ impl Node<'_> {
         run: &mut Run,
         args: &[&[u8]],
     ) -> Taken {
+        let deadline = self.session(client).deadline;
+        if deadline == Some(Deadline::Missed) {
+            self.session(client)
+                .deadline
+                .take_if(|_| args == [words::AGAIN]);
+            return Taken::Yes;
+        }
         if args[0].first() == Some(&words::SIGN)
             && let Some(taken) = self.start_control(client, run, args)
         {
             return taken;
+        }
+        if matches!(deadline, Some(Deadline::At(it)) if self.gateway.now.mono_us >= it) {
+            return self.miss_deadline(client, run);
         }
         let session = self.session(client);
         let Some(attachment) = session.numbering() else {
@@ -145,6 +155,10 @@ impl Node<'_> {
         let number = |it: &&[u8]| str::from_utf8(it).ok()?.parse::<u64>().ok();
         let numbers: Option<smallvec::SmallVec<[u64; 3]>> = args[1..].iter().map(number).collect();
         let numbers = numbers?;
+        if args[0] == words::UNTIL {
+            session.deadline = numbers.first().copied().map(Deadline::At);
+            return Some(Taken::Yes);
+        }
         if let Some(attachment) = &mut session.attachment {
             match (args[0], &numbers[..]) {
                 (words::NUMBER, &[first, acknowledged, count]) if acknowledged < first => {
@@ -282,6 +296,19 @@ impl Node<'_> {
         }));
         self.renew_if_due(client, id, state.until_ms);
         self.reply_literal(client, run, b"+OK\r\n")
+    }
+
+    /// Drops a request that its sidecar may have given up. A sidecar that still waits sends it again.
+    fn miss_deadline(&mut self, client: ClientId, run: &mut Run) -> Taken {
+        if !self.is_alone(client, run) {
+            return Taken::No;
+        }
+        let session = self.session(client);
+        session.deadline = Some(Deadline::Missed);
+        if let Some(attachment) = &mut session.attachment {
+            attachment.numbers = 0..0;
+        }
+        self.reply_literal(client, run, &Notice::Late.to_bytes())
     }
 
     fn lose_session(&mut self, client: ClientId, run: &Run) -> Taken {

@@ -62,7 +62,7 @@ impl World {
                     .is_ok()
             },
             self.now.mono_us,
-            time_ms,
+            (time_ms, Some(PeerClock::new(0, 0))),
             &mut self.messages,
         );
         let told = |(to, message): (NodeId, PeerMessage)| {
@@ -191,7 +191,7 @@ fn what_was_never_handed_over_goes_at_its_deadline_and_leaves_no_hole() {
     );
     world.write("c");
     world.elect(NodeId(3), Term(8));
-    assert_eq!(world.hand_over(), ["n3<-1a", "n3<-2c"]);
+    assert_eq!(world.hand_over(), ["n3<-1", "n3<-2c"]);
     assert_eq!(world.apply(1), None, "its client was answered");
     assert_eq!(world.apply(2).as_deref(), Some("c"));
 }
@@ -380,7 +380,7 @@ fn leaders_that_commit_nothing_get_no_second_copy() {
 }
 
 #[test]
-fn a_large_batch_gets_time_for_its_size_while_a_leader_is_known() {
+fn the_clients_of_a_large_batch_wait_until_its_copy_is_too_late() {
     for has_leader in [true, false] {
         let mut world = World::new();
         world.write(&"x".repeat(2 << 20));
@@ -388,10 +388,35 @@ fn a_large_batch_gets_time_for_its_size_while_a_leader_is_known() {
         if !has_leader {
             world.outbox.set_leader(None, Term(7));
         }
-        assert_eq!(world.tick_after(TIMEOUT_US).is_empty(), has_leader);
-        assert_eq!(world.tick_after(TIMEOUT_US).is_empty(), !has_leader);
+        assert!(world.tick_after(TIMEOUT_US).is_empty());
         assert!(world.hand_over().is_empty(), "it may be on its way");
-        world.tick_after(60_000_000);
-        assert_eq!(world.hand_over().len(), usize::from(has_leader));
+        assert_eq!(world.tick_after(TIMEOUT_US).len(), 1);
+        world.elect(NodeId(3), Term(8));
+        assert_eq!(world.hand_over(), ["n3<-1"]);
     }
+}
+
+#[test]
+fn a_shortened_deadline_waits_for_the_copies_that_are_out() {
+    let mut world = World::new();
+    world.write("a");
+    world.hand_over();
+    world.outbox.shorten_deadlines(1_000);
+    assert!(world.tick_after(TIMEOUT_US - 1).is_empty());
+    assert_eq!(world.tick_after(1).len(), 1);
+}
+
+#[test]
+fn commands_go_to_no_leader_after_their_limit() {
+    let mut world = World::new();
+    world.outbox.limit_next(Some(1_000), 0, TIMEOUT_US);
+    world.write("a");
+    world.write("b");
+    assert_eq!(world.hand_over(), ["n2<-1a", "n2<-2b"]);
+    assert!(world.tick_after(1_000).is_empty(), "it may be in the log");
+    world.elect(NodeId(3), Term(8));
+    assert!(world.hand_over().is_empty());
+    let uncertain = ("a".into(), Failure::Uncertain { waited_ms: 2 });
+    assert_eq!(world.tick_after(1_000), [uncertain]);
+    assert_eq!(world.hand_over(), ["n3<-1", "n3<-2b"]);
 }

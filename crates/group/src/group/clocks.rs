@@ -5,6 +5,7 @@ use raft::{EntryKind, LogIndex, NodeId};
 
 use crate::log_clock::{self, ClockRequest, ClockResponse};
 use crate::message::PeerMessage;
+use crate::peer_clock::PeerClock;
 
 use super::Group;
 
@@ -82,7 +83,7 @@ impl Group {
         if let Some(request) = clock.ask() {
             for (&peer, member) in &self.members {
                 let is_other = peer != self.config.node;
-                if is_other && member.connected && log_clock::answers(member.feature_level) {
+                if is_other && member.connected {
                     self.messages
                         .push((peer, PeerMessage::ClockRequest(request)));
                 }
@@ -123,24 +124,31 @@ impl Group {
         }
     }
 
-    /// Asks a newly connected member at once, because this node may be about to lead.
-    pub(super) fn ask_for_clock(&mut self, peer: NodeId, feature_level: u32) {
-        if log_clock::answers(feature_level) {
-            let request = self.log_clock.ask_now();
-            self.messages
-                .push((peer, PeerMessage::ClockRequest(request)));
-        }
+    /// Asks a newly connected member at once, because this node may be about to lead. The question also replaces
+    /// that member's reading of the clock of this node's previous process.
+    pub(super) fn ask_for_clock(&mut self, peer: NodeId) {
+        let request = self.log_clock.ask_now();
+        self.messages
+            .push((peer, PeerMessage::ClockRequest(request)));
     }
 
     /// Asks a new leader at once. Its time may differ from this node's, and it may soon hand over to this node.
     pub(super) fn ask_leader_for_clock(&mut self) {
         let leader = self.raft.leader().filter(|id| *id != self.config.node);
-        if let Some((&id, member)) = leader.and_then(|id| self.members.get_key_value(&id)) {
-            self.ask_for_clock(id, member.feature_level);
+        if let Some(leader) = leader.filter(|id| self.members.contains_key(id)) {
+            self.ask_for_clock(leader);
         }
     }
 
+    /// Returns the monotonic clock of the leader, if that is another node and has sent a reading.
+    #[inline]
+    pub fn leader_clock(&self) -> Option<PeerClock> {
+        self.peer_clocks.get(&self.consensus.leader?).copied()
+    }
+
     pub fn on_clock_request(&mut self, from: NodeId, request: ClockRequest) {
+        let clock = PeerClock::new(request.asked_us, self.now.mono_us);
+        self.peer_clocks.insert(from, clock);
         let response = self.log_clock.answer(request);
         self.send(from, PeerMessage::ClockResponse(response));
     }

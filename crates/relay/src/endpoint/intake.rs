@@ -35,14 +35,22 @@ pub trait Log: Sessions {
     fn judge(&self, batch: &[u8]) -> Verdict;
 
     /// Sends a record to the log, in a batch of its own. Its commands are counted for `session`.
-    /// Returns a mark for [`Log::has_ended`].
-    fn log(&mut self, session: Self::Id, record: &[u8]) -> u64;
+    /// The node gives it up unless it enters the log before `deadline_us`. Returns a mark for [`Log::has_ended`].
+    fn log(&mut self, session: Self::Id, record: &[u8], deadline_us: Option<u64>) -> u64;
 
     /// Returns true if the node has applied that record, or has given it up.
     fn has_ended(&self, mark: u64) -> bool;
 
     /// Returns the most bytes of reports that the node keeps.
     fn kept_bytes_max(&self) -> usize;
+}
+
+/// A record that waits for room.
+#[derive(Debug)]
+struct Queued {
+    record: Vec<u8>,
+    may_refuse: bool,
+    deadline_us: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -53,8 +61,9 @@ pub(crate) struct Intake<S> {
     pub(crate) session: S,
     /// The lane has all reports up to this index.
     sent_index: Option<u64>,
-    /// The records that wait for room, each with true if it may be refused.
-    queue: VecDeque<(Vec<u8>, bool)>,
+    queue: VecDeque<Queued>,
+    /// The deadline of the record that comes next.
+    pub(crate) next_deadline_us: Option<u64>,
     /// The refused batch. Later ones are dropped until it comes again.
     refused: Option<u64>,
     /// The sequence and the mark of each record that is on its way into the log.
@@ -70,6 +79,7 @@ impl<S: Copy> Intake<S> {
             session,
             sent_index: after,
             queue: VecDeque::new(),
+            next_deadline_us: None,
             refused: None,
             logged: VecDeque::new(),
             working_us: 0,
@@ -77,7 +87,11 @@ impl<S: Copy> Intake<S> {
     }
 
     pub(crate) fn push(&mut self, record: Vec<u8>, may_refuse: bool) {
-        self.queue.push_back((record, may_refuse));
+        self.queue.push_back(Queued {
+            record,
+            may_refuse,
+            deadline_us: self.next_deadline_us.take(),
+        });
     }
 
     pub(crate) fn drop_queue(&mut self) {
@@ -90,7 +104,7 @@ impl<S: Copy> Intake<S> {
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        self.queue.iter().map(|(record, _)| record.len()).sum()
+        self.queue.iter().map(|it| it.record.len()).sum()
     }
 
     /// Sends the new reports, and logs the batches that have come. Returns true if it has logged one.
@@ -165,7 +179,12 @@ impl<S: Copy> Intake<S> {
         node: &mut impl Log<Id = S>,
         send: &mut impl FnMut(ToLane),
     ) {
-        while let Some((record, may_refuse)) = self.queue.front() {
+        while let Some(Queued {
+            record,
+            may_refuse,
+            deadline_us,
+        }) = self.queue.front()
+        {
             let wanted = Relayed::decode(record).filter(|Relayed { header, .. }| {
                 (header.gateway.0, header.incarnation) == (self.gateway, self.incarnation)
                     && self.refused.is_none_or(|it| header.sequence <= it)
@@ -181,7 +200,7 @@ impl<S: Copy> Intake<S> {
                         send(ToLane::Refused { sequence, error });
                     }
                     Verdict::Log | Verdict::Refuse(_) => {
-                        let mark = node.log(self.session, record);
+                        let mark = node.log(self.session, record, *deadline_us);
                         self.logged.push_back((sequence, mark));
                     }
                 }

@@ -13,6 +13,9 @@ use super::{Endpoint, Inbound, Sessions};
 /// The limit on a batch changes in steps of this size, so that it is rarely sent.
 const LIMIT_STEP_BYTES: u64 = 8 << 20;
 
+/// The interval at which a relay gets a reading of the clock. A delayed one shortens its deadlines until the next.
+const CLOCK_US: u64 = 1_000_000;
+
 /// A limit of this size refuses nothing, because no write is larger.
 const AMPLE_BYTES: u64 = 576 << 20;
 
@@ -30,6 +33,10 @@ impl<S: Copy + Ord> Endpoint<S> {
         for inbound in self.channels.values_mut().filter(|it| !it.has_said_bye) {
             if std::mem::replace(&mut inbound.batch_bytes_max, bytes_max) != bytes_max {
                 inbound.channel.push(0, &Control::BatchLimit(bytes_max));
+            }
+            if place.now_us >= inbound.clock_due_us {
+                inbound.clock_due_us = place.now_us + CLOCK_US;
+                inbound.channel.push(0, &Control::Clock(place.now_us));
             }
             let last = inbound.offer.replace(offer);
             if last != Some(offer) {
@@ -87,6 +94,9 @@ impl<S: Copy> Inbound<S> {
             }
             Frame::Control(Control::ToIntake(ToIntake::Batch { record, may_refuse })) => {
                 self.intakes.get_mut(&connection)?.push(record, may_refuse);
+            }
+            Frame::Control(Control::Deadline(deadline_us)) => {
+                self.intakes.get_mut(&connection)?.next_deadline_us = Some(deadline_us);
             }
             Frame::Control(Control::Close) if self.intakes.contains_key(&connection) => {
                 node.close(self.intakes.remove(&connection)?.session);

@@ -147,6 +147,8 @@ struct Inbound<S> {
     offer: Option<Offer>,
     /// The last limit on a batch that was sent.
     batch_bytes_max: u64,
+    /// The time of the next [`Control::Clock`].
+    clock_due_us: u64,
     has_said_bye: bool,
 }
 
@@ -235,6 +237,7 @@ impl<S: Copy + Ord> Endpoint<S> {
                 intakes: BTreeMap::new(),
                 offer: None,
                 batch_bytes_max: u64::MAX,
+                clock_due_us: 0,
                 has_said_bye: false,
             });
             return inbound.channel.hurry();

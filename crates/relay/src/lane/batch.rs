@@ -28,6 +28,8 @@ pub(super) struct Batch<K> {
     /// The number of copies that may reach the log.
     pub(super) sent_count: u32,
     pub(super) created_us: u64,
+    /// The time until which a copy with its parts may enter the log.
+    pub(super) valid_us: u64,
 }
 
 impl<K: Copy> Batch<K> {
@@ -46,6 +48,7 @@ impl<K: Copy> Batch<K> {
             may_pop: false,
             sent_count: 0,
             created_us: now_us,
+            valid_us: 0,
         }
     }
 
@@ -114,6 +117,11 @@ impl<K: Copy> Batch<K> {
 
     pub(super) fn bytes(&self) -> usize {
         self.payload.len()
+    }
+
+    /// Returns the extra time of a batch on its way: one second for each MiB.
+    pub(super) fn travel_us(&self) -> u64 {
+        (self.bytes() as u64 >> 20) * 1_000_000
     }
 
     pub(super) fn has_parts(&self) -> bool {

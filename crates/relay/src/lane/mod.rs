@@ -1,7 +1,8 @@
 //! A *lane* makes this node a gateway of one shard: it sends numbered batches, and owns their waits.
 //!
 //! A batch is kept until its report has come, and is sent again through any node of the shard. The log applies
-//! each number once, and every replica makes the reports. So the death of a far node is a pause.
+//! each number once, and every replica makes the reports. So the death of a far node is a pause. Each copy has a
+//! [deadline](group::PeerClock), so no part enters the log after it has failed.
 //!
 //! `batch` gathers the requests, `link` chooses the far node, `news` takes its messages, and `waits` follows the
 //! blocked clients.
@@ -278,7 +279,7 @@ impl<K: Copy + Ord> Lane<K> {
         }
         if !self.batches.is_empty() {
             self.attach(place, far);
-            self.send(far, out);
+            self.send(place, far, out);
         }
     }
 
@@ -331,7 +332,7 @@ impl<K: Copy + Ord> Lane<K> {
     }
 
     /// Numbers batches only while the far node knows a leader. Until then, their failure is certain.
-    fn send(&mut self, far: &mut Gateways, out: &mut Outcomes<K>) {
+    fn send(&mut self, place: &Place<'_>, far: &mut Gateways, out: &mut Outcomes<K>) {
         let (Some(intake), Some(received)) = (&mut self.link.intake, self.received) else {
             return;
         };
@@ -373,6 +374,12 @@ impl<K: Copy + Ord> Lane<K> {
                 }
                 self.unconfirmed_bytes = 0;
             }
+            if let Some(clock) = outbound.clock.filter(|_| batch.has_parts()) {
+                let began_us = batch.created_us.max(self.working_us);
+                batch.valid_us = began_us + place.timeout_us + batch.travel_us();
+                let deadline = Control::Deadline(clock.translate(batch.valid_us));
+                outbound.channel.push(intake.connection, &deadline);
+            }
             let head = Head {
                 epoch: batch.epoch,
                 received,
@@ -397,10 +404,10 @@ impl<K: Copy + Ord> Lane<K> {
         let mut has_expired = false;
         let is_heard = place.now_us <= self.link.heard_us + DOUBT_US;
         for batch in self.batches.iter_mut().filter(|it| it.has_parts()) {
-            // A batch on its way gets one more second for each MiB.
             let is_on_its_way = is_heard && batch.sent_count > 0;
-            let extra_us = u64::from(is_on_its_way) * (batch.bytes() as u64 >> 20) * 1_000_000;
-            if place.now_us < batch.created_us.max(self.working_us) + place.timeout_us + extra_us {
+            let extra_us = u64::from(is_on_its_way) * batch.travel_us();
+            let end_us = batch.created_us.max(self.working_us) + place.timeout_us + extra_us;
+            if place.now_us < end_us.max(batch.valid_us) {
                 break;
             }
             let waited_ms = (place.now_us - batch.created_us) / 1_000;

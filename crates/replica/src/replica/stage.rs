@@ -108,6 +108,9 @@ impl Replica {
         let consensus = self.group.consensus();
         self.lags_for_views = self.group.waits_for_needed_views()
             || (self.lags_for_views && consensus.applied < consensus.commit);
+        if self.lags_for_views || !matches!(self.stage, Stage::Ready) {
+            self.gateway.postpone_writes();
+        }
         let failed = match self.stage {
             // A view that advances ends, and the requests then succeed.
             Stage::Ready if self.lags_for_views => {

@@ -185,9 +185,8 @@ impl Replica {
         self.take_region_steps();
         self.node().write_wait_notes();
         let (gateway, group) = (&mut self.gateway, &mut self.group);
-        gateway.send_batches(group.stamp_ms(), |batch, time_ms| {
-            group.propose_batch(batch, time_ms)
-        });
+        let clocks = (group.stamp_ms(), group.leader_clock());
+        gateway.send_batches(clocks, |batch, time_ms| group.propose_batch(batch, time_ms));
         group.messages().append(gateway.messages());
         self.ask_read_indexes(false);
     }

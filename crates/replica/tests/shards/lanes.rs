@@ -188,6 +188,22 @@ fn a_write_of_unknown_outcome_is_never_overtaken() {
 }
 
 #[test]
+fn a_relayed_write_that_arrives_after_its_answer_does_not_run() {
+    let (mut shards, plain, key) = started();
+    shards.cut.insert((1, 2));
+    let reply = plain.ask(&mut shards, &format!("SET {key} old"));
+    assert!(reply.starts_with("-UNCERTAIN shard 2"), "{reply}");
+    assert_eq!(shards.show(2, &format!("SET {key} new")), "OK");
+    // The channel repeats its unacknowledged bytes.
+    shards.cut.clear();
+    shards.run_ms(2_000);
+    assert_eq!(
+        plain.ask(&mut shards, &format!("SET {key} last GET")),
+        "new"
+    );
+}
+
+#[test]
 fn a_relay_that_is_cut_off_swallows_no_element_and_waits_on() {
     let (mut shards, plain, key) = started();
     plain.send(&mut shards, &format!("BLPOP {key} 0"));

@@ -3,6 +3,7 @@
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
 mod choice;
+mod deadlines;
 mod limits;
 mod rights;
 mod scenes;

@@ -183,6 +183,7 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
         Body::Forward(forward) => PeerMessage::Forward(Forward {
             term: Term(forward.term),
             batch: forward.batch,
+            deadline_us: forward.deadline_us,
         }),
         Body::ForwardRefused(refused) => {
             PeerMessage::ForwardRefused(forward_refused_from_wire(refused)?)
@@ -321,6 +322,7 @@ pub(super) fn message_body(message: &PeerMessage) -> Body {
             term: forward.term.0,
             batch: forward.batch.clone(),
             is_compressed: false,
+            deadline_us: forward.deadline_us,
         }),
         PeerMessage::ForwardRefused(refused) => Body::ForwardRefused(wire::ForwardRefused {
             term: refused.term.0,

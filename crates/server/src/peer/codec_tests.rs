@@ -144,6 +144,7 @@ fn forward() -> impl Strategy<Value = PeerMessage> {
         PeerMessage::Forward(Forward {
             term: Term(term),
             batch: batch.into(),
+            deadline_us: term.checked_sub(1),
         })
     })
 }

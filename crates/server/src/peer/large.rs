@@ -106,6 +106,7 @@ mod tests {
         let forward = Forward {
             term: Term(3),
             batch: large.clone(),
+            deadline_us: Some(7),
         };
         let mut reader = FrameReader::new(FRAME_BYTES_MAX);
         for message in [

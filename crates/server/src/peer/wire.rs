@@ -378,6 +378,8 @@ pub(crate) struct Forward {
     /// True if `batch` is compressed. Sent only to peers that speak protocol 5.
     #[prost(bool, tag = "3")]
     pub(crate) is_compressed: bool,
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) deadline_us: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

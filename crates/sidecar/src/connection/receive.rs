@@ -124,6 +124,7 @@ impl Connection {
             }
             Some(Notice::Ids(ids)) => self.stream_ids = Some(ids),
             Some(Notice::Lost) => self.lose_session(context),
+            Some(Notice::Late) => self.send_again(context),
             Some(Notice::Killed) => self.begin_closing(context),
             Some(Notice::Versions(_)) | None => {}
         }

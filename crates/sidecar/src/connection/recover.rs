@@ -163,33 +163,30 @@ impl Connection {
 
     /// Gives each request an error. `refusal` is the code for those that have certainly not run.
     fn fail_requests(&mut self, refusal: &str, reason: &str, context: &mut Context) {
-        let sent_count = self.sent_requests().count();
+        let (sent_count, mut is_in_doubt) = (self.sent_requests().count(), false);
+        let mut out = Encoder::new(&mut self.last_errors, self.state.protocol);
         for (place, request) in self.requests.iter().enumerate() {
             let may_have_run =
                 request.class >= Class::Write && (request.is_repeated || place < sent_count);
-            let (code, outcome, count) = match may_have_run {
-                true => (
+            let is_bounded = request.number > 0 && context.nodes.obstacle.is_none();
+            let (code, outcome) = match (may_have_run, is_bounded) {
+                (true, true) => ("UNCERTAIN", "the command may or may not take effect"),
+                (true, false) => (
                     "UNCERTAIN",
-                    "the command may or may not take effect",
-                    &mut context.counts.requests_uncertain,
+                    "the command may take effect, even after later writes",
                 ),
-                false => (
-                    refusal,
-                    "nothing was done",
-                    &mut context.counts.requests_refused,
-                ),
+                (false, _) => (refusal, "nothing was done"),
             };
-            *count += 1;
+            is_in_doubt |= may_have_run;
+            context.counts.requests_uncertain += u64::from(may_have_run);
+            context.counts.requests_refused += u64::from(!may_have_run);
             if !request.is_silent && request.effect != Effect::Local(b"") {
-                self.write_last_error([code, reason, outcome], context);
+                out.error(last_error(code, reason, outcome));
             }
         }
-    }
-
-    fn write_last_error(&self, [code, reason, outcome]: [&str; 3], context: &mut Context) {
-        let error = format!("{code} the sidecar closes this connection: {reason}; {outcome}");
-        let write = |out: &mut _| Encoder::new(out, self.state.protocol).error(error);
-        context.sockets.write(self.client, write);
+        if !is_in_doubt {
+            self.valid_us = 0;
+        }
     }
 
     /// Closes a connection that takes too much memory. A client that has read its replies learns why.
@@ -212,7 +209,8 @@ impl Connection {
         let reason = "its requests or replies exceed the sidecar's maxmemory";
         self.fail_requests("OOM", reason, context);
         if self.requests.is_empty() && !self.input.is_empty() {
-            self.write_last_error(["OOM", reason, "nothing was done"], context);
+            let error = last_error("OOM", reason, "nothing was done");
+            Encoder::new(&mut self.last_errors, self.state.protocol).error(error);
         }
         self.begin_closing(context);
     }
@@ -250,7 +248,7 @@ impl Connection {
         if matches!(self.stage, Stage::Closing(_) | Stage::Closed) {
             return;
         }
-        self.stage = Stage::Closing(context.now_us + CLOSING_US);
+        self.stage = Stage::Closing(context.now_us.max(self.valid_us) + CLOSING_US);
         let is_clean =
             !self.has_numbered_requests() && self.link.as_ref().is_some_and(|it| it.is_attached);
         self.end_link(context);
@@ -267,6 +265,16 @@ impl Connection {
         }
         (self.input, self.parsed_bytes, self.state) = Default::default();
         self.requests.clear();
+    }
+
+    /// Sends the last errors when they are due, and closes once the client has all output.
+    pub(super) fn go_on_closing(&mut self, context: &mut Context) {
+        if !self.last_errors.is_empty() && context.now_us >= self.valid_us {
+            (context.sockets).send(self.client, &std::mem::take(&mut self.last_errors));
+        }
+        if self.last_errors.is_empty() && context.sockets.output(self.client).is_empty() {
+            self.close(context);
+        }
     }
 
     pub(super) fn close(&mut self, context: &mut Context) {
@@ -368,4 +376,8 @@ impl Connection {
         context.counts.links_lost += 1;
         self.invalidate(context);
     }
+}
+
+fn last_error(code: &str, reason: &str, outcome: &str) -> String {
+    format!("{code} the sidecar closes this connection: {reason}; {outcome}")
 }

@@ -73,6 +73,8 @@ impl Connection {
             is_restored: false,
             controls: VecDeque::new(),
             sent: Default::default(),
+            deadline_us: 0,
+            patience_us: 0,
             is_attached: false,
             has_had_session: false,
             sessionless_until_us: 0,

@@ -72,6 +72,7 @@ impl Connection {
                 if first.number > 0 || (may_keep && is_kept && !self.has_number_after(places.end)) {
                     self.number(places.clone(), context);
                 }
+                self.send_deadline(places.clone(), context);
                 self.write_requests(places, context);
             }
         }
@@ -213,6 +214,7 @@ impl Connection {
     }
 
     fn become_opaque(&mut self, context: &mut Context) {
+        self.lift_deadline(context);
         let Some(link) = &mut self.link else { return };
         if self.requests.front().is_some_and(|it| it.is_silent) {
             return self.give_up(

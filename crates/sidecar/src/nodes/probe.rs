@@ -2,6 +2,7 @@
 
 use gateway::report::{Field, lines};
 use gateway::{NodeState, resumption::STATE};
+use group::PeerClock;
 
 use crate::buffer::Buffer;
 use crate::frames::{self, Scanner};
@@ -28,6 +29,8 @@ pub(super) struct Probe {
     link: Option<Link>,
     /// The last answer, and the number of its run.
     heard: Option<(NodeState, u64)>,
+    /// The node's clock at that answer.
+    pub(super) clock: Option<PeerClock>,
     /// The time since which an answer is awaited, also across a new link.
     awaited_us: Option<u64>,
     /// The time of the last question, or of the last failure.
@@ -58,6 +61,7 @@ impl Probe {
             address,
             link: None,
             heard: None,
+            clock: None,
             awaited_us: None,
             asked_us: 0,
             redial_us: 0,
@@ -143,6 +147,7 @@ impl Probe {
                     link.has_answered = true;
                     let run = self.run().unwrap_or(*last_run + 1);
                     *last_run = run.max(*last_run);
+                    self.clock = state.clock_us.map(|it| PeerClock::new(it, now_us));
                     self.heard = Some((state, run));
                     (self.awaited_us, self.redial_us) = (None, 0);
                     self.doubts = self.doubts.saturating_sub(1);

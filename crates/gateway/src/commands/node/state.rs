@@ -33,6 +33,8 @@ record! {
     "leaving" pub is_leaving: bool = node.gateway.is_leaving();
     "slow" pub is_slow: bool =
         node.group.request_delay_us() >= SLOW_US && node.group.store().paused_command().is_none();
+    /// A reading of the node's monotonic clock, for the deadlines of requests.
+    "clock" pub clock_us: Option<u64> = Some(node.gateway.now.mono_us);
     /// The reason why the cluster opens no sessions.
     "obstacle" pub obstacle: Option<String> = node.session_obstacle().map(Into::into);
     /// The members' addresses for clients. Only a client that has logged in gets them.

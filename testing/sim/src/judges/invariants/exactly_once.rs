@@ -3,13 +3,14 @@
 //! a batch is admitted if it is the next of its gateway's incarnation, or the first of a newer one.
 //! The judge checks these against the model:
 //!
-//! - names: two batches of one name in the log are the same batch;
+//! - names: two batches of one name in the log are the same batch, unless one has lost its commands;
 //! - replicas: each has admitted as many of its own batches as the model has, and applied each entry once;
 //! - answers: a command was executed in a batch that its gateway made and that was admitted.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use group::entry::batch::{self, BatchReader};
 use raft::{EntryKind, LogIndex, NodeId};
 use replica::{Metrics, Replica};
 
@@ -53,6 +54,19 @@ fn name(payload: &Bytes) -> Option<Name> {
     })
 }
 
+/// Returns true if a batch has no record, or only notes about waits.
+fn has_only_notes(payload: &[u8]) -> bool {
+    let Ok((_, mut reader)) = BatchReader::open(payload) else {
+        return false;
+    };
+    loop {
+        match reader.next_record() {
+            Ok(Some(batch::Record::Command(command))) if command.id == kv::WAIT_NOTE => {}
+            rest => return matches!(rest, Ok(None)),
+        }
+    }
+}
+
 impl ExactlyOnce {
     /// Replays the newly committed entries.
     fn replay(&mut self, shadow: &Shadow) -> Result<(), Violation> {
@@ -90,7 +104,10 @@ impl ExactlyOnce {
         let batches = self.batches.entry((gateway, incarnation)).or_default();
         if let Some(&first) = at(batches, LogIndex(sequence)) {
             let ledger = shadow.ledger().entry(first);
-            let is_same = ledger.is_some_and(|entry| entry.held.payload == payload);
+            let is_same = ledger.is_some_and(|entry| {
+                let first = &entry.held.payload;
+                first == payload || has_only_notes(first) || has_only_notes(payload)
+            });
             // An old image of its disk lets a gateway use an incarnation again.
             let is_blameless = shadow
                 .nodes()
@@ -276,6 +293,11 @@ mod tests {
     fn two_batches_of_one_name_are_noticed() {
         let made_up = commit(&[batch(1, 2, 1, 1, b"a"), batch(2, 2, 1, 1, b"x")]);
         made_up.fired("2 and 1 are different");
+    }
+
+    #[test]
+    fn a_copy_may_have_lost_its_commands() {
+        commit(&[batch(1, 2, 1, 1, b"a"), batch(2, 2, 1, 1, b"")]).assert_passes();
     }
 
     #[test]

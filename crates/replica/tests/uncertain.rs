@@ -1,0 +1,70 @@
+//! A write that got `UNCERTAIN` never follows a write that was sent after that reply.
+
+use replica::PeerMessage;
+
+use crate::common::{Fate, World};
+
+/// Lets a follower answer a SET and an LPOP with `UNCERTAIN`, and then writes newer data at the leader.
+fn write_old_and_new(world: &mut World, follower: u64, leader: u64) {
+    let [setter, popper] = [(); 2].map(|()| world.client(follower));
+    world.send(setter, &[&["SET", "address", "old"]]);
+    world.send(popper, &[&["LPOP", "jobs"]]);
+    for client in [setter, popper] {
+        let reply = crate::common::show(&world.pipeline_rest(client, 1)[0]);
+        assert!(reply.starts_with("-UNCERTAIN"), "{reply}");
+    }
+    let client = world.client(leader);
+    assert_eq!(world.show(client, &["SET", "address", "new"]), "OK");
+    assert_eq!(world.show(client, &["RPUSH", "jobs", "mail"]), "1");
+}
+
+fn assert_new(world: &mut World, node: u64) {
+    let client = world.client(node);
+    assert_eq!(world.show(client, &["INCR", "later"]), "1");
+    assert_eq!(world.show(client, &["GET", "address"]), "new");
+    assert_eq!(world.show(client, &["LLEN", "jobs"]), "1");
+}
+
+#[test]
+fn a_healed_cut_does_not_bring_an_answered_write_back() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    world.isolate(follower);
+    write_old_and_new(&mut world, follower, leader);
+    world.heal();
+    world.run_ms(3_000);
+    assert_new(&mut world, follower);
+}
+
+#[test]
+fn a_leader_ignores_a_copy_that_arrives_after_the_answer() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    world.fate = Box::new(|_, _, message| match message {
+        PeerMessage::Forward(_) => Fate::IsLate { ms: 5_500 },
+        _ => Fate::Arrives,
+    });
+    write_old_and_new(&mut world, follower, leader);
+    world.run_ms(6_000);
+    world.fate = Box::new(|_, _, _| Fate::Arrives);
+    assert_new(&mut world, follower);
+}
+
+#[test]
+fn a_thawed_node_does_not_send_a_write_whose_time_has_passed() {
+    let mut world = World::ready(3);
+    let (leader, follower) = (world.leader(), world.follower());
+    let client = world.client(follower);
+    world.isolate(follower);
+    world.send(client, &[&["SET", "address", "old"]]);
+    world.settle();
+    world.frozen.insert(follower);
+    world.run_ms(6_000);
+    let client = world.client(leader);
+    assert_eq!(world.show(client, &["SET", "address", "new"]), "OK");
+    assert_eq!(world.show(client, &["RPUSH", "jobs", "mail"]), "1");
+    world.frozen.clear();
+    world.heal();
+    world.run_ms(3_000);
+    assert_new(&mut world, follower);
+}
