@@ -133,6 +133,7 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, 
     let text = std::fs::read(&expanded)
         .and_then(|bytes| text_file::plain_lines(&bytes))
         .and_then(|bytes| Ok(text_file::as_utf_8(&bytes)?.to_owned()))
+        .map(text_file::without_repeats)
         .map_err(|error| unreadable(error.to_string()))?;
     let table = DeTable::parse(&text).map_err(|error| Problem::NotToml {
         path: path.to_owned(),

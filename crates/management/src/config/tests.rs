@@ -373,8 +373,10 @@ fn a_file_is_refused_with_its_line() {
     );
     let broken = refusal(load(Some("tick = \"10ms\"\nbind = \n"), &[], &[]));
     assert!(broken.starts_with("FILE:2: not TOML: "), "{broken}");
-    let twice = refusal(load(Some("tick = \"10ms\"\ntick = \"10ms\"\n"), &[], &[]));
-    assert!(twice.starts_with("FILE:2: not TOML: "), "{twice}");
+    let repeated = "tick = \"10ms\"\ntick = \"10ms\"\n";
+    assert!(load(Some(repeated), &[], &[]).is_ok());
+    let twice = refusal(load(Some(&format!("{repeated}tick = \"5ms\"")), &[], &[]));
+    assert!(twice.starts_with("FILE:3: not TOML: "), "{twice}");
     assert_eq!(
         refusal(load(Some("tick = 1.5"), &[], &[])),
         "FILE:1: tick = \"\" is not a value: write tick = DURATION"

@@ -7,6 +7,8 @@
 use std::io;
 use std::path::Path;
 
+use toml::de::DeTable;
+
 /// The byte order mark of UTF-8.
 pub const MARK: &str = "\u{feff}";
 
@@ -41,6 +43,24 @@ pub fn plain_lines(text: &[u8]) -> io::Result<Vec<u8>> {
         return Err(io::Error::other(format!("line {number} {fault}")));
     }
     Ok(lines.join(&b'\n'))
+}
+
+/// Empties each line of a TOML text that only repeats an earlier one, as when a script appends a setting that the
+/// file has already. A key with two different values stays an error.
+pub fn without_repeats(mut text: String) -> String {
+    loop {
+        let fault = DeTable::parse(&text).err().and_then(|it| it.span());
+        let Some((before, after)) = fault.and_then(|it| text.split_at_checked(it.start)) else {
+            return text;
+        };
+        let start = before.rfind('\n').map_or(0, |it| it + 1);
+        let end = before.len() + after.find('\n').unwrap_or(after.len());
+        let line = text[start..end].trim();
+        if !line.contains('=') || !text[..start].lines().any(|it| it.trim() == line) {
+            return text;
+        }
+        text.replace_range(start..end, "");
+    }
 }
 
 /// Reads a file without its byte order mark, and leaves its lines as they are.

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, fmt::Display, ops::Range, path::Path};
 
-use server::config::{Config, TlsClientAuth, text_file::MARK};
+use server::config::{
+    Config, TlsClientAuth,
+    text_file::{MARK, without_repeats},
+};
 use toml::de::DeTable;
 
 use super::{AUTHORITY, shell_word};
@@ -20,7 +23,7 @@ pub(crate) struct Settings(String);
 
 impl Settings {
     pub(crate) fn parse(text: &str) -> Result<Settings, String> {
-        let text = text.trim_start_matches(MARK).replace("\r\n", "\n");
+        let text = without_repeats(text.trim_start_matches(MARK).replace("\r\n", "\n"));
         let table = DeTable::parse(&text).map_err(|it| it.message().replace('\n', "; "))?;
         // The lines of a [section] or of dotted keys have no common span, so they become one line.
         let has_section = table
