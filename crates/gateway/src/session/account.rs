@@ -20,7 +20,7 @@ const SHARED_BYTES_MIN: usize = 64 << 10;
 const SHARED_BYTES_MIN_IF_SHORT: usize = 1 << 10;
 
 /// The most that is read ahead for one client. Redis has the same `client-query-buffer-limit`.
-const READ_AHEAD_BYTES_MAX: usize = 1 << 30;
+pub(crate) const READ_AHEAD_BYTES_MAX: usize = 1 << 30;
 
 /// The least room for holdings.
 const HOLDING_BYTES_MIN: usize = 32 << 20;

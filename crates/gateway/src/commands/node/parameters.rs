@@ -4,7 +4,7 @@
 //! every node; setting one to the value that it has is accepted, since it asks for nothing.
 //!
 //! The rest are hints: parameters that programs set for Redis and that have no effect here. CONFIG SET
-//! accepts them, logs a warning, and INFO lists them.
+//! accepts them, logs a warning, and INFO lists them. No hint is a limit on clients.
 
 use std::borrow::Cow;
 
@@ -15,6 +15,7 @@ use kv::{SCRIPT_STEPS_MAX, Setting};
 use crate::commands::facts::is_standalone;
 use crate::commands::reply::{host_and_port, integer};
 use crate::node::Node;
+use crate::session::account::READ_AHEAD_BYTES_MAX;
 use crate::settings::{AccountLimit, Settings, password};
 
 pub(super) struct Parameter {
@@ -38,11 +39,13 @@ enum Kind {
     Configured { default: &'static str },
     /// Kept and shown, without effect. Until it is set, a value from the shell replaces the default.
     Hint { default: &'static str, unit: Unit },
-    /// A hint about durability or limits. CONFIG GET keeps showing the value in force.
+    /// A hint about durability. CONFIG GET keeps showing the value in force.
     Overruled {
         read: fn(&Node) -> Vec<u8>,
         unit: Unit,
     },
+    /// A limit of Redis that cannot change here. `other` names the setting to use instead.
+    Limit { bytes: usize, other: &'static str },
     /// A setting of the whole cluster, changed by an entry of the log.
     Shared(&'static Setting),
 }
@@ -144,6 +147,13 @@ const fn overruled(name: &'static str, unit: Unit, read: fn(&Node) -> Vec<u8>) -
     }
 }
 
+const fn limit(name: &'static str, bytes: usize, other: &'static str) -> Parameter {
+    Parameter {
+        name,
+        kind: Kind::Limit { bytes, other },
+    }
+}
+
 impl Parameter {
     /// Its value as CONFIG GET shows it.
     pub(super) fn value(&self, node: &Node) -> Vec<u8> {
@@ -157,6 +167,7 @@ impl Parameter {
                 let value = node.gateway.settings.hints.get(self.name).or(configured);
                 value.map_or(default, String::as_str).into()
             }
+            Kind::Limit { bytes, .. } => number(bytes),
             Kind::Shared(setting) => node.group.store().setting_text(setting).into(),
         }
     }
@@ -185,6 +196,12 @@ impl Parameter {
                 let value = unit.check(node, text)?;
                 if value.as_bytes() != self.value(node) {
                     settings.hints.insert(self.name, value);
+                }
+            }
+            Kind::Limit { bytes, other } => {
+                if usize::try_from(parse_size(text)?) != Ok(bytes) {
+                    let fault = format!("it is always {bytes} here, so nothing was changed");
+                    return Err(format!("{fault}; use {other}").into());
                 }
             }
             Kind::Shared(setting) => drop(setting.parse(text)?),
@@ -297,7 +314,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
         |node| node.gateway.settings.class_limits.to_string().into_bytes(),
         |settings, text| Ok(settings.class_limits.set(text)?),
     ),
-    hint("client-query-buffer-limit", "1073741824", Unit::Bytes),
+    limit(
+        "client-query-buffer-limit",
+        READ_AHEAD_BYTES_MAX,
+        "maxmemory-clients",
+    ),
     shared(&kv::CLOCK_LAG_MAX),
     shared(&kv::SPILL),
     fixed("cluster-announce-ip", announced_host),
@@ -439,9 +460,11 @@ pub(super) static PARAMETERS: &[Parameter] = &[
     configured("password-only-user", ""),
     shared(&kv::PIPELINE_ORDER),
     fixed("port", |node| number(node.gateway.config.info.tcp_port)),
-    overruled("proto-max-bulk-len", Unit::Bytes, |_| {
-        number(resp::Limits::AUTHENTICATED.bulk_bytes_max)
-    }),
+    limit(
+        "proto-max-bulk-len",
+        resp::Limits::AUTHENTICATED.bulk_bytes_max,
+        "the setting max-entry-size",
+    ),
     configured("protected-mode", "yes"),
     shared(&kv::CONFIRM_BLOCKING_POPS),
     settable(
