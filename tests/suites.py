@@ -86,7 +86,7 @@ def start_loopback() -> None:
 def start_nodes(folder: Path, shards: int = 1) -> int:
     """Returns the port of a follower in the last shard. The caller is the first process of its namespaces, so the nodes end with it."""
     start_loopback()
-    # redis-py's tests would otherwise take a cluster client, which goes to the leader.
+    # In this mode, CLUSTER answers, but redis-py's tests take no cluster client, which would go to the leader.
     flags = ["--port", PORT, "--shards", shards, "--data-dir", folder / "nodes", "--", "--redis-mode", "standalone"]
     cluster = Process([find_program(), "dev", *flags], folder / "nodes.log")
     port = wait_until("a leader", lambda: find_follower(cluster, PORT + 3 * (shards - 1)))

@@ -45,7 +45,7 @@ class Counted(Quorate):
         super().start()
 
     def spawn(self, *command: object) -> None:
-        super().spawn(*command, "--redis-mode", "plain", "--admin-bind", f"127.0.0.1:{self.admin_ports[len(self.processes)]}")
+        super().spawn(*command, "--admin-bind", f"127.0.0.1:{self.admin_ports[len(self.processes)]}")
 
     def counts(self) -> sides.Turn:
         """Returns the totals since the start. Call it while the nodes are idle."""

@@ -26,7 +26,8 @@ class Shard(Quorate):
         for node, (port, direct_port) in enumerate(zip(self.ports, self.direct_ports, strict=True), 1):
             # All nodes share one disk, whose stalls must not look like a lost quorum.
             flags = ["--direct-bind", f"127.0.0.1:{direct_port}", "--request-timeout", "60s", *self.flags]
-            flags += ["--peer-bind", f"127.0.0.1:{self.peer_ports[node - 1]}"]
+            # The load asks an ordinary port for the slots.
+            flags += ["--redis-mode", "cluster", "--peer-bind", f"127.0.0.1:{self.peer_ports[node - 1]}"]
             self.spawn(*serve_command(self.program, node, port, self.peer_ports, self.folder / f"node-{node}", *flags))
 
     def serves(self, address: str) -> bool:

@@ -20,7 +20,6 @@ x-settings: &settings
   QUORATE_PEER_TLS_CA: /certs/ca.crt
   QUORATE_PEER_TLS_CERT: /certs/node.crt
   QUORATE_PEER_TLS_KEY: /certs/node.key
-  QUORATE_REDIS_MODE: plain
   QUORATE_REQUIREPASS: ${QUORATE_PASSWORD:?choose a password for clients}
 
 services:

@@ -14,7 +14,7 @@ class Addresses(Case):
 
     def test_a_node_on_all_addresses_names_the_one_that_was_dialled(self):
         host = Host()
-        self.serve(host.enter, "--bind", "0.0.0.0:7001", "--protected-mode", "no")
+        self.serve(host.enter, "--bind", "0.0.0.0:7001", "--protected-mode", "no", "--redis-mode", "cluster")
         self.assertIn(host.address, wait_for_text(lambda: ask(f"{host.address}:7001", "cluster", "slots"), "16383"))
 
     def test_localhost_may_resolve_to_one_address_twice(self):
@@ -26,7 +26,7 @@ class Addresses(Case):
         wait_for_text(lambda: ask("127.0.0.1:7001", "ping"), "PONG")
 
     def test_links_have_all_fields(self):
-        nodes = [LocalNode(self, number) for number in (1, 2, 3)]
+        nodes = [LocalNode(self, number, "--redis-mode", "cluster") for number in (1, 2, 3)]
         links = wait_for_text(lambda: ask(nodes[0].address, "cluster", "links"), "direction")
         self.assertEqual(links.split()[:12:2],
                          ["direction", "node", "create-time", "events", "send-buffer-allocated", "send-buffer-used"])

@@ -90,13 +90,6 @@ class Rendering(Case):
             variables = container_of(render(**values))["env"]
             self.assertEqual([it["value"] for it in variables if it["name"] == "QUORATE_DRAIN_HOLD"], [word])
 
-    def test_snapshots_are_sent_at_the_rate_of_init_unless_the_user_says_otherwise(self) -> None:
-        name = "QUORATE_SNAPSHOT_SEND_BYTES_PER_SECOND"
-        own_map = [{"configMapRef": {"name": "settings"}}]
-        for values, words in [({}, ["100MiB"]), ({"env": {name: "1GiB"}}, ["1GiB"]), ({"envFrom": own_map}, [])]:
-            variables = container_of(render(**values))["env"]
-            self.assertEqual([it["value"] for it in variables if it["name"] == name], words)
-
     def test_a_rendered_release_closes_no_clients_unless_the_user_says_so(self) -> None:
         name = "QUORATE_UNREADY_CLIENT_TIMEOUT"
         for flags, env, words in [((), {}, []), (("--is-upgrade",), {}, []), ((), {name: "3s"}, ["3s"])]:

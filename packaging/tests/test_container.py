@@ -49,11 +49,11 @@ class Containers(Case):
         sidecar.stop()
 
     def test_the_command_lines_of_other_images_start_a_node(self):
-        for line, is_cluster in {"--requirepass secret": 1, "redis-server --save 60 1 --requirepass secret": 0}.items():
-            mounts = [(self.image.volume(self.directory / f"data-{is_cluster}", "/data"), "/data", "rw")]
+        for number, line in enumerate(["--requirepass secret", "redis-server --save 60 1 --requirepass secret"]):
+            mounts = [(self.image.volume(self.directory / f"data-{number}", "/data"), "/data", "rw")]
             container = Container(self, self.image, "habit", {}, mounts, line.split()).start()
             self.wait_until_healthy(container)
-            self.assertIn(f"cluster_enabled:{is_cluster}", run(*container.enter, "redis-cli", "-a", "secret", "info", "cluster"))
+            self.assertIn("cluster_enabled:0", run(*container.enter, "redis-cli", "-a", "secret", "info", "cluster"))
             container.stop()
 
     def test_dev_listens_for_other_machines_only_with_a_password(self):

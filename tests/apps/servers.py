@@ -125,7 +125,7 @@ class Deployment:
     def __init__(self, setup: Setup, folder: Path, has_faults: bool = False) -> None:
         self.setup, self.folder, self.has_faults = setup, folder, has_faults
         self.has_shards = "shards" in setup.options
-        self.has_direct_ports = self.has_shards or (setup.way == "cluster" and "default-mode" not in setup.options)
+        self.has_direct_ports = self.has_shards or (setup.way == "cluster" and "cluster-mode" not in setup.options)
         # The fourth node keeps a majority alive after a removal and a kill.
         self.files = Files(folder, 6 if self.has_shards else 4 if "removal" in setup.options else 3)
         hosts = self.files.hosts
@@ -221,8 +221,11 @@ class Deployment:
         if not self.has_faults:
             # An overloaded machine must not look like a lost quorum.
             flags += ["--request-timeout", "60s"]
-        if "default-mode" in self.setup.options or (self.setup.way == "cluster" and not self.has_shards):
+        if "cluster-mode" in self.setup.options or (self.setup.way == "cluster" and not self.has_shards):
             flags += ["--redis-mode", "cluster"]
+        elif "held" in self.setup.options:
+            # A cluster that is founded at a lower level has the default of that level's release.
+            flags += ["--redis-mode", "plain"]
         if "held" in self.setup.options:
             flags += ["--feature-level-max", HELD_LEVEL]
         if self.has_direct_ports:

@@ -7,7 +7,7 @@ from outcomes import MACHINE_FAULTS
 
 # Each way, and the value of ROUTE that an application gets for it.
 ROUTES = {"follower": "direct", "balancer": "direct", "sentinel": "sentinel", "cluster": "cluster", "sidecar": "sidecar"}
-OPTIONS = ("redis", "shards", "default-mode", "removal", "held")
+OPTIONS = ("redis", "shards", "cluster-mode", "removal", "held")
 # The parts of a run. Each gets its own cluster. The name of a machine's fault leads to its phase.
 FAULTS = {fault.replace(" ", "-"): fault for fault in MACHINE_FAULTS}
 PARTS = ["restarts", *FAULTS, "deaths"]
@@ -56,8 +56,8 @@ SETUPS = [
     "balancer+shards",
     "sentinel+shards",
     "cluster+shards",
-    "balancer+default-mode",
-    "sentinel+default-mode",
+    "balancer+cluster-mode",
+    "sentinel+cluster-mode",
     "balancer+removal",
     "sentinel+removal",
 ]

@@ -50,6 +50,8 @@ class Node(nodes.Node):
         self.command = [
             *self.enter, os.environ["QUORATE"], "serve", "--node-id", node_id, "--cluster", members, "--data-dir", folder / self.name,
             "--bind", f"{self.host}:{CLIENT_PORT}", "--direct-bind", f"{self.host}:{DIRECT_PORT}", "--protected-mode", "no",
+            # The first cluster clients begin at the ordinary port.
+            "--redis-mode", "cluster",
             # An overloaded machine must not look like a lost quorum.
             "--request-timeout", "60s", "--wal-segment-size", "4MiB", "--max-entry-size", "1MiB", "--snapshot-log-size-min", "4MiB",
             *(["--shard-of", f"{host_of(1, 1)}:{PEER_PORT}"] if shard > 1 else []),

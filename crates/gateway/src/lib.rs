@@ -65,6 +65,7 @@ mod dispatch;
 mod drain;
 mod errors;
 mod eviction;
+mod lines;
 mod logins;
 mod metrics;
 mod migration;

@@ -113,6 +113,8 @@ pub struct Gateway {
     pub(crate) sequels: Vec<(ClientId, Sequel, Vec<u8>)>,
     /// The number of the last batch that carries the members' free memory.
     pub(crate) room_sequence: u64,
+    /// The number of the last batch that carries a change of the lines.
+    pub(crate) lines_sequence: u64,
     victim_writer: VictimWriter,
     pub(crate) defrag: Defragmenter,
     pub(crate) drain: Drain,
@@ -240,6 +242,7 @@ impl Gateway {
             relayed_execs: Vec::new(),
             sequels: Vec::new(),
             room_sequence: 0,
+            lines_sequence: 0,
             victim_writer: VictimWriter::default(),
             drain: Drain::default(),
             drain_times: DrainTimes::default(),

@@ -100,6 +100,11 @@ impl Node<'_> {
             })
     }
 
+    /// Returns the reason why `spill yes` must stay in force, although its line is gone.
+    pub(crate) fn check_end_of_spilling(&self) -> Option<Refusal> {
+        (self.check_setting(&SPILL, 0)).or_else(|| self.check_unattended(&SPILL, 0))
+    }
+
     /// Returns true for a configured `maxmemory` that is meant for data that spills, and so may evict.
     ///
     /// Its configuration says `spill yes` too. If no configuration says that, the value must replace

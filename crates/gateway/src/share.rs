@@ -14,6 +14,9 @@ use crate::users::shards::owns_common_state;
 /// The time for which the status names a move of the limit.
 const MOVE_SHOWN_US: u64 = 24 * 3_600 * 1_000_000;
 
+/// The value of [`kv::Lines::share`] for a `maxmemory` that is a size. Any other holds the bits of a percentage.
+const NO_SHARE: u64 = 1;
+
 impl Node<'_> {
     /// Gives a configured share the value that the voters' sizes call for.
     pub(crate) fn resolve_share(&mut self) {
@@ -81,12 +84,35 @@ impl Node<'_> {
         }
     }
 
-    /// Returns true if CONFIG SET has replaced the share in a cluster that spills. The memory no longer limits such
-    /// data, so other machines must not bring the share back.
+    /// Returns the number for [`kv::Lines::share`], once this node's `maxmemory` has had its whole effect.
+    pub(crate) fn settled_share(&self) -> Option<u64> {
+        let mut settings = self.gateway.cluster_settings.iter();
+        let line = settings.find(|it| it.setting.name == MAXMEMORY.name)?;
+        let logged = self.group.store().configured_setting(&MAXMEMORY);
+        let Some(percent) = line.percent else {
+            return line.matches(logged).then_some(NO_SHARE);
+        };
+        // A lowered share may still wait for a voter's size.
+        let sizes = self.group.voter_sizes();
+        let is_sized = sizes.is_none_or(|it| line.matches(Some(share_of(it, percent))));
+        (line.matches(logged) && (is_sized || self.is_share_suspended())).then(|| percent.to_bits())
+    }
+
+    /// Returns true if CONFIG SET has replaced the share, so that other machines must not bring it back.
+    ///
+    /// Another percentage is a later change, and wins. Lower feature levels cannot tell it from other machines, so
+    /// they protect only a cluster that spills, whose data may exceed any share.
     fn is_share_suspended(&self) -> bool {
         let store = self.group.store();
-        let logged = store.configured_setting(&MAXMEMORY);
-        store.setting(&SPILL) == 1 && logged.is_some_and(|it| it != store.setting(&MAXMEMORY))
+        if store.configured_setting(&MAXMEMORY).is_none() || !store.is_commanded(&MAXMEMORY) {
+            return false;
+        }
+        if store.feature_level() < levels::LINES {
+            return store.setting(&SPILL) == 1;
+        }
+        let own = self.share().and_then(|it| it.percent).map(f64::to_bits);
+        let logged = store.lines().share;
+        logged == 0 || own == Some(logged)
     }
 
     fn share(&self) -> Option<&ClusterSetting> {

@@ -176,6 +176,7 @@ impl Machine {
         self.store.bootstrap(record.secret);
         self.roster = Roster::of_first(record.members.iter().cloned());
         self.store.set_feature_level(record.feature_level);
+        self.store.set_first_settings();
         self.bootstrap = Some(record);
     }
 

@@ -122,7 +122,7 @@ pub use store::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX, Section, SectionBuilder}
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
-pub use system::{CLOCK_LAG_MAX, PLAIN_MODE, SPILL};
+pub use system::{CLOCK_LAG_MAX, LineChange, Lines, PLAIN_MODE, SPILL};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
     HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,

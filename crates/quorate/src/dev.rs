@@ -57,9 +57,8 @@ pub(crate) struct DevArguments {
     /// if writes were acknowledged, none is lost, and the clients of a sidecar have seen no error.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "15", conflicts_with = "restart", value_parser = clap::value_parser!(u64).range(1..=600))]
     demo: Option<u64>,
-    /// Make each node an ordinary Redis master, as most libraries expect. This is short for
-    /// `-- --redis-mode plain`. Cluster clients cannot use the client ports then.
-    #[arg(long)]
+    /// Short for `-- --redis-mode plain`, which a new cluster has anyway.
+    #[arg(long, hide = true)]
     plain: bool,
     /// Number of nodes, of each shard if there are several.
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]

@@ -55,7 +55,7 @@ pub(crate) fn run(
 fn sample_config() -> String {
     let mut text = String::from(
         "## Every setting of `quorate serve` with its default, or with a placeholder if it has none.\n\
-         ## Most new clusters should set redis-mode = \"plain\". `quorate init` writes a whole setup.\n",
+         ## `quorate init` writes a whole setup.\n",
     );
     for setting in Config::settings()
         .iter()

@@ -7,7 +7,7 @@ use std::{ffi::OsString, net::Ipv4Addr, path::Path};
 
 use clap::{Args, Command};
 
-use crate::{container, convert_config, failure::Failure, local, serve_arguments::ServeArguments};
+use crate::{container, convert_config, failure::Failure, serve_arguments::ServeArguments};
 
 const SERVERS: [&str; 2] = ["redis-server", "valkey-server"];
 const CLIENTS: [&str; 2] = ["redis-cli", "valkey-cli"];
@@ -28,7 +28,7 @@ pub(crate) fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     let (tool, arguments) = if CLIENTS.contains(&first) {
         ("cli", rest.to_vec())
     } else if SERVERS.contains(&first) {
-        ("serve", with_plain_mode(serve_flags(rest)?))
+        ("serve", serve_flags(rest)?)
     } else if first.starts_with("--") && !OWN_FLAGS.contains(&first) && means_a_node(&words[1..]) {
         ("serve", serve_flags(&words[1..])?)
     } else {
@@ -108,22 +108,6 @@ fn bind_flag(host: Option<OsString>, port: Option<OsString>) -> OsString {
     format!("--bind={}:{}", host.display(), port.display()).into()
 }
 
-/// Makes the node an ordinary master, as redis-server is, unless a setting may choose the mode.
-fn with_plain_mode(mut flags: Vec<OsString>) -> Vec<OsString> {
-    let mut names = flags.iter().filter_map(flag_name);
-    let variables = [
-        "QUORATE_REDIS_MODE",
-        "QUORATE_REDIS_MODE_FILE",
-        "QUORATE_CONFIG",
-    ];
-    if !names.any(|it| ["redis-mode", "redis-mode-file", "config"].contains(&it))
-        && variables.iter().all(|it| local::variable(it).is_none())
-    {
-        flags.push("--redis-mode=plain".into());
-    }
-    flags
-}
-
 fn serve_command() -> Command {
     ServeArguments::augment_args(Command::new("serve"))
 }
@@ -164,11 +148,11 @@ mod tests {
                 "quorate --appendonly yes --requirepass~x",
                 "serve --requirepass x",
             ),
-            ("quorate redis-server", "serve --redis-mode=plain"),
+            ("quorate redis-server", "serve"),
             ("quorate redis-server --version", "--version"),
             (
                 "quorate valkey-server --save 60 1 --loglevel warning",
-                "serve --log-level=warn --redis-mode=plain",
+                "serve --log-level=warn",
             ),
             (
                 "/usr/bin/redis-server --save  --port 1 --dir d --redis-mode cluster",

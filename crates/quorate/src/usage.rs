@@ -126,8 +126,8 @@ mod tests {
             ("quorate version", "did you mean 'quorate --version'?"),
             ("quorate start", "'quorate dev' a cluster on this machine"),
             (
-                "quorate dev --redis-mode plain",
-                "'quorate dev -- --redis-mode plain'",
+                "quorate dev --redis-mode cluster",
+                "'quorate dev -- --redis-mode cluster'",
             ),
             (
                 "quorate dev --read-lease=1s",

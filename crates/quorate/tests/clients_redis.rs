@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
 
-use harness::{Cluster, PATIENCE};
+use harness::{Cluster, PATIENCE, Plan};
 use redis::{Client, Commands, Connection, ErrorKind, RedisResult, Value};
 
 /// Opens a connection as an application would, by URL.
@@ -283,7 +283,7 @@ fn a_scan_finds_every_key_on_every_node() {
 
 #[test]
 fn the_cluster_client_works_from_any_seed() {
-    let cluster = Cluster::of_three();
+    let cluster = Cluster::start(&Plan::of(3).set("redis-mode", "cluster"));
     for node in cluster.ids() {
         let seed = format!("redis://127.0.0.1:{}", cluster.node(node).port);
         let client = redis::cluster::ClusterClientBuilder::new([seed])

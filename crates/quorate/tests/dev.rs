@@ -134,7 +134,7 @@ fn three_nodes_start_serve_and_stop_at_ctrl_c() {
     ];
     let mut cluster = Running::start(&mut dev(base, &flags));
     cluster.wait_for("Ctrl-C stops all nodes");
-    cluster.wait_for("run dev with --plain");
+    assert!(ask(base, "CONFIG GET cluster-enabled").is_some_and(|it| it.contains("no")));
     let rows = table(&cluster);
     assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(

@@ -312,7 +312,7 @@ fn what_would_harm_is_refused_in_one_line() {
 
 #[test]
 fn a_change_waits_for_an_election_but_not_for_a_lost_majority() {
-    let mut cluster = Cluster::of_three();
+    let mut cluster = Cluster::start(&Plan::of(3).set("redis-mode", "cluster"));
     let leader = cluster.leader();
     let others = cluster.others(leader);
     let (last, id) = (others[0], others[0].to_string());

@@ -159,7 +159,7 @@ fn a_lost_volume_comes_back_by_one_act_and_the_same_command() {
 
 #[test]
 fn members_that_moved_all_at_once_find_each_other_with_their_data() {
-    let mut cluster = Cluster::of_three();
+    let mut cluster = Cluster::start(&Plan::of(3).set("redis-mode", "cluster"));
     cluster.node(1).ask(&["SET", "key", "value"]);
     for id in 1..=3 {
         cluster.node_mut(id).kill();

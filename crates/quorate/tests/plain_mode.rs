@@ -11,7 +11,7 @@ fn succeed(words: &[&str]) -> Output {
 
 #[test]
 fn the_status_and_the_log_name_the_command_that_a_library_needs() {
-    let cluster = Cluster::start(&Plan::of(1));
+    let cluster = Cluster::start(&Plan::of(1).set("redis-mode", "cluster"));
     let seed = format!("127.0.0.1:{}", cluster.node(1).port);
     let mut client = cluster.node(1).connect();
     client.call(&["CLIENT", "SETINFO", "LIB-NAME", "rueidis"]);
@@ -55,7 +55,7 @@ fn the_log_says_that_the_mode_waits_for_its_feature_level() {
 
 #[test]
 fn the_tools_reach_all_shards() {
-    let shards = Shards::of(2, &Plan::of(1).set("redis-mode", "plain"));
+    let shards = Shards::of(2, &Plan::of(1));
     let (seed, directory) = (
         shards.client_address(2),
         tempfile::tempdir().expect("a directory"),

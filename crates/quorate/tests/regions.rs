@@ -58,7 +58,7 @@ fn a_failover_loses_only_what_the_old_region_lists() {
     let archive = folder.path().to_str().expect("a plain path");
     let peer = format!("127.0.0.1:{}", harness::free_ports(1)[0]);
     let plan = Plan::of(1).set("peer-bind", &peer).set("region", "east");
-    let mut cluster = Cluster::start(&plan.set("archive", archive));
+    let mut cluster = Cluster::start(&plan.set("archive", archive).set("redis-mode", "cluster"));
     for _ in 0..3 {
         add_standby(&mut cluster, &[WEST, ("archive", archive)]);
     }
@@ -434,6 +434,10 @@ fn a_drill_names_the_shards_that_an_unfinished_failover_has_closed() {
 fn a_failover_keeps_the_slots_that_moved_while_the_standby_of_their_target_was_down() {
     let mut shards = shards_with_standbys();
     let count = fill(&shards);
+    assert_eq!(
+        ask(shards.node((1, 1)), "CONFIG SET redis-mode cluster"),
+        "OK"
+    );
     let slots = |shards: &Shards| ask(shards.node((2, 2)), "CLUSTER SLOTS");
     let before = slots(&shards);
     shards.node_mut((1, 2)).kill();

@@ -80,7 +80,7 @@ fn info_names(sentinel: &mut Connection) -> Vec<String> {
 #[test]
 fn the_replies_have_the_fields_of_real_sentinels() {
     let port = free_ports(1)[0];
-    let mut cluster = Cluster::start(&Plan::of(3));
+    let mut cluster = Cluster::start(&Plan::of(3).set("redis-mode", "cluster"));
     cluster.node_mut(1).kill();
     cluster
         .node_mut(1)

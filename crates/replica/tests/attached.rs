@@ -241,6 +241,7 @@ fn a_large_value_is_encoded_as_fast_as_the_replicas_read_it() {
 #[test]
 fn wait_reaches_the_number_of_replicas_that_info_names() {
     let mut world = World::ready(3);
+    world.set_cluster_mode();
     let (leader, follower) = (world.leader(), world.follower());
     let client = world.client(leader);
     attach(&mut world, leader, REDIS_7);
@@ -265,6 +266,7 @@ fn wait_reaches_the_number_of_replicas_that_info_names() {
 fn wait_counts_a_replica_once_it_has_acknowledged_the_write_of_that_client() {
     for is_leader in [true, false] {
         let mut world = World::ready(3);
+        world.set_cluster_mode();
         let node = if is_leader {
             world.leader()
         } else {

@@ -607,6 +607,7 @@ fn a_request_that_announces_too_much_is_refused_at_once_in_its_place_and_not_kep
 #[test]
 fn a_node_on_all_addresses_names_the_one_that_the_client_dialled() {
     let mut world = World::ready_with(1, |config| config.info.lacks_client_host = true);
+    world.set_cluster_mode();
     let info = replica::ClientInfo {
         local_addr: "192.0.2.7:7001".into(),
         ..Default::default()

@@ -437,6 +437,7 @@ fn stack_exchange_redis_has_the_whole_notice_to_choose_another_member_of_its_gro
 #[test]
 fn wait_needs_no_follower_that_drains() {
     let mut world = cluster(3);
+    world.set_cluster_mode();
     let (leader, follower) = (world.leader(), world.follower());
     let client = world.client(leader);
     world.client(follower);

@@ -32,6 +32,7 @@ fn ask(world: &mut World, node: u64, line: &str) -> String {
 #[test]
 fn no_answer_sends_clients_to_a_node_whose_disk_hangs() {
     let (mut world, ids @ [leader, other, hung]) = started();
+    world.set_cluster_mode();
     let is_offered = |world: &mut World, node| {
         let sentinel = world.client_at(node, ClientPort::Sentinel);
         let name = world.replica(node).config().sentinel.master_name.clone();

@@ -27,6 +27,7 @@ mod json;
 mod large_writes;
 mod leases;
 mod ledger;
+mod lines;
 mod long_scripts;
 mod marks;
 mod membership;

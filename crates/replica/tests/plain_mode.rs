@@ -1,6 +1,6 @@
 //! `redis-mode plain`, and the libraries that need it.
 
-use replica::{ClientPort, FeatureLevels};
+use replica::{ClientPort, ClusterSetting, FeatureLevels};
 
 use crate::common::{Client, World, show};
 
@@ -17,9 +17,8 @@ fn set_plain(world: &mut World) {
 }
 
 #[test]
-fn all_answers_agree_that_each_node_is_an_ordinary_master() {
+fn all_answers_agree_that_each_node_of_a_new_cluster_is_an_ordinary_master() {
     let mut world = World::ready(3);
-    set_plain(&mut world);
     let leader = world.leader();
     for node in 1..=3 {
         let client = world.client(node);
@@ -73,6 +72,38 @@ fn all_answers_agree_that_each_node_is_an_ordinary_master() {
 }
 
 #[test]
+fn a_founder_shows_no_other_mode_before_the_log_has_its_own() {
+    for (line, is_enabled) in [(None, "no"), (Some("cluster"), "yes")] {
+        let mut world = World::new(3);
+        let line = line.map(|it| ClusterSetting::parse("redis-mode", it).expect("a mode"));
+        (1..=3).for_each(|id| {
+            world
+                .replica(id)
+                .configure_cluster(Vec::from_iter(line.clone()))
+        });
+        let client = world.client(1);
+        world.run_until("the log has the mode", |world| {
+            let reply = ask(world, client, "CONFIG GET cluster-enabled");
+            assert_eq!(reply, format!("[cluster-enabled {is_enabled}]"));
+            world.replica(1).metrics().has_current_settings
+        });
+    }
+}
+
+#[test]
+fn a_new_shard_gets_the_mode_of_its_cluster() {
+    let new = crate::shards::Shards::new(1, |_| {});
+    let old = crate::shards::Shards::new(1, |config| config.feature_level_max = 10);
+    for (mut shards, mode) in [(new, "plain"), (old, "cluster")] {
+        assert_eq!(shards.show(1, "CONFIG SET feature-level-max 0"), "OK");
+        shards.add();
+        shards.rest();
+        let reply = shards.show(2, "CONFIG GET redis-mode");
+        assert_eq!(reply, format!("[redis-mode {mode}]"));
+    }
+}
+
+#[test]
 fn the_mode_needs_its_feature_level() {
     let levels = FeatureLevels {
         newest: 7,
@@ -103,6 +134,7 @@ fn the_status_names_a_library_that_has_detected_a_cluster_until_the_mode_is_plai
         ("SE.Redis(shop)", "StackExchange.Redis"),
     ] {
         let mut world = World::ready(1);
+        world.set_cluster_mode();
         for (name, port, request) in [
             ("go-redis(,go1.24)", ClientPort::Data, "CLUSTER SLOTS"),
             (name, ClientPort::Data, "MGET a b"),

@@ -71,6 +71,7 @@ fn with_both_passwords(config: &mut Config) {
 #[test]
 fn all_nodes_name_the_leader_and_each_node_confirms_its_role() {
     let mut world = World::ready(3);
+    world.set_cluster_mode();
     let leader = world.leader();
     for node in 1..=3 {
         let client = world.client(node);
@@ -139,6 +140,7 @@ fn other_sentinels_are_listed_by_the_kind_of_port_that_was_dialled() {
 #[test]
 fn a_question_during_an_election_gets_the_new_leader() {
     let mut world = World::ready(3);
+    world.set_cluster_mode();
     let old = world.leader();
     let client = world.client_at(others(old)[0], ClientPort::Sentinel);
     world.crash(old);

@@ -185,6 +185,23 @@ fn a_configured_end_of_spilling_waits_until_the_data_fits() {
 }
 
 #[test]
+fn a_removed_line_ends_spilling_only_when_that_evicts_nothing() {
+    let mut machines = Machines::spilled();
+    machines.configure_all(&[("spill", "yes")]);
+    machines.configure_all(&[]);
+    let status = machines.ask("INFO status");
+    let note = "spill yes stays in force without its line, because a member lacks";
+    assert!(status.contains(note), "{status}");
+    machines.configure_all(&[("maxmemory", "300000")]);
+    machines.total_bytes = [LARGE; 3];
+    machines.run_ms(3_000);
+    machines.assert_held("less than the 1 MiB of data");
+    machines.configure_all(&[]);
+    assert_eq!(machines.ask("CONFIG GET spill"), "[spill no]");
+    assert_eq!(machines.ask("DBSIZE"), "100");
+}
+
+#[test]
 fn a_configured_end_of_spilling_waits_for_the_memory_of_every_member() {
     let mut machines = Machines::spilled();
     (1..=3).for_each(|id| machines.world.kill(id));

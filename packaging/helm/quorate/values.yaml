@@ -141,13 +141,13 @@ persistentVolumeClaimRetentionPolicy: {}
 spill:
   # `maxmemory` counts the data on disk too, so it becomes 0 instead of 60 % of `memory`. `storage.size`
   # must hold the snapshots and the log of all data. Before you turn this off again, bring the data
-  # below those 60 %, and run `CONFIG SET spill no`.
+  # below those 60 %. The cluster spills until its data fits.
   enabled: false
   # A volume for the spill files, such as {emptyDir: {}} or {ephemeral: {volumeClaimTemplate: ...}} on a
   # local SSD. Each start deletes them, so it need not outlast its pod. Empty: the data volume.
   volume: {}
 
-# Further settings of `quorate serve`, such as {redis-mode: plain, log-format: json, maxmemory-policy: volatile-ttl}.
+# Further settings of `quorate serve`, such as {log-format: json, maxmemory-policy: volatile-ttl}.
 # Put a number with a leading zero in quotes, because YAML reads it as octal.
 settings: {}
 # A stopping pod leaves the Service, and serves its clients for half of this time while they move.

@@ -44,7 +44,7 @@ def three_nodes(session: Session) -> None:
 
 def families(session: Session) -> None:
     """Sends every family of commands to one node, which then saves its data and starts from it."""
-    with session.cluster(1) as cluster:
+    with session.cluster(1, {"redis-mode": "cluster"}) as cluster:
         session.fill(cluster, "cache", *FAMILIES)
         clients = cluster.connect(6)
         for mix in ("cache", *FAMILIES):
@@ -142,8 +142,8 @@ def shards(session: Session) -> None:
         session.send("cache", first.connect(9, ports), 15_000, depth=12)
         session.send("application", first.connect(12, ports), 5000)
         session.send("across", first.connect(6, ports), 1000)
-        slot = first.call("CLUSTER", "KEYSLOT", "{shop}")
         with contextlib.closing(first.client(direct_ports[0])) as client:
+            slot = client.call("CLUSTER", "KEYSLOT", "{shop}")
             owners = [owner[1] for start, end, owner, *_ in client.call("CLUSTER", "SLOTS") if start <= slot <= end]
         session.send("cache", first.connect(12, owners), 25_000, depth=4, tag="{shop}")
         first.disconnect()

@@ -7,6 +7,7 @@ use shards::{Standing, Status};
 
 use crate::client::ClientPort;
 use crate::node::Gateway;
+use crate::users::shards::owns_common_state;
 
 use super::prelude::*;
 
@@ -117,12 +118,27 @@ fn reachable<'a>(node: &'a Node<'_>, client: ClientId, address: &'a str) -> (&'a
 /// Returns true if `redis-mode` makes every node report that it is a standalone primary. The direct
 /// port ignores that setting, because it exists for cluster clients.
 pub(super) fn is_standalone(node: &Node, is_direct: bool) -> bool {
-    !is_direct && node.group.store().setting(&kv::REDIS_MODE) != kv::REDIS_MODE.default
+    !is_direct && redis_mode(node) != kv::REDIS_MODE.default
 }
 
 /// Returns true if, beyond that, ROLE shows no other node, and CLUSTER is refused.
 pub(super) fn is_plain(node: &Node, is_direct: bool) -> bool {
-    !is_direct && node.group.store().setting(&kv::REDIS_MODE) == kv::PLAIN_MODE
+    !is_direct && redis_mode(node) == kv::PLAIN_MODE
+}
+
+/// Returns the value of `redis-mode`. A new cluster's first clients may come before its mode is in the log, and must
+/// not see another one meanwhile.
+fn redis_mode(node: &Node) -> u64 {
+    let (store, config) = (node.group.store(), &node.gateway.config);
+    let logged = store.setting(&kv::REDIS_MODE);
+    let is_new = match node.group.machine().is_bootstrapped() {
+        true => logged == kv::PLAIN_MODE && !store.is_chosen(&kv::REDIS_MODE),
+        false => config.feature_level_found == 0 && !config.is_joined,
+    };
+    match is_new && owns_common_state(node.group) {
+        true => (node.gateway.configured(&kv::REDIS_MODE)).unwrap_or(kv::PLAIN_MODE),
+        false => logged,
+    }
 }
 
 /// Returns true if an answer must cover other shards too, because the client has dialled an ordinary port.

@@ -30,7 +30,11 @@ impl TestNode {
 
     /// Node 1, leading, of a cluster of nodes 1 to `count` at 10.0.0.x:7000, all connected.
     pub(crate) fn of(count: u64) -> Self {
-        let config = config(count);
+        // The log of the first release gives the node `redis-mode cluster`.
+        let config = Config {
+            feature_level_found: 1,
+            ..config(count)
+        };
         let member = |id: u64| Member {
             peer_addr: format!("10.0.0.{id}:8000"),
 

@@ -16,6 +16,7 @@ impl Node<'_> {
             return;
         }
         self.resolve_share();
+        self.write_lines();
         let refusal = self.check_configured_settings();
         refusal.into_iter().for_each(|it| self.log_refusal(it));
         let may_write = self.group.raft().is_leader() && !self.group.consensus().disk_full;

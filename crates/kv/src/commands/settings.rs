@@ -4,7 +4,8 @@ use resp::Encoder;
 
 use crate::runtime::WriteContext;
 use crate::syntax::{errors, or_reply};
-use crate::system::{CONFIGURED_PREFIX, Decimal, Setting, tables};
+use crate::system::{CONFIGURED_PREFIX, Decimal, LineChange, Lines, SETTINGS, Setting, tables};
+use crate::work::meter;
 
 /// `QUORATE SET parameter value [parameter value ...]`: sets all of them or none. CONFIG SET turns
 /// into this command.
@@ -19,6 +20,11 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
         || state.change_victims(args)
         || state.change_heat(args)
     {
+        return out.ok();
+    }
+    let has_lines = context.feature_level() >= levels::LINES;
+    if let Some(change) = LineChange::of_args(args).filter(|_| has_lines) {
+        change_lines(context, change);
         return out.ok();
     }
     let pairs = &args[2..];
@@ -38,9 +44,55 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
             context.put(&tables::CONFIGURED, name, &Decimal(value));
         }
         context.put(&tables::SETTINGS, name, &Decimal(value));
+        if has_lines {
+            note_origin(context, setting, is_configured);
+        }
     }
     context.state_mut().reload_settings();
     out.ok();
+}
+
+/// Notes whether a command has replaced the value of a line. The two values may be equal.
+fn note_origin(context: &mut WriteContext<'_>, setting: &Setting, is_configured: bool) {
+    let system = context.state().system();
+    let has_line =
+        meter::free(|| tables::CONFIGURED.get(system, setting.name.as_bytes())).is_some();
+    let mut lines = Lines::of(system);
+    if (lines.commanded & setting.bit() != 0) != (has_line && !is_configured) {
+        lines.commanded ^= setting.bit();
+        context.put(&tables::LINES, &(), &lines.encode());
+    }
+}
+
+fn change_lines(context: &mut WriteContext<'_>, change: LineChange) {
+    let mut lines = Lines::of(context.state().system());
+    let of_bits = |bits: u64| SETTINGS.iter().filter(move |it| bits & it.bit() != 0);
+    match change {
+        LineChange::Report {
+            node,
+            settings,
+            members,
+        } => {
+            // A line that comes back is a change, also with its old value.
+            for setting in of_bits(lines.report(node, settings, &members)) {
+                if lines.is_commanded(context.state().system(), setting) {
+                    context.delete(&tables::CONFIGURED, setting.name.as_bytes());
+                }
+            }
+        }
+        LineChange::Reset(settings) => {
+            for setting in of_bits(settings & lines.dropped) {
+                if !lines.is_commanded(context.state().system(), setting) {
+                    context.delete(&tables::CONFIGURED, setting.name.as_bytes());
+                    context.delete(&tables::SETTINGS, setting.name.as_bytes());
+                    lines.dropped &= !setting.bit();
+                }
+            }
+            context.state_mut().reload_settings();
+        }
+        LineChange::Share(share) => lines.share = share,
+    }
+    context.put(&tables::LINES, &(), &lines.encode());
 }
 
 /// Returns each setting with its value, and true if it has the [`CONFIGURED_PREFIX`]. The error is the reply.

@@ -2,7 +2,10 @@
 
 use super::Store;
 use crate::data::Skew;
-use crate::system::{MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, Relief, Setting, tables};
+use crate::system::{
+    Decimal, Lines, MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, PLAIN_MODE, Relief, Setting,
+    tables,
+};
 
 impl Store {
     /// Returns the difference between the wall clocks and the log time.
@@ -30,6 +33,30 @@ impl Store {
     /// Returns the last value that came from a node's configuration. CONFIG SET does not change it.
     pub fn configured_setting(&self, setting: &Setting) -> Option<u64> {
         tables::CONFIGURED.get(self.state.system(), setting.name.as_bytes())
+    }
+
+    /// Returns true if a command or a configuration has given the setting its value.
+    pub fn is_chosen(&self, setting: &Setting) -> bool {
+        (tables::SETTINGS.entry(self.state.system(), setting.name.as_bytes())).is_some()
+    }
+
+    /// Returns true if a command has given the setting its value.
+    pub fn is_commanded(&self, setting: &Setting) -> bool {
+        self.lines().is_commanded(self.state.system(), setting)
+    }
+
+    /// Returns the lines that the nodes have reported.
+    pub fn lines(&self) -> Lines {
+        Lines::of(self.state.system())
+    }
+
+    /// Stores the defaults that only a new cluster gets. Call it in the log's first entry, after the feature level is set.
+    pub fn set_first_settings(&mut self) {
+        if self.feature_level() >= levels::FOUNDED_PLAIN {
+            let mode = Decimal(PLAIN_MODE);
+            (self.state).set_record(&tables::FIRST_MODE, &(), Some(&mode));
+            self.state.reload_settings();
+        }
     }
 
     /// Returns the events that `notify-keyspace-events` selects.

@@ -9,6 +9,7 @@ use super::table::System;
 use super::tables;
 use crate::data::values::stream::{Limits, REDIS_8_LEVEL};
 use crate::syntax::{parse_integer, parse_size};
+use crate::work::meter;
 
 /// Marks a name in QUORATE SET whose value comes from a node's configuration.
 pub const CONFIGURED_PREFIX: &str = "configured:";
@@ -22,7 +23,7 @@ pub struct Setting {
     pub default: u64,
     /// The lowest feature level at which it can be set.
     pub feature_level: u32,
-    /// The index in [`SETTINGS`].
+    /// The index in [`SETTINGS`]. The log stores it, so it never changes.
     index: usize,
     syntax: Syntax,
 }
@@ -128,7 +129,8 @@ pub const NOTIFY_KEYSPACE_EVENTS: Setting = Setting {
     syntax: Syntax::EventClasses,
 };
 
-/// The kind of Redis server that a node presents on its ordinary port.
+/// The kind of Redis server that a node presents on its ordinary port. The default is that of a cluster that was
+/// founded below [`levels::FOUNDED_PLAIN`].
 pub const REDIS_MODE: Setting = Setting {
     name: "redis-mode",
     default: 0,
@@ -294,6 +296,11 @@ impl Setting {
         settings.find(|setting| setting.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
+    /// Returns the bit that stands for this setting in a set of settings.
+    pub fn bit(&self) -> u64 {
+        1 << self.index
+    }
+
     /// Parses a value as CONFIG SET takes it.
     ///
     /// # Errors
@@ -396,6 +403,13 @@ impl SettingValues {
         });
         if stored(&SCRIPT_STEPS_MAX).is_none() {
             values[SCRIPT_STEPS_MAX.index] = values[COMMAND_STEPS_MAX.index];
+        }
+        // The lookups are free, so that old entries keep their charges.
+        let first_mode = meter::free(|| {
+            (tables::FIRST_MODE.get(system, &())).filter(|_| stored(&REDIS_MODE).is_none())
+        });
+        if let Some(mode) = first_mode {
+            values[REDIS_MODE.index] = mode;
         }
         SettingValues(values)
     }

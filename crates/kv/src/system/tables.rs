@@ -25,6 +25,10 @@ pub(crate) enum Gateway {}
 pub(crate) const SETTINGS: Table<Cluster, [u8], Decimal> = Table::new("setting:");
 /// The last value of each setting that came from a node's configuration.
 pub(crate) const CONFIGURED: Table<Cluster, [u8], Decimal> = Table::new(CONFIGURED_PREFIX);
+/// The `redis-mode` that holds until one is set, if the founding has chosen it. Its name makes it common, like [`SETTINGS`].
+pub(crate) const FIRST_MODE: Table<Cluster, (), Decimal> = Table::new("setting:first:redis-mode");
+/// The [`Lines`](super::Lines) of this group's nodes.
+pub(crate) const LINES: Table<Gateway, (), [u8]> = Table::new("lines");
 
 /// The difference between the wall clocks and the log's time. It exists while there is one.
 pub(crate) const SKEW: Table<Slot, (), Skew> = Table::new("skew");

@@ -273,7 +273,7 @@ settings! {
     /// Keyspace events that the cluster publishes, in Redis's letters, such as Ex.
     "notify-keyspace-events" notify_keyspace_events: Option<EventClasses>, "CLASSES", "";
 
-    /// Kind of Redis server that a node presents (cluster unless set). With plain, each node is an
+    /// Kind of Redis server that a node presents (plain in a new cluster). With plain, each node is an
     /// ordinary master, which suits all but cluster clients.
     "redis-mode" redis_mode: Option<RedisMode>, "cluster|standalone|plain", "";
 
@@ -373,7 +373,7 @@ settings! {
     "snapshot-bytes-per-second" snapshot_bytes_per_second: ByteSize, "SIZE", "64MiB";
 
     /// Rate limit for sending a snapshot to each node, and to the archive.
-    "snapshot-send-bytes-per-second" snapshot_send_bytes_per_second: ByteSize, "SIZE", "64MiB";
+    "snapshot-send-bytes-per-second" snapshot_send_bytes_per_second: ByteSize, "SIZE", "100MiB";
 
     /// Compress snapshots, and so backups and transfers.
     "snapshot-compression" snapshot_compression: bool, "yes|no", "yes";

@@ -40,9 +40,10 @@ impl Status {
         )
     }
 
-    /// Returns the nodes' sentences about a `maxmemory` that is a share, without repetitions.
-    pub(super) fn share_notes(&self) -> BTreeSet<String> {
-        let notes = self.nodes().flat_map(|it| it.status.share_notes.values());
+    /// Returns the nodes' sentences about a `maxmemory` that is a share, and about removed lines, without repetitions.
+    pub(super) fn setting_notes(&self) -> BTreeSet<String> {
+        let reports = self.nodes().map(|it| &it.status);
+        let notes = reports.flat_map(|it| it.share_notes.values().chain(it.line_notes.values()));
         notes.cloned().collect()
     }
 

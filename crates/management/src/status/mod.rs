@@ -378,7 +378,7 @@ impl Status {
             .chain(self.level_line())
             .chain(self.rollback_line(reader))
             .chain(self.changes())
-            .chain(self.share_notes())
+            .chain(self.setting_notes())
             .chain(self.expiry_line())
             .chain(self.archive_notes())
             .chain(self.lease_line())

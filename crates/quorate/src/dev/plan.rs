@@ -51,8 +51,6 @@ pub(super) struct Plan {
     pub(super) exposure: Exposure,
     /// The address of the demo's sidecar. A cluster without sessions gets none.
     pub(super) sidecar: Option<Address>,
-    /// True if the settings name a `redis-mode`.
-    pub(super) has_mode: bool,
     /// The flag because of which the directory is removed at the end, and so must start empty.
     pub(super) ephemeral_flag: Option<&'static str>,
 }
@@ -130,7 +128,6 @@ impl Plan {
             },
             shutdown_timeout: config.shutdown_timeout,
             exposure,
-            has_mode: config.redis_mode.is_some(),
             ephemeral_flag,
         })
     }
@@ -280,7 +277,7 @@ pub(crate) fn advice_for_flag(flag: &str) -> Option<String> {
         _ if OWN_SETTINGS.contains(&name) => {
             return Some("dev sets it for each node; choose the ports with --port BASE".to_owned());
         }
-        "redis-mode" => "plain",
+        "redis-mode" => "cluster",
         "config" => "FILE",
         _ => Setting::by_key(name)?.value_name,
     };

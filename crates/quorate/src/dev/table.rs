@@ -35,15 +35,11 @@ pub(super) fn print(plan: &Plan, processes: &[u32], leaders: &Leaders) -> Result
     }
     let mut output = std::io::stdout();
     let steps = next_steps(plan, leader_process.copied().unwrap_or(0));
-    let mode = match plan.has_mode {
-        true => "",
-        false => "If your library takes a node for a Redis Cluster, run dev with --plain.\n",
-    };
     let remark = plan.exposure.remark();
     let page = &plan.nodes[0].admin;
     write!(
         output,
-        "\n{}\nstatus page: http://{page}/   metrics: http://{page}/metrics\n{steps}\n\n{mode}{remark}Ctrl-C stops all nodes.\n",
+        "\n{}\nstatus page: http://{page}/   metrics: http://{page}/metrics\n{steps}\n\n{remark}Ctrl-C stops all nodes.\n",
         aligned(&lines)
     )?;
     Ok(output.flush()?)

@@ -174,16 +174,12 @@ direct-bind = "{direct}"
 # The status page, the metrics, and the balancer's checks. This port has no login.
 admin-bind = "{admin}"
 
-# Each node looks like one ordinary Redis master.
-redis-mode = "plain"
 # The limit for the data. The rest of the machine's memory serves snapshots and clients.
 maxmemory = "60%"
 # A planned stop delays each client's last request by 250 ms or more, so that it cuts no pipeline.
 drain-hold = "all"
 # A node that cannot serve closes its clients, once the balancer sends new ones to another node.
 unready-client-timeout = "2s"
-# A new node catches up at this rate. Keep it a fifth below the disk's throughput, or writes wait.
-snapshot-send-bytes-per-second = "100MiB"
 # Spring's indexed sessions need these events, and the application may not turn them on itself.
 notify-keyspace-events = "Egx"
 

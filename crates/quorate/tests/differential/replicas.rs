@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{Cluster, Connection, Redis, poll, text};
+use harness::{Cluster, Connection, Plan, Redis, poll, text};
 use resp::Value;
 
 /// Fields of INFO whose meaning differs, or that only one of the two has, and why.
@@ -54,7 +54,7 @@ fn wait_counts_replicas_as_redis_does() {
     let Some(mut redis) = Replicated::start() else {
         return;
     };
-    let mut cluster = Cluster::of_three();
+    let mut cluster = Cluster::start(&Plan::of(3).set("redis-mode", "cluster"));
     let leader = cluster.leader();
     let followers = cluster.others(leader);
     let all_alive = [
@@ -144,7 +144,7 @@ fn info_replication_and_role_read_as_those_of_redis() {
     let Some(redis) = Replicated::start() else {
         return;
     };
-    let cluster = Cluster::of_three();
+    let cluster = Cluster::start(&Plan::of(3).set("redis-mode", "cluster"));
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
     let pairs = [

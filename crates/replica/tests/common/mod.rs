@@ -300,6 +300,15 @@ impl World {
         World::ready_with(count, |_| {})
     }
 
+    /// Sets `redis-mode cluster`, so that the ordinary port answers CLUSTER and shows the roles.
+    pub fn set_cluster_mode(&mut self) {
+        let leader = self.leader();
+        let admin = self.client(leader);
+        let reply = self.show(admin, &["CONFIG", "SET", "redis-mode", "cluster"]);
+        assert_eq!(reply, "OK");
+        self.run_ms(2 * TICK_MS);
+    }
+
     /// A ready cluster whose logs take entries of megabytes.
     pub fn ready_for_large_entries(count: u64) -> World {
         let mut world = World::new(count);

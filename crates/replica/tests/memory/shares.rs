@@ -95,3 +95,21 @@ fn other_machines_do_not_bring_a_share_back_to_a_cluster_that_spills() {
     machines.run_ms(6_100);
     assert_eq!(machines.limit_mib(), 0);
 }
+
+#[test]
+fn a_command_outlasts_other_machines_but_not_another_percentage() {
+    let mut machines = Machines::unequal(MIB);
+    machines.ask(1, &["CONFIG", "SET", "maxmemory", "450mb"]);
+    machines.total_bytes = vec![500 * MIB; 3];
+    machines.run_ms(6_100);
+    assert_eq!(machines.limit_mib(), 450);
+    for (percent, limit_mib) in [(60.0, 450), (50.0, 250)] {
+        (1..=3).for_each(|id| machines.restart(id, percent));
+        machines.world.leader();
+        machines.run_ms(1_100);
+        assert_eq!(machines.limit_mib(), limit_mib);
+    }
+    machines.total_bytes = vec![600 * MIB; 3];
+    machines.run_ms(6_100);
+    assert_eq!(machines.limit_mib(), 300);
+}

@@ -55,6 +55,8 @@ impl Node {
     }
 
     pub(super) fn of(mut shards: Shards, group: usize) -> Node {
+        // The other modes allow fewer commands.
+        shards.set_cluster_mode();
         let clients = [(); 2].map(|()| shards.group(group).client(1));
         Node {
             shards,

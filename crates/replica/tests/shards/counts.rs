@@ -65,6 +65,7 @@ fn scan(
 #[test]
 fn counts_and_lists_have_each_lent_key_once_and_leave_it_lent() {
     let mut shards = Shards::resting(3, 1);
+    shards.set_cluster_mode();
     let ([a, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
     let [lent, absent, home] = ["lent", "absent", "home"].map(|it| format!("{{{c}}}{it}"));
     let text = format!("SET {a} 1;RPUSH {b} 1;SET {c} 1;SET {lent} 1;SET {home} 1");
@@ -194,6 +195,7 @@ fn a_scan_needs_no_other_right_and_a_refused_count_recalls_nothing() {
 #[test]
 fn a_shard_that_is_down_fails_only_the_counts_that_need_it() {
     let mut shards = Shards::resting(3, 1);
+    shards.set_cluster_mode();
     let ([a, b, _], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
     assert_eq!(plain.ask(&mut shards, &gathering(&[&a, &b])), "1");
     shards.group(3).crash(1);
@@ -208,6 +210,7 @@ fn a_shard_that_is_down_fails_only_the_counts_that_need_it() {
 #[test]
 fn a_count_fails_while_the_holder_of_a_lent_key_is_down() {
     let mut shards = Shards::resting(2, 1);
+    shards.set_cluster_mode();
     let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
     assert_eq!(plain.ask(&mut shards, &gathering(&[&a, &b])), "1");
     shards.group(1).crash(1);

@@ -164,6 +164,11 @@ impl Shards {
         });
     }
 
+    /// Sets `redis-mode cluster`, so that the ordinary ports answer CLUSTER and show the roles.
+    pub fn set_cluster_mode(&mut self) {
+        assert_eq!(self.show(1, "CONFIG SET redis-mode cluster"), "OK");
+    }
+
     /// Raises the feature level of a group, and lets the other groups hear of it.
     pub fn raise(&mut self, group: usize, level: u32) {
         let line = format!("CONFIG SET feature-level-max {level}");

@@ -126,6 +126,7 @@ fn the_direct_port_is_a_cluster_in_every_redis_mode() {
 #[test]
 fn the_ordinary_port_promises_no_more_replicas_than_any_shard_has() {
     let mut shards = Shards::resting(2, 3);
+    shards.set_cluster_mode();
     let (home, other) = (shards.leader(1), shards.leader(2));
     let plain = shards.group(1).client(home);
     let info = |shards: &mut Shards| show(&shards.call(1, plain, &["INFO", "replication"]));

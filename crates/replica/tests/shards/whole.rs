@@ -87,6 +87,7 @@ fn every_row_answers_for_the_cluster_or_the_manual_lists_it() {
 #[test]
 fn info_counts_the_keys_and_scripts_of_all_shards_or_says_why_not() {
     let mut shards = Shards::resting(3, 1);
+    shards.set_cluster_mode();
     fill(&mut shards, 30, "v EX 1000");
     let far = key_of(&mut shards, 3);
     let script = format!("EVAL return(redis.call('incr',KEYS[1])) 1 {far}");
@@ -130,6 +131,7 @@ fn info_counts_the_keys_and_scripts_of_all_shards_or_says_why_not() {
 #[test]
 fn counts_have_each_key_once_while_slots_move() {
     let mut shards = Shards::new(1, |config| config.shard_limits.range_keys = 10);
+    shards.set_cluster_mode();
     fill(&mut shards, 60, "v");
     shards.add();
     let mut round_count = 0;

@@ -205,6 +205,25 @@ fn parameters_without_effect_are_accepted_and_named() {
 }
 
 #[test]
+fn a_limit_that_would_not_be_enforced_is_refused() {
+    let (mut world, client, _) = cluster();
+    for (name, present, other) in [
+        ("proto-max-bulk-len", "512mb", "max-entry-size"),
+        ("client-query-buffer-limit", "1gb", "maxmemory-clients"),
+    ] {
+        for size in ["1mb", "2gb"] {
+            let reply = run(&mut world, client, &format!("CONFIG SET {name} {size}"));
+            assert!(
+                reply.starts_with("-ERR") && reply.ends_with(other),
+                "{reply}"
+            );
+        }
+        let request = format!("CONFIG SET {name} {present}");
+        assert_eq!(run(&mut world, client, &request), "OK");
+    }
+}
+
+#[test]
 fn in_standalone_mode_a_follower_reports_a_primary() {
     let (mut world, admin, client) = cluster();
     run(&mut world, admin, "CONFIG SET redis-mode standalone");

@@ -71,10 +71,6 @@ volumeMounts:
 {{- if and (include "quorate.closesClients" .) (not (hasKey (.Values.env | default dict) "QUORATE_UNREADY_CLIENT_TIMEOUT")) }}
 - {name: QUORATE_UNREADY_CLIENT_TIMEOUT, value: 2s}
 {{- end }}
-{{- /* A variable here would override the user's own from `envFrom`. */}}
-{{- if not (or .Values.envFrom (hasKey (.Values.env | default dict) "QUORATE_SNAPSHOT_SEND_BYTES_PER_SECOND")) }}
-- {name: QUORATE_SNAPSHOT_SEND_BYTES_PER_SECOND, value: 100MiB}
-{{- end }}
 - {name: QUORATE_REQUIREPASS_FILE, value: /auth/password}
 - {name: QUORATE_PEER_TLS_CA, value: /certs/ca.crt}
 - {name: QUORATE_PEER_TLS_CERT, value: /certs/tls.crt}

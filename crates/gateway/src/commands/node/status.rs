@@ -156,6 +156,8 @@ record! {
     "setting_refused" pub refused_setting: Option<String> = node.check_configured_settings().map(|it| it.of_configuration());
     /// Sentences about a `maxmemory` that is configured as a share.
     "share_note_" pub share_notes: BTreeMap<u64, String> = numbered(node.share_notes());
+    /// On the leader, a sentence for each value that stays in force although its line is gone.
+    "line_note_" pub line_notes: BTreeMap<u64, String> = numbered(node.line_notes());
     /// The part of the data that belongs to loans, and so does not count towards `maxmemory`.
     "exempt_bytes" pub exempt_bytes: Option<u64> = Some(node.group.store().exempt_bytes()).filter(|it| *it > 0);
     /// A sentence for each setting of this node that waits for a feature level.

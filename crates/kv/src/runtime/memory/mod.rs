@@ -59,7 +59,7 @@ use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
     DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
-    SPILL, System,
+    SPILL, System, tables,
 };
 
 pub use self::chooser::VictimChooser;
@@ -131,7 +131,11 @@ impl State {
     /// Returns the number of keys that hold the limit's state or the skew. Counts of keys omit them,
     /// because no client has made them.
     pub(crate) fn bookkeeping_key_count(&self) -> usize {
+        let has_mode = tables::FIRST_MODE.entry(self.system(), &()).is_some();
+        let has_lines = tables::LINES.entry(self.system(), &()).is_some();
         self.memory.logged.record_count()
+            + usize::from(has_mode)
+            + usize::from(has_lines)
             + self.memory.queue.record_count()
             + self.memory.heat.record_count()
             + usize::from(self.skew().end_ms() > 0)
