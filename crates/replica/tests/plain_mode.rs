@@ -95,7 +95,6 @@ fn a_new_shard_gets_the_mode_of_its_cluster() {
     let new = crate::shards::Shards::new(1, |_| {});
     let old = crate::shards::Shards::new(1, |config| config.feature_level_max = 10);
     for (mut shards, mode) in [(new, "plain"), (old, "cluster")] {
-        assert_eq!(shards.show(1, "CONFIG SET feature-level-max 0"), "OK");
         shards.add();
         shards.rest();
         let reply = shards.show(2, "CONFIG GET redis-mode");

@@ -173,6 +173,7 @@ fn a_node_without_a_majority_names_no_master() {
 #[test]
 fn the_death_of_the_master_is_announced_once_to_those_who_ask_for_it() {
     let mut world = World::ready(3);
+    world.set_cluster_mode();
     let old = world.leader();
     let [first, second] = others(old);
     let jedis = subscriber(
