@@ -85,17 +85,6 @@ class Rendering(Case):
                                  (restricted | {"restrictPeers": False}, [])]:
             self.assertEqual(list(parse(template(tls=tls))["Service-peers"]["metadata"].get("annotations", {})), annotations)
 
-    def test_a_stopping_pod_holds_all_requests_unless_the_user_says_otherwise(self) -> None:
-        for values, word in [({}, "all"), ({"env": {"QUORATE_DRAIN_HOLD": "none"}}, "none")]:
-            variables = container_of(render(**values))["env"]
-            self.assertEqual([it["value"] for it in variables if it["name"] == "QUORATE_DRAIN_HOLD"], [word])
-
-    def test_a_rendered_release_closes_no_clients_unless_the_user_says_so(self) -> None:
-        name = "QUORATE_UNREADY_CLIENT_TIMEOUT"
-        for flags, env, words in [((), {}, []), (("--is-upgrade",), {}, []), ((), {name: "3s"}, ["3s"])]:
-            variables = container_of(render(*flags, env=env))["env"]
-            self.assertEqual([it["value"] for it in variables if it["name"] == name], words)
-
     def test_a_hook_holds_helm_until_each_restored_shard_serves(self) -> None:
         for shards, steps in [(0, ["wait-s1"]), (2, ["wait-s1", "wait-s2", "replace-s2"])]:
             objects = parse(template("--is-upgrade", restore={"from": "s3://b/a"}, shards=shards))

@@ -108,16 +108,6 @@ class Guards(Release):
         self.assertNotIn("QUORATE_PEER_TLS_ALLOWED_NAMES", adoption)
         self.assertIn("Any certificate", adoption.partition("NOTES:")[2])
 
-    def test_only_an_installation_closes_clients_by_itself_and_an_upgrade_keeps_that(self) -> None:
-        name = "QUORATE_UNREADY_CLIENT_TIMEOUT"
-        for flags, word in [((), "2s"), ((f"--set=env.{name}=0s",), "0s")]:
-            self.upgrade(*flags)
-            variables = self.api.call("GET", "statefulsets/quorate")["spec"]["template"]["spec"]["containers"][0]["env"]
-            self.assertEqual([it["value"] for it in variables if it["name"] == name], [word])
-        arguments = ("old", CHART, "--set=image.repository=q,auth.existingSecret=a,tls.existingSecret=t,nameOverride=old")
-        self.api.kubectl("apply", "--server-side", "--filename=-", input=self.api.helm("template", *arguments))
-        self.assertNotIn(name, self.api.helm("install", *arguments, "--take-ownership", "--dry-run=server"))
-
     def test_helm_waits_for_a_restore_until_its_job_has_succeeded(self) -> None:
         restore = ("--timeout=1s", "--set=restore.from=/archive")
         for _ in range(2):

@@ -20,7 +20,7 @@ QUICK_COUNTS = {KILLS: 2, FREEZES: 1, POWER_LOSSES: 1}
 
 @contextlib.contextmanager
 def dead(phase: str, node: Node, deployment: Deployment) -> Iterator[None]:
-    """With sessions, a frozen node wakes again. Without them, its old writes could then overwrite newer ones, so it restarts."""
+    """With sessions, a frozen node wakes again. Without them, it restarts, as in the runs without sidecars."""
     assert node.process
     if phase in (POWER_LOSSES, CUTS) or (phase == FREEZES and not deployment.setup.has_sessions):
         with suffering({POWER_LOSSES: POWER_LOSS, CUTS: CUT, FREEZES: FREEZE}[phase], node, deployment):

@@ -13,17 +13,44 @@
 //!
 //! A connection closes only after its replies. So during an outage, requests too wait for only one
 //! timeout. The outage has already lasted for `request-timeout` when the node notices it.
+//!
+//! A *freeze* is a long gap between two ticks. The sockets then hold requests whose clients may have
+//! moved long ago, and a late write would overwrite their newer ones. So whatever the timeout is, no
+//! write of a connection from before the thaw starts for a while. See [`Doubt`].
 
 /// An outage counts once it has lasted for this fraction of the timeout.
 const NOTICED_PER_TIMEOUT: u64 = 4;
 
+/// A gap between two ticks of this length is a freeze, unless the timeout is shorter.
+const FREEZE_US: u64 = 2_000_000;
+
+/// TCP's longest pause before it repeats a packet. The requests that a paused machine has missed
+/// arrive within that time, or within the length of the pause if that is shorter.
+const RESEND_US_MAX: u64 = 120_000_000;
+
+/// The time in which the shell finds the connections that their clients have closed.
+const HOLD_US: u64 = 250_000;
+
+/// The treatment of a write that may have waited through a freeze.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    /// The write does not run, and its connection closes.
+    Dismiss,
+    /// The write waits, and runs only if its client stays. The clients of the only node cannot have
+    /// written elsewhere, so they keep their connections.
+    Hold,
+}
+
 /// The times of this node's outages.
 #[derive(Debug, Default)]
 pub(crate) struct Dismissal {
-    /// The value of `unready-client-timeout`. With 0, the node dismisses nobody.
+    /// The value of `unready-client-timeout`. With 0, an outage dismisses nobody.
     pub(crate) timeout_us: u64,
+    ticked_us: u64,
     /// Without a tick by this time, the process has been frozen.
     tick_due_us: Option<u64>,
+    /// The connections of the last freeze, while their writes are in doubt.
+    thaw: Option<(Closing, Doubt)>,
     outage: Option<Outage>,
     /// The time of the next dismissal of all connections, and its cause.
     due: Option<(u64, &'static str)>,
@@ -47,6 +74,33 @@ struct Closing {
 }
 
 impl Dismissal {
+    /// Looks for a freeze since the last tick, and returns its length. Call it before [`Self::tick`].
+    /// A gap below `usual_us` is no freeze.
+    pub(crate) fn watch_clock(&mut self, now_us: u64, usual_us: u64, doubt: Doubt) -> Option<u64> {
+        let frozen_us = (self.has_stood_still(now_us)).then(|| now_us - self.ticked_us);
+        let freeze_us = match self.timeout_us {
+            0 => FREEZE_US,
+            timeout_us => FREEZE_US.min(timeout_us),
+        };
+        (self.ticked_us, self.tick_due_us) = (now_us, Some(now_us + freeze_us.max(usual_us)));
+        self.thaw.take_if(|it| now_us >= it.0.until_us);
+        let frozen_us = frozen_us?;
+        let until_us = match doubt {
+            Doubt::Dismiss => now_us + frozen_us.min(RESEND_US_MAX),
+            Doubt::Hold => now_us + HOLD_US,
+        };
+        let doubted = Closing {
+            cutoff_us: now_us,
+            until_us: until_us.max(self.thaw.map_or(0, |it| it.0.until_us)),
+        };
+        self.thaw = Some((doubted, doubt));
+        // A frozen process has failed the balancer's checks too.
+        if (1..=frozen_us).contains(&self.timeout_us) {
+            self.due = Some((now_us, "the process has stood still"));
+        }
+        Some(frozen_us)
+    }
+
     /// Takes the cause of the present outage, if any. Returns the cause of a dismissal that begins.
     pub(crate) fn tick(
         &mut self,
@@ -54,11 +108,7 @@ impl Dismissal {
         cause: Option<&'static str>,
     ) -> Option<&'static str> {
         let timeout_us = self.timeout_us;
-        // A frozen process has failed the balancer's checks too.
-        if self.has_stood_still(now_us) {
-            self.due = Some((now_us, "the process has stood still"));
-        }
-        self.tick_due_us = Some(now_us + timeout_us);
+        let cause = cause.filter(|_| timeout_us > 0);
         let begun = Outage {
             began_us: now_us,
             is_counted: false,
@@ -80,14 +130,26 @@ impl Dismissal {
 
     /// Forgets all outages, because no other node could take the clients.
     pub(crate) fn forget(&mut self) {
-        (self.tick_due_us, self.outage, self.due) = (None, None, None);
+        (self.outage, self.due) = (None, None);
     }
 
-    /// Returns true from the end of a freeze until the next tick. No request may start meanwhile: its
-    /// client may have moved long ago, and a late write would overwrite that client's newer ones.
+    /// Returns true from the end of a freeze until the next tick. No request may start meanwhile.
     #[inline]
     pub(crate) fn has_stood_still(&self, now_us: u64) -> bool {
         self.tick_due_us.is_some_and(|it| now_us >= it)
+    }
+
+    /// Returns true while [`Self::doubt`] applies to some connection.
+    #[inline]
+    pub(crate) fn has_thawed(&self) -> bool {
+        self.thaw.is_some()
+    }
+
+    /// Returns the treatment of a write on a connection that was made at this time.
+    pub(crate) fn doubt(&self, connected_us: u64) -> Option<Doubt> {
+        let (doubted, doubt) = self.thaw?;
+        // A new connection must not overtake the writes that are held.
+        (doubt == Doubt::Hold || connected_us <= doubted.cutoff_us).then_some(doubt)
     }
 
     /// Returns the longest time for which a request may wait, if an outage shortens it.
@@ -109,9 +171,13 @@ impl Dismissal {
 
     /// The closing lasts until a connection that has just sent a PING counts as unused.
     fn close_up_to(&mut self, cutoff_us: u64, now_us: u64) {
+        let lasts_us = match self.timeout_us {
+            0 => FREEZE_US,
+            timeout_us => 2 * timeout_us,
+        };
         self.closing = Some(Closing {
             cutoff_us: cutoff_us.max(self.cutoff_us().unwrap_or(0)),
-            until_us: now_us + 2 * self.timeout_us,
+            until_us: now_us + lasts_us,
         });
     }
 }
@@ -130,6 +196,7 @@ mod tests {
         let ticks = (0..).zip(ticks.chars()).filter(|it| it.1 != ' ');
         let begins = |&(now_us, tick): &(u64, char)| {
             let cause = (tick == 'x').then_some("a fault");
+            dismissal.watch_clock(now_us, 1, Doubt::Dismiss);
             dismissal.tick(now_us, cause).is_some()
         };
         let times = ticks.filter(begins).map(|it| it.0).collect();

@@ -338,6 +338,9 @@ impl Node<'_> {
         };
         session.uses_data = !spec.flags.contains(CommandFlags::ADMIN)
             && (session.uses_data || !matches!(spec.handler, Handler::Session));
+        if self.gateway.dismissal.has_thawed() && self.gateway.stops_stale_write(client, spec) {
+            return Taken::No;
+        }
         let audited =
             match audit::may_be_audited(spec).then(|| self.begin_audit(client, run, spec, args)) {
                 None => audit::Audited::No,

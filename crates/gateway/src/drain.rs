@@ -5,8 +5,7 @@
 //!
 //! **A connection closes when its client has all its replies, and is not within a pipeline.**
 //!
-//! A client that waits for each reply is served at once, and closed after a reply. A pipeline may
-//! arrive in pieces, so it has ended only when its client has sent nothing for [`QUIET_US`]. A busy
+//! A pipeline may arrive in pieces, so it has ended only when its client has sent nothing for [`QUIET_US`]. A busy
 //! client is never that quiet, so the node holds its requests back. The client sends the rest of
 //! its pipeline, and waits. Then the node runs the whole pipeline, answers it, and closes. A client
 //! that repeats a failed pipeline would otherwise double the writes at its start. [`Held`] says
@@ -30,8 +29,8 @@ const LAST_REPLIES_US: u64 = 1_000_000;
 pub enum Held {
     Nothing,
     /// The requests of a client that has just sent one before it had the reply to another.
-    #[default]
     Pipelines,
+    #[default]
     All,
 }
 

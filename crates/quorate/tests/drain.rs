@@ -61,7 +61,7 @@ fn a_stopping_node_is_unready_and_serves_until_its_client_leaves() {
 
 #[test]
 fn a_node_without_a_majority_closes_its_clients_and_says_why() {
-    let mut cluster = Cluster::start(&Plan::of(3).set("unready-client-timeout", "2s"));
+    let mut cluster = Cluster::start(&Plan::of(3));
     let mut client = application(&cluster, 1);
     (2..=3).for_each(|id| cluster.node_mut(id).kill());
     wait_until("the node closes its client", || {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use harness::{
     Cluster, Plan, SmallDisk, encode,
     load::{Load, Seen, Task, check_appended},
-    poll, text,
+    poll, text, wait_until,
 };
 use resp::Value;
 
@@ -245,7 +245,8 @@ fn assert_minority_is_honest(cluster: &Cluster, cut_off: usize, timeout: Duratio
 
 fn cut_off_and_heal(chooses_leader: bool) {
     let timeout = Duration::from_millis(1500);
-    let cluster = Cluster::start(&Plan::of(3).proxied().set("request-timeout", "1500ms"));
+    let plan = Plan::of(3).proxied().set("unready-client-timeout", "0s");
+    let cluster = Cluster::start(&plan.set("request-timeout", "1500ms"));
     let leader = cluster.leader();
     let cut_off = if chooses_leader {
         leader
@@ -355,7 +356,7 @@ fn a_leader_that_hears_nobody_is_replaced() {
 #[test]
 fn a_frozen_leader_comes_back_without_stale_reads_or_lost_writes() {
     const FROZEN: Duration = Duration::from_secs(3);
-    let cluster = Cluster::of_three();
+    let cluster = Cluster::start(&Plan::of(3).set("unready-client-timeout", "0s"));
     let leader = cluster.leader();
     let others = cluster.others(leader);
     let mut load = Load::new();
@@ -414,6 +415,43 @@ fn a_frozen_leader_comes_back_without_stale_reads_or_lost_writes() {
         (sure..=sure + unknown).contains(&count),
         "{count} is not {sure} to {sure}+{unknown}"
     );
+}
+
+#[test]
+fn a_thawed_node_runs_no_write_that_its_client_has_given_up() {
+    let plans = [
+        (3, "2s", "1"),
+        (3, "0s", "3"),
+        (1, "2s", "1"),
+        (1, "2s", "3"),
+    ];
+    let clusters = plans.map(|(count, timeout, threads)| {
+        let plan = Plan::of(count).set("unready-client-timeout", timeout);
+        Cluster::start(&plan.set("io-threads", threads))
+    });
+    for cluster in &clusters {
+        let node = cluster.node(1);
+        let mut used = node.connect();
+        used.call(&["GET", "used"]);
+        node.freeze();
+        // The kernel accepts more connections than the node takes in one turn.
+        let waiting = (0..100).map(|_| node.connect());
+        for mut connection in waiting.chain([used]) {
+            let request = encode(&["SET", "late", "x"]);
+            connection.send(&request).expect("the kernel buffers it");
+        }
+    }
+    // The freeze must last for this time.
+    std::thread::sleep(Duration::from_millis(2_100));
+    for cluster in &clusters {
+        let node = cluster.node(1);
+        node.thaw();
+        wait_until("the node takes a write", || {
+            let reply = node.connect().ask(&["SET", "new", "x"]);
+            reply.is_ok_and(|it| it.is_ok())
+        });
+        assert_eq!(node.ask(&["EXISTS", "late"]), Value::Integer(0));
+    }
 }
 
 #[test]

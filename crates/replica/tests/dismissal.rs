@@ -1,4 +1,4 @@
-//! With `unready-client-timeout`, a node that cannot serve closes the connections of applications.
+//! A node that cannot serve closes the connections of applications, and one that thaws runs no stale write.
 
 use replica::Condition;
 use replica::{ClientPort, PeerMessage};
@@ -129,8 +129,7 @@ fn a_busy_client_does_not_wait_for_a_second_request_timeout() {
 fn a_write_that_has_waited_through_a_freeze_does_not_run() {
     let (mut world, leader, node) = cluster();
     let client = client_after(&mut world, node, "SET k old");
-    world.now.mono_us += TIMEOUT_MS * 1_000;
-    world.now.wall_ms += TIMEOUT_MS;
+    freeze(&mut world, TIMEOUT_MS);
     send(&mut world, client, "SET k late");
     world.run_until("it is closed", |it| is_closed(it, client));
     world.run_ms(1_000);
@@ -220,4 +219,70 @@ fn the_only_node_keeps_its_clients() {
     let client = client_after(&mut world, 1, "SET k v");
     world.run_ms(15_000);
     assert!(!world.replica(1).metrics().ready && !is_closed(&mut world, client));
+}
+
+/// Lets time pass without a tick.
+pub(crate) fn freeze(world: &mut World, ms: u64) {
+    world.now.mono_us += ms * 1_000;
+    world.now.wall_ms += ms;
+}
+
+#[test]
+fn no_connection_from_before_a_thaw_writes_whatever_the_timeout_is() {
+    for timeout_ms in [0, TIMEOUT_MS, 60_000] {
+        let mut world = World::ready(3);
+        let (leader, node) = (world.leader(), world.follower());
+        (world.replica(node)).set_unready_client_timeout(timeout_ms * 1_000);
+        let earlier = ["GET k", "PING", "CONFIG GET timeout", "MULTI", "PING"];
+        let [used, pooled, operator, queuing, resending] =
+            earlier.map(|line| client_after(&mut world, node, line));
+        ask(&mut world, queuing, "SET queued late");
+        freeze(&mut world, 3_000);
+        let unaccepted = world.client(node);
+        send(&mut world, used, "SET used late");
+        send(&mut world, pooled, "SET pooled late");
+        send(&mut world, operator, "CONFIG SET maxmemory 1gb");
+        send(&mut world, queuing, "EXEC");
+        send(&mut world, unaccepted, "SET unaccepted late");
+        world.run_ms(500);
+        let new = world.client(node);
+        assert_eq!(ask(&mut world, new, "SET new 1"), "OK");
+        // TCP repeats the packets that a paused machine has missed.
+        world.run_ms(2_000);
+        send(&mut world, resending, "SET resent late");
+        world.run_ms(500);
+        let old = [used, pooled, operator, queuing, unaccepted, resending];
+        assert_eq!(old.map(|it| is_closed(&mut world, it)), [true; 6]);
+        let reader = world.client(leader);
+        assert_eq!(ask(&mut world, reader, "KEYS *"), "[new]", "{timeout_ms}");
+        let limit = ask(&mut world, reader, "CONFIG GET maxmemory");
+        assert_eq!(limit, "[maxmemory 0]");
+    }
+}
+
+#[test]
+fn without_a_timeout_a_thaw_spares_readers_and_later_writers() {
+    let mut world = World::ready(3);
+    let node = world.follower();
+    let client = client_after(&mut world, node, "SET k v");
+    freeze(&mut world, 3_000);
+    assert_eq!(ask(&mut world, client, "GET k"), "v");
+    world.run_ms(3_100);
+    assert_eq!(ask(&mut world, client, "SET k w"), "OK");
+}
+
+#[test]
+fn the_only_node_holds_writes_after_a_thaw_until_their_clients_could_leave() {
+    let mut world = World::ready(1);
+    turn_on(&mut world);
+    let [gone, patient] = ["GET a", "GET b"].map(|line| client_after(&mut world, 1, line));
+    freeze(&mut world, 3_000);
+    send(&mut world, gone, "SET gone late");
+    send(&mut world, patient, "SET patient 1");
+    world.run_ms(100);
+    assert!(world.replica(1).client_state(gone.id).is_paused);
+    world.replica(1).client_disconnected(gone.id);
+    world.run_ms(500);
+    assert_eq!(world.replies(patient), ["OK"]);
+    assert_eq!(ask(&mut world, patient, "KEYS *"), "[patient]");
 }

@@ -13,7 +13,7 @@ const QUIET_MS: u64 = 300;
 
 /// Makes all nodes drain, and lets them become ready.
 pub(crate) fn set_times(world: &mut World) {
-    set_times_holding(world, Held::default());
+    set_times_holding(world, Held::Pipelines);
 }
 
 fn set_times_holding(world: &mut World, held: Held) {

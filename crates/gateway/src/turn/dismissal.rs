@@ -3,12 +3,17 @@
 //! A dismissed connection starts no further request. As in a drain, it closes when the requests in
 //! flight have their replies, so its client learns which writes may have taken effect.
 
-use crate::client::ClientId;
+use kv::{CommandFlags, CommandSpec};
+
+use crate::client::{ClientId, ClientPort};
+use crate::commands::kinds::{Kind, kind};
+use crate::dismissal::Doubt;
 use crate::node::{Gateway, Node};
 use crate::session::Session;
 use crate::session::blocked::Blocked;
+use crate::sharding::place;
 
-use super::drain::{is_application, is_between_requests};
+use super::drain::{is_application, is_between_requests, is_preamble};
 use super::stalls::listens_to_log;
 
 /// The time between two searches of all sessions.
@@ -21,12 +26,23 @@ const LAST_REPLIES_US: u64 = 500_000;
 impl Node<'_> {
     /// Dismisses the applications if this node cannot serve them. Call it at each tick.
     pub(super) fn tick_dismissal(&mut self) {
-        if self.gateway.dismissal.timeout_us == 0 {
-            return;
-        }
         let (cause, now_us) = (self.outage_cause(), self.gateway.now.mono_us);
         let is_only_node =
             self.group.members().len() == 1 && !self.group.store().shards().is_sharded();
+        let doubt = match is_only_node {
+            true => Doubt::Hold,
+            false => Doubt::Dismiss,
+        };
+        // An operator who expects long turns raises the election timeout, which spans several ticks.
+        let usual_us = 2 * self.group.config().election_timeout_ms * 1_000;
+        if let Some(frozen_us) = self.gateway.dismissal.watch_clock(now_us, usual_us, doubt) {
+            tracing::warn!(
+                ms = frozen_us / 1_000,
+                "this process has stood still, and drops the writes that their clients may have \
+                 given up meanwhile"
+            );
+            self.end_foreign_channels();
+        }
         let gateway = &mut *self.gateway;
         if is_only_node {
             gateway.dismissal.forget();
@@ -46,6 +62,15 @@ impl Node<'_> {
         }
     }
 
+    /// Drops the packets that other nodes' relays have sent so far. A relay that still waits sends its requests again.
+    fn end_foreign_channels(&mut self) {
+        if let Some(mut relaying) = self.gateway.relaying.take() {
+            let place = place(self.group, self.gateway.now);
+            relaying.endpoint.end_foreign_channels(&place, self);
+            self.gateway.relaying = Some(relaying);
+        }
+    }
+
     fn outage_cause(&self) -> Option<&'static str> {
         let group = self.group;
         if group.is_available() || group.is_starting() {
@@ -59,9 +84,32 @@ impl Node<'_> {
 }
 
 impl Gateway {
-    /// Sets `unready-client-timeout`. With 0, the node keeps its clients.
+    /// Sets `unready-client-timeout`. With 0, the node keeps its clients during an outage.
     pub fn set_unready_client_timeout(&mut self, timeout_us: u64) {
         self.dismissal.timeout_us = timeout_us;
+    }
+
+    /// Returns true if a request must not start, because it changes something and may have waited through a freeze.
+    #[cold]
+    pub(crate) fn stops_stale_write(&mut self, client: ClientId, spec: &CommandSpec) -> bool {
+        let is_change = matches!(kind(spec.id), Kind::Write | Kind::Exec)
+            || (spec.flags.contains(CommandFlags::ADMIN) && !is_preamble(spec));
+        let (now_us, session) = (self.now.mono_us, self.session(client));
+        let connected_us = session.connected_us;
+        if !is_change || session.info.port == ClientPort::Relayed || session.is_attached {
+            return false;
+        }
+        match self.dismissal.doubt(connected_us) {
+            None => return false,
+            // The shell ends a paused connection when its client closes it.
+            Some(Doubt::Hold) => self.session(client).wait.is_paused = true,
+            Some(Doubt::Dismiss) => {
+                self.session(client).dismissed_us = Some(now_us);
+                self.dismissal.prolong(now_us);
+            }
+        }
+        self.sessions.stall(client);
+        true
     }
 
     /// Closes the dismissed connections whose last reply leaves in this turn.

@@ -250,7 +250,7 @@ pub(super) fn is_application(session: &Session) -> bool {
 }
 
 /// Returns true for the commands that set up or check a connection.
-fn is_preamble(spec: &CommandSpec) -> bool {
+pub(super) fn is_preamble(spec: &CommandSpec) -> bool {
     spec.group == kv::Group::Connection
 }
 

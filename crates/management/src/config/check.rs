@@ -66,10 +66,9 @@ pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
         (
             "unready-client-timeout",
             config.unready_client_timeout,
-            // A longer gap between two ticks counts as a frozen process.
             match config.unready_client_timeout.is_zero() {
                 true => millis(0),
-                false => millis(1_000).max(config.tick.saturating_mul(4)),
+                false => millis(1_000),
             },
             hour,
         ),

@@ -216,14 +216,14 @@ settings! {
 
     /// Requests that a stopping node holds back for 250 ms or more before it closes their
     /// connection, so that it cuts no pipeline. With pipelines, a client that waits for each reply
-    /// is not delayed. With all, a pipeline also stays whole if its requests arrive one by one.
-    "drain-hold" drain_hold: DrainHold, "none|pipelines|all", "pipelines";
+    /// is not delayed, but a pipeline whose requests arrive one by one can be cut.
+    "drain-hold" drain_hold: DrainHold, "none|pipelines|all", "all";
 
     /// Time after which a node that has turned unready closes the connections of applications, so
     /// that they move to another node; 0s for never, or at least 1s. Choose twice the time in
     /// which your balancer sees that. A node that is ready again within a quarter of this time
     /// closes nobody.
-    "unready-client-timeout" unready_client_timeout: Duration, "DURATION", "0s";
+    "unready-client-timeout" unready_client_timeout: Duration, "DURATION", "2s";
 
     /// Exit code of a start that may succeed later, because an address or a certificate is not there
     /// yet. With 75 a supervisor can tell it from a mistake, which has code 2.

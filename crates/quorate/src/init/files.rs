@@ -176,10 +176,6 @@ admin-bind = "{admin}"
 
 # The limit for the data. The rest of the machine's memory serves snapshots and clients.
 maxmemory = "60%"
-# A planned stop delays each client's last request by 250 ms or more, so that it cuts no pipeline.
-drain-hold = "all"
-# A node that cannot serve closes its clients, once the balancer sends new ones to another node.
-unready-client-timeout = "2s"
 # Spring's indexed sessions need these events, and the application may not turn them on itself.
 notify-keyspace-events = "Egx"
 

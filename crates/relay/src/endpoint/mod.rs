@@ -357,6 +357,11 @@ impl<S: Copy + Ord> Endpoint<S> {
         self.end_channels(node, |inbound| inbound.address == address);
     }
 
+    /// Ends the channels of all other nodes. Their packets that are still on the way then start nothing.
+    pub fn end_foreign_channels(&mut self, place: &Place<'_>, node: &mut impl Sessions<Id = S>) {
+        self.end_channels(node, |inbound| inbound.address != place.address);
+    }
+
     /// Sends replies, and ends the sessions that are over. Returns the packets, each with a peer address.
     pub fn poll(
         &mut self,

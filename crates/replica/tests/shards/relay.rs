@@ -555,3 +555,19 @@ fn a_lane_withdraws_the_move_of_a_client_that_leaves_during_an_election() {
         .client_disconnected(gone.1.id);
     assert_eq!(patient.reply(&mut shards), "job");
 }
+
+#[test]
+fn a_thawed_node_runs_no_request_that_a_relay_has_sent_during_the_freeze() {
+    let mut shards = Shards::resting(2, 1);
+    let (plain, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
+    assert_eq!(plain.ask(&mut shards, &format!("SET {key} old")), "OK");
+    shards.run_ms(100);
+    plain.send(&mut shards, &format!("SET {key} late"));
+    // The packets wait in the frozen node's socket, and their sender dies.
+    shards.group(1).run_ms(3_000);
+    shards.group(1).kill(1);
+    crate::dismissal::freeze(shards.group(2), 3_000);
+    shards.run_ms(1_000);
+    let reader = Plain::new(&mut shards, 2);
+    assert_eq!(reader.ask(&mut shards, &format!("GET {key}")), "old");
+}

@@ -33,6 +33,9 @@ pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections accepted per listener and turn, so that a flood of them cannot starve the others.
 const ACCEPTS_PER_TURN: usize = 64;
 
+/// The calls of [`Listener::accept_all`] that empty a full backlog.
+pub(crate) const BACKLOG_TURNS: usize = BACKLOG as usize / ACCEPTS_PER_TURN + 1;
+
 /// Linux refuses a longer `tcp-keepalive`.
 const KEEPALIVE_SECONDS_MAX: u64 = 32_767;
 

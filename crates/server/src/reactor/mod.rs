@@ -51,7 +51,7 @@ use crate::os::memory_warning::MemoryWarning;
 use crate::os::signals::Signals;
 use crate::os::{EXIT_FAILURE, descriptors, host, stderr, supervisor};
 use crate::peer::{PeerEvent, Peers};
-use crate::ports::listener::{Listener, Origin};
+use crate::ports::listener::{BACKLOG_TURNS, Listener, Origin};
 use crate::ports::tls::Renewal;
 use crate::snapshots::Snapshots;
 use crate::space::Space;
@@ -67,6 +67,9 @@ const SCRATCH_BYTES: usize = 256 * 1024;
 /// The maximum number of missed ticks that a late turn delivers. A process that was paused must
 /// read its waiting messages before it concludes that its peers are silent.
 const TICKS_PER_TURN_MAX: u64 = 2;
+
+/// The replica may take a tick that is this late for a freeze.
+const STALL_US: u64 = 250_000;
 
 /// The time for closing the files, even after `shutdown-timeout` has passed.
 const CLOSE_PATIENCE_MIN: Duration = Duration::from_secs(4);
@@ -355,6 +358,13 @@ impl Reactor {
         }
     }
 
+    /// Accepts all connections that wait. The replica doubts only those that it knows when it notices a freeze.
+    #[cold]
+    fn accept_backlog(&mut self, now: Now) {
+        (self.parts.client_listeners.iter_mut()).for_each(Listener::set_readable);
+        (0..BACKLOG_TURNS).for_each(|_| self.accept(now));
+    }
+
     /// Reads the peers and the clients. Returns the time of those inputs.
     fn receive(&mut self, mut now: Now) -> Result<Now, ServeError> {
         let parts = &mut self.parts;
@@ -434,6 +444,9 @@ impl Reactor {
         }
         let tick_us = self.parts.tick.as_micros() as u64;
         let late = (now.mono_us - self.next_tick_us) / tick_us;
+        if late * tick_us >= STALL_US {
+            self.accept_backlog(now);
+        }
         let measure = || host::memory_sample(self.parts.memory_reserve_bytes);
         self.parts.replica.sample_memory(now, measure);
         for _ in 0..(late + 1).min(TICKS_PER_TURN_MAX) {

@@ -164,18 +164,6 @@ a server returns a list. The peers' Service remembers the restriction, because i
 {{- end }}
 {{- end }}
 
-{{/*
-Yields "true" if a pod that cannot serve closes its clients by default. Only a new release turns that on, and its
-peers' Service remembers it. See `quorate.peerNames` for how a new release is recognized.
-*/}}
-{{- define "quorate.closesClients" -}}
-{{- with lookup "v1" "Service" .Release.Namespace (print (include "quorate.name" .) "-peers") }}
-  {{- dig "metadata" "annotations" "quorate/closes-clients" "" . }}
-{{- else }}
-  {{- if and .Release.IsInstall (lookup "v1" "Service" .Release.Namespace "") }}true{{ end }}
-{{- end }}
-{{- end }}
-
 {{/* Yields a warning if the peers are unrestricted, although the user has not chosen that. */}}
 {{- define "quorate.peerWarning" -}}
 {{- if not (or (include "quorate.peerNames" .) (include "quorate.hasOwnPeerNames" .) (kindIs "bool" .Values.tls.restrictPeers)) -}}

@@ -65,12 +65,6 @@ volumeMounts:
 - {name: QUORATE_SHUTDOWN_TIMEOUT, value: "{{ .Values.shutdownTimeoutSeconds }}s"}
 # Variables, because an older image ignores them after a rollback.
 - {name: QUORATE_FEATURE_LEVEL_HOLD, value: "yes"}
-{{- if not (hasKey (.Values.env | default dict) "QUORATE_DRAIN_HOLD") }}
-- {name: QUORATE_DRAIN_HOLD, value: all}
-{{- end }}
-{{- if and (include "quorate.closesClients" .) (not (hasKey (.Values.env | default dict) "QUORATE_UNREADY_CLIENT_TIMEOUT")) }}
-- {name: QUORATE_UNREADY_CLIENT_TIMEOUT, value: 2s}
-{{- end }}
 - {name: QUORATE_REQUIREPASS_FILE, value: /auth/password}
 - {name: QUORATE_PEER_TLS_CA, value: /certs/ca.crt}
 - {name: QUORATE_PEER_TLS_CERT, value: /certs/tls.crt}

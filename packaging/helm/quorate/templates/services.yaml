@@ -5,7 +5,6 @@ kind: Service
 metadata:
   name: {{ include "quorate.name" . }}-peers
   {{- $annotations := empty (include "quorate.peerNames" .) | ternary dict (dict "quorate/restricts-peers" "true") }}
-  {{- with include "quorate.closesClients" . }}{{ $_ := set $annotations "quorate/closes-clients" . }}{{ end }}
   {{- /* Argo CD shows no notes, but it shows this annotation in the difference of a sync. */}}
   {{- with include "quorate.peerWarning" . }}{{ $_ := set $annotations "quorate/warning" . }}{{ end }}
   {{- include "quorate.metadataWith" (list . (dict "annotations" $annotations)) | nindent 2 }}
