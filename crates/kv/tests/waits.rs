@@ -506,6 +506,19 @@ fn without_confirmation_the_push_answers_the_client() {
 }
 
 #[test]
+fn a_stored_no_ends_with_the_level_of_confirmed_pops() {
+    let mut replica = Replica::new();
+    let set = "QUORATE SET confirm-blocking-pops no";
+    replica.store.set_feature_level(levels::CONFIRMED_POPS - 1);
+    assert_eq!(replica.run(set), "+OK|");
+    replica.store.set_feature_level(levels::CONFIRMED_POPS);
+    assert!(replica.run(set).contains("can no longer be changed"));
+    replica.wait("a", "BLPOP list 0");
+    replica.run("RPUSH list 1");
+    assert_eq!(replica.store.waiting_gateways().count(), 1);
+}
+
+#[test]
 fn a_client_is_unblocked_unless_something_came_first() {
     let mut replica = Replica::new();
     let first = replica.wait("a", "BLPOP list 0");

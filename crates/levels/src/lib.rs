@@ -311,3 +311,5 @@ pub const LINES: u32 = 11;
 
 /// A cluster that is founded at this level has `redis-mode plain`.
 pub const FOUNDED_PLAIN: u32 = 11;
+/// Every blocking pop waits for its client's node to confirm it, whatever `confirm-blocking-pops` has been set to.
+pub const CONFIRMED_POPS: u32 = 11;

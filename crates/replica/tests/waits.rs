@@ -731,7 +731,7 @@ fn a_wait_that_begins_during_a_shutdown_does_not_delay_it() {
 
 #[test]
 fn without_confirmation_a_waiting_client_needs_no_claim() {
-    let mut world = World::ready(3);
+    let mut world = World::ready_with(3, |it| it.feature_level_max = 10);
     let node = world.follower();
     let admin = world.client(node);
     let name = "confirm-blocking-pops";

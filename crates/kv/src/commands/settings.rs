@@ -118,6 +118,9 @@ pub(super) fn parse(
             false => setting.parse(pair[1]),
         };
         let value = parsed.map_err(|reason| refusal(setting.name, &reason))?;
+        if setting.is_retired(level) && value != setting.default {
+            return Err(refusal(setting.name, "it can no longer be changed"));
+        }
         changes.push((setting, value, configured.is_some()));
     }
     Ok(changes)

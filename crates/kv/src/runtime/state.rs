@@ -467,7 +467,10 @@ impl State {
 
     #[inline]
     pub(crate) fn setting(&self, setting: &Setting) -> u64 {
-        self.settings.get(setting)
+        match setting.is_retired(self.feature_level) {
+            true => setting.default,
+            false => self.settings.get(setting),
+        }
     }
 
     /// Takes the script engine. Returns a new one if it is already taken.

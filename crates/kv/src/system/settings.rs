@@ -146,6 +146,7 @@ pub const REDIS_MODE: Setting = Setting {
 pub const PLAIN_MODE: u64 = 2;
 
 /// Sets elements aside until the waiting client's node confirms that the client is connected.
+/// Only entries below [`levels::CONFIRMED_POPS`] can turn it off.
 pub const CONFIRM_BLOCKING_POPS: Setting = Setting {
     name: "confirm-blocking-pops",
     default: 1,
@@ -330,6 +331,12 @@ impl Setting {
             }),
             Syntax::EventClasses => Ok(Notifications::parse(text)?.bits),
         }
+    }
+
+    /// Returns true if only the default applies at this feature level, whatever value is stored.
+    #[inline]
+    pub(crate) fn is_retired(&self, level: u32) -> bool {
+        self.index == CONFIRM_BLOCKING_POPS.index && level >= levels::CONFIRMED_POPS
     }
 
     /// Returns the lowest feature level at which this value can be set.

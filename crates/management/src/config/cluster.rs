@@ -50,7 +50,6 @@ cluster_value!(
     <String as Value>::parse
 );
 cluster_value!(RedisMode, "redis-mode", <String as Value>::parse);
-cluster_value!(Confirmation, "confirm-blocking-pops", yes_or_no);
 cluster_value!(PipelineOrder, "pipeline-order", <String as Value>::parse);
 cluster_value!(ReadLease, "read-lease", <String as Value>::parse);
 cluster_value!(Spilling, "spill", yes_or_no);
@@ -108,7 +107,6 @@ impl Config {
             self.stream_idmp_maxsize.as_ref().map(|it| &it.1),
             self.notify_keyspace_events.as_ref().map(|it| &it.1),
             self.redis_mode.as_ref().map(|it| &it.1),
-            self.confirm_blocking_pops.as_ref().map(|it| &it.1),
             self.pipeline_order.as_ref().map(|it| &it.1),
             self.read_lease.as_ref().map(|it| &it.1),
             self.spill.as_ref().map(|it| &it.1),

@@ -52,8 +52,8 @@ pub use self::tls::{AllowedNames, PeerTlsMode, TlsMode, TlsProtocols, UserField}
 pub use self::{
     archive::Keep,
     cluster::{
-        Confirmation, DecayTime, EventClasses, EvictionPolicy, IdmpDuration, IdmpSize, LogFactor,
-        MemoryLimit, PipelineOrder, ReadLease, RedisMode, Splitting,
+        DecayTime, EventClasses, EvictionPolicy, IdmpDuration, IdmpSize, LogFactor, MemoryLimit,
+        PipelineOrder, ReadLease, RedisMode, Splitting,
     },
     error::{ConfigError, Problem},
     home::expand_home,
@@ -277,9 +277,9 @@ settings! {
     /// ordinary master, which suits all but cluster clients.
     "redis-mode" redis_mode: Option<RedisMode>, "cluster|standalone|plain", "";
 
-    /// Keeps an element until its waiting client is known to be connected (yes unless set).
-    /// With no, a dead node's waiting clients lose jobs.
-    "confirm-blocking-pops" confirm_blocking_pops: Option<Confirmation>, "yes|no", "";
+    /// Has no effect, and causes a warning. Every blocking pop keeps its element until its client
+    /// is known to be connected.
+    "confirm-blocking-pops" confirm_blocking_pops: Option<bool>, "yes|no", "";
 
     /// With shards, runs MSET, DEL, MGET and the like once for each slot (no unless set). They then scale,
     /// but are not atomic.

@@ -22,7 +22,12 @@ impl Config {
         let keep = super::archive::keep_warning(self);
         let restore = super::archive::restore_warning(self);
         let warnings = [self.password_warning(), sentinel, folder, keep, restore];
-        warnings.into_iter().flatten().collect()
+        let pops = self.confirm_blocking_pops.map(|_| {
+            "confirm-blocking-pops: this setting has no effect, because blocking pops are always \
+             confirmed: remove it"
+                .to_owned()
+        });
+        warnings.into_iter().chain([pops]).flatten().collect()
     }
 
     /// Returns a warning if the password has invisible characters. They stay in the password,

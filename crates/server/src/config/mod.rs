@@ -6,10 +6,10 @@
 pub(crate) mod logging;
 
 pub use management::config::{
-    Address, ByteSize, Config, ConfigError, Confirmation, DecayTime, EventClasses, EvictionPolicy,
-    FileMode, IdmpDuration, IdmpSize, Keep, LogFactor, LogFormat, LogLevel, MasterName, Members,
-    MemoryLimit, Origin, Parameters, PeerCompression, PipelineOrder, Problem, ReadLease, RedisMode,
-    Secret, Setting, Splitting, TestVfs, TlsClientAuth, Zone, expand_home, text_file, value,
+    Address, ByteSize, Config, ConfigError, DecayTime, EventClasses, EvictionPolicy, FileMode,
+    IdmpDuration, IdmpSize, Keep, LogFactor, LogFormat, LogLevel, MasterName, Members, MemoryLimit,
+    Origin, Parameters, PeerCompression, PipelineOrder, Problem, ReadLease, RedisMode, Secret,
+    Setting, Splitting, TestVfs, TlsClientAuth, Zone, expand_home, text_file, value,
 };
 pub use management::config::{
     AllowedNames, DrainHold, PeerTlsMode, RestoreEntry, RestoreTime, RestoreTimeline, Spilling,

@@ -96,10 +96,6 @@ impl Workload {
         match author.dice.below(10) {
             0 => author.session(requests),
             1 => requests.command(author.produce()),
-            2 if author.workload.switches_claims => {
-                let value = author.dice.pick(&["no", "no", "yes"]);
-                requests.script(&words(&format!("CONFIG SET confirm-blocking-pops {value}")));
-            }
             _ => requests.command(author.consume()),
         }
     }

@@ -183,8 +183,6 @@ pub(crate) struct Workload {
     pub(super) weights: [u64; FAMILIES.len()],
     /// The number of further clients, which send blocking commands.
     pub(crate) consumers: usize,
-    /// True if consumers switch `confirm-blocking-pops` off and on.
-    pub(crate) switches_claims: bool,
     /// The prefixes of the queues in use.
     pub(super) queues: &'static [u8],
     /// The prefixes of the keys of [`Family::Typed`].
@@ -242,7 +240,6 @@ impl Workload {
             weights[Family::Produce as usize] = dice.between(1, 8);
             self.consumers = dice.between(2, 6) as usize;
             self.queues = dice.pick(&QUEUES);
-            self.switches_claims = dice.percent(20);
         }
     }
 
@@ -349,7 +346,6 @@ impl Workload {
             channels,
             weights,
             consumers: 0,
-            switches_claims: false,
             queues: &[],
             types: Vec::new(),
             limits: Limits::default(),

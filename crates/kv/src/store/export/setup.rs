@@ -33,6 +33,7 @@ impl Setup {
             self.user_names.insert(name.to_vec());
         } else if let Some((name, value)) = tables::SETTINGS.record(entry)
             && let Some(setting) = Setting::named(name)
+            && !setting.is_retired(crate::FEATURE_LEVEL)
         {
             self.settings
                 .entry(setting.name)

@@ -44,7 +44,9 @@ fn after_expiry() -> bool {
 
 fn after_served_wait() -> bool {
     let wait = "BLMOVE jobs taken LEFT LEFT 0";
-    let mut trio = Trio::after(&["CONFIG SET confirm-blocking-pops no", wait]);
+    // Only a pop without a claim changes its keys in the entry of the push.
+    let trio = Trio::new(levels::CONFIRMED_POPS - 1);
+    let mut trio = trio.leasing(&["CONFIG SET confirm-blocking-pops no", wait]);
     trio.ask(1, "RPUSH jobs x");
     trio.is_stale("EXISTS taken")
 }
@@ -70,7 +72,7 @@ fn after_pause() -> bool {
 
 /// Node 2 becomes the leader before it has applied the entry that switches leases on.
 fn after_switch() -> bool {
-    let mut trio = Trio::new();
+    let mut trio = Trio::new(kv::FEATURE_LEVEL);
     trio.ask(1, "SET a 1");
     trio.uninformed = Some(NodeId(2));
     trio.ask(1, "CONFIG SET read-lease 1s");
@@ -106,7 +108,7 @@ struct Trio {
 }
 
 impl Trio {
-    fn new() -> Trio {
+    fn new(level: u32) -> Trio {
         let now = Now {
             wall_ms: 1_700_000_000_000,
             mono_us: 1_000_000,
@@ -116,6 +118,7 @@ impl Trio {
             let members = ids().map(|id| (id, format!("127.0.0.1:800{}", id.0)));
             let mut config = Config::new(ClusterId(1), id, members.collect(), [1; 16]);
             config.election_timeout_ms *= id.0 * id.0;
+            config.feature_level_max = level;
             let mut replica = Replica::new(config, Recovered::default(), None, now).expect("new");
             for peer in ids().filter(|it| *it != id) {
                 let info = PeerInfo {
@@ -136,9 +139,13 @@ impl Trio {
         trio
     }
 
-    /// Switches leases on, sends some requests to the leader, and hides all later commits from node 3.
     fn after(lines: &[&str]) -> Trio {
-        let mut trio = Trio::new();
+        Trio::new(kv::FEATURE_LEVEL).leasing(lines)
+    }
+
+    /// Switches leases on, sends some requests to the leader, and hides all later commits from node 3.
+    fn leasing(self, lines: &[&str]) -> Trio {
+        let mut trio = self;
         trio.ask(1, "CONFIG SET read-lease 1s");
         trio.pass_ms(1_000);
         lines.iter().for_each(|line| _ = trio.ask(1, line));

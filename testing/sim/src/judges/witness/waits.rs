@@ -110,7 +110,7 @@ impl<'a> Waits<'a> {
             let served = waiting.find_map(|(id, wait)| {
                 wait.reply = keyspace.take(wait.call.db, &wait.command);
                 keyspace.end_wait();
-                (!wait.is_waiting()).then(|| (*id, wait.has_parcel() && !keyspace.skips_claims))
+                (!wait.is_waiting()).then(|| (*id, wait.has_parcel()))
             });
             match served {
                 None => return,

@@ -103,8 +103,6 @@ pub(super) struct Keyspace {
     index: u64,
     /// Writes of the entry so far.
     operation: u64,
-    /// True while `confirm-blocking-pops` is `no`.
-    pub(super) skips_claims: bool,
     /// `None` until the log has created a feed.
     changes: Option<Changes>,
 }
@@ -157,9 +155,6 @@ impl Keyspace {
         told: Option<&Reply>,
     ) -> Option<Expected> {
         let (db, args) = (call.db, &call.args[..]);
-        if let ("QUORATE", [_, b"confirm-blocking-pops", value]) = (call.name, args) {
-            self.skips_claims = matches!(*value, b"no");
-        }
         // Only a node knows how many listeners it has.
         if matches!(call.name, "PUBLISH" | "SPUBLISH") || call.is_of_scripts() {
             return Some(Expected::Between(0, i64::MAX));
