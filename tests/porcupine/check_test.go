@@ -23,6 +23,13 @@ func failed(request string, outcome outcome) operation {
 	return operation{Request: request, Outcome: outcome, IsWrite: true}
 }
 
+// uncertain returns a write that a node has answered with UNCERTAIN.
+func uncertain(request string) operation {
+	op := failed(request, open)
+	op.Error = "UNCERTAIN the leader did not confirm"
+	return op
+}
+
 func havingRead(watched string, op operation) operation {
 	op.Watched = watched
 	return op
@@ -66,6 +73,15 @@ func TestWrongHistoriesFail(t *testing.T) {
 		"an open write that comes late, and goes again": {
 			[]operation{failed("SET a 1", open), did("GET a", "<nil>"), did("GET a", "1")},
 			did("GET a", "1"), did("GET a", "<nil>")},
+		"an UNCERTAIN write that overwrites a newer value": {
+			[]operation{uncertain("SET a 1"), did("SET a 2", "OK")},
+			did("GET a", "2"), did("GET a", "1")},
+		"an UNCERTAIN pop that takes a later job": {
+			[]operation{uncertain("LPOP a"), did("RPUSH a x", "1")},
+			did("LRANGE a 0 -1", "[x]"), did("LRANGE a 0 -1", "[]")},
+		"an UNCERTAIN transaction that comes back": {
+			[]operation{uncertain(transaction), did("SET b 2", "OK")},
+			did("MGET a b", "[1 2]"), did("MGET a b", "[1 1]")},
 		"half a transaction": {
 			[]operation{did(transaction, "OK", "OK")},
 			did("MGET a b", "[1 1]"), did("MGET a b", "[1 <nil>]")},
@@ -92,6 +108,26 @@ func TestWrongHistoriesFail(t *testing.T) {
 		if result := resultOf(append(test.start, test.wrong)...); result != porcupine.Illegal {
 			t.Errorf("%s: the wrong ending is %s", name, result)
 		}
+	}
+}
+
+func TestOnlyALaterWriteOfItsKeyEndsAnUncertainWrite(t *testing.T) {
+	unpromised := uncertain("SET a 1")
+	unpromised.Error = "UNCERTAIN the command may take effect, even after later writes"
+	for name, history := range map[string][]operation{
+		"no reply":    {failed("SET a 1", open), did("SET a 2", "OK")},
+		"no promise":  {unpromised, did("SET a 2", "OK")},
+		"a read":      {uncertain("SET a 1"), did("GET a", "<nil>")},
+		"another key": {uncertain("SET a 1"), did("SET b 2", "OK"), did("GET a", "<nil>")},
+	} {
+		if result := resultOf(append(history, did("GET a", "1"))...); result != porcupine.Ok {
+			t.Errorf("%s: %s", name, result)
+		}
+	}
+	old, newer, read := uncertain("SET a 1"), did("SET a 2", "OK"), did("GET a", "1")
+	old.Call, newer.Call, old.Return, newer.Return, read.Call, read.Return = 1, 2, 3, 4, 5, 6
+	if result, _ := check([]operation{old, newer, read}); result != porcupine.Ok {
+		t.Errorf("a write before the reply: %s", result)
 	}
 }
 

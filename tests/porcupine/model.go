@@ -13,19 +13,44 @@ import (
 
 // model is one Redis that runs one operation at a time.
 var model = porcupine.Model{
-	Init: func() any { return store{} },
-	Step: func(state, input, _ any) (bool, any) { return step(state.(store), input.(operation)) },
+	Init: func() any { return state{store{}, map[string]int64{}} },
+	Step: func(before, input, _ any) (bool, any) { return before.(state).step(input.(operation)) },
 	Equal: func(one, other any) bool {
-		return maps.EqualFunc(one.(store), other.(store), slices.Equal)
+		a, b := one.(state), other.(state)
+		return maps.EqualFunc(a.store, b.store, slices.Equal) && maps.Equal(a.calls, b.calls)
 	},
-	Hash:              func(state any) uint64 { return maphash.String(hashSeed, fmt.Sprint(state)) },
+	Hash:              func(it any) uint64 { return maphash.String(hashSeed, fmt.Sprint(it)) },
 	DescribeOperation: func(input, _ any) string { return input.(operation).String() },
+	DescribeState:     func(it any) string { return fmt.Sprint(it.(state).store) },
 }
 
 var hashSeed = maphash.MakeSeed()
 
-// step returns true if the operation can happen in this state, and the state after it.
-func step(before store, op operation) (bool, store) {
+type state struct {
+	store store
+	// calls has the latest call of the answered writes that have changed each key.
+	calls map[string]int64
+}
+
+// step runs an operation. A write that got UNCERTAIN does nothing if it would change a key after a
+// write that was called after that reply. So a history in which it does has no legal order.
+func (before state) step(op operation) (bool, state) {
+	isLegal, keys := before.store.step(op)
+	after := state{keys, maps.Clone(before.calls)}
+	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(keys)), maps.Keys(before.store)) {
+		switch {
+		case slices.Equal(before.store[key], keys[key]):
+		case op.Outcome == done:
+			after.calls[key] = max(after.calls[key], op.Call)
+		case op.hasFinalError() && before.calls[key] > op.Return:
+			return true, before
+		}
+	}
+	return isLegal, after
+}
+
+// step returns true if the operation can happen with these keys, and the keys after it.
+func (before store) step(op operation) (bool, store) {
 	after := maps.Clone(before)
 	var replies []string
 	for command := range strings.SplitSeq(op.Request, "; ") {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"regexp"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -40,6 +41,11 @@ func (op operation) String() string {
 	return fmt.Sprintf("%s at %s -> %s", op.Request, op.Node, result)
 }
 
+// hasFinalError returns true for an open operation that cannot follow a write which is called after its return.
+func (op operation) hasFinalError() bool {
+	return uncertainError.MatchString(op.Error) && !strings.HasSuffix(op.Error, "even after later writes")
+}
+
 type outcome string
 
 const (
@@ -50,7 +56,7 @@ const (
 	refused outcome = "refused"
 	aborted outcome = "aborted"
 	unsent  outcome = "unsent"
-	// The operation may take effect once, at any time after its call.
+	// The operation may take effect once, at any time after its call. But see hasFinalError.
 	open outcome = "open"
 	// No fault explains the error, so the run fails.
 	unexpected outcome = "unexpected"

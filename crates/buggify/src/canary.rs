@@ -212,6 +212,10 @@ canaries! {
     ChecksumNotCompared = 64;
     /// A forwarded write that may still take effect is reported as not executed.
     UncertainCalledNever = 65;
+    /// A node sends a batch again with its commands, although it has answered them with `UNCERTAIN`.
+    AnsweredBatchResent = 65;
+    /// A leader appends a forwarded batch after its deadline.
+    LateForwardAppended = 65;
     /// A batch that was sent again is applied again.
     ResentBatchAppliedAgain = 66;
     /// A batch is applied although one before it is missing.
@@ -334,6 +338,8 @@ canaries! {
     UsersAnsweredEarly = 88;
     /// A lane gives a batch a new number when it changes its node.
     RelayRepeatsWrite = 88;
+    /// A lane sends a batch again with the parts that it has answered with `UNCERTAIN`.
+    FailedPartsResent = 88;
     /// A replica keeps replies only for the lanes that read at it.
     ReplyKeptOnlyAtIntake = 88;
     /// A shard runs a relayed batch of an earlier epoch.
@@ -602,6 +608,8 @@ canaries! {
     RejoinSkipsStoppedNode = 104, hidden;
     /// A repeated failover overlooks the old leader that its sealed nodes still hear.
     FailoverIgnoresOldLeader = 104, hidden;
+    /// A node without a leader keeps the commands that it has answered with `UNCERTAIN`, for the next leader.
+    LeaderlessNodeKeepsAnswered = 104;
     /// A request of an earlier generation still runs after its session was resumed.
     ResumeDoesNotFence = 105, hidden;
     /// A sidecar without a session repeats a write whose reply is missing.
@@ -628,6 +636,8 @@ canaries! {
     KeptReplyIgnored = 105, hidden;
     /// A sidecar that gives up says that a write in flight has not run.
     SentWriteCalledRefused = 105, hidden;
+    /// A node runs the request of a sidecar after its deadline.
+    SidecarDeadlineIgnored = 105;
 }
 
 impl Canary {

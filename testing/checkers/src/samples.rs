@@ -360,7 +360,7 @@ fn advance(
         history.complete(now, it.op, Outcome::Failed("NOQUORUM".into()), None);
         open.remove(place);
     } else if noise.percent(plan.unknown_percent) {
-        history.complete(now, it.op, Outcome::Unknown("UNCERTAIN".into()), None);
+        history.complete(now, it.op, Outcome::Unknown("no reply".into()), None);
         it.given_up = true;
         if it.replies.is_some() {
             open.remove(place);
@@ -419,7 +419,7 @@ fn replies(text: &str) -> Vec<Reply> {
     text.split(';').map(reply).collect()
 }
 
-/// A history from lines `process start end commands => replies`, with `fail` or `info` for replies. The
+/// A history from lines `process start end commands => replies`, with `fail`, `info` or `uncertain` for replies. The
 /// times are all different.
 pub fn history(lines: &[&str]) -> History {
     let mut events: Vec<(u64, bool, usize)> = Vec::new();
@@ -442,7 +442,8 @@ pub fn history(lines: &[&str]) -> History {
         }
         let outcome = match outcome {
             "fail" => Outcome::Failed("FAIL".into()),
-            "info" => Outcome::Unknown("UNCERTAIN".into()),
+            "info" => Outcome::Unknown("no reply".into()),
+            "uncertain" => Outcome::Unknown("UNCERTAIN no leader has confirmed it".into()),
             text => Outcome::Done(replies(text)),
         };
         history.complete(time, ops[&line], outcome, None);

@@ -17,6 +17,7 @@
 //!   `at` (optional) is the place in the log where it was executed: `[index, order]`.
 //! - `fail`: it certainly took no effect. It has `at` if a limit stopped or refused it in the log.
 //! - `info`: no client knows whether it did, or will. It has `at`, too, if it was found in the log.
+//!   If its `error` is a node's `UNCERTAIN`, it cannot follow a write that is invoked afterwards.
 //! - `message`: a message came to a listener, without `op`: see [`Delivery`] for its fields `process`,
 //!   `node`, `session`, `channel` and `message`. Only checkers of channels look at it.
 //!
@@ -179,6 +180,23 @@ impl History {
         });
         self.events.push(HistoryEvent::Invoked(op));
         op
+    }
+
+    /// Returns the *fence* of each operation that got a [final](replies::is_final_uncertain) `UNCERTAIN`: the number
+    /// of the first operation that was asked after that reply. It precedes all writes from there on, or has no effect.
+    pub fn fences(&self) -> Vec<Option<usize>> {
+        let (mut fences, mut next) = (vec![None; self.operations.len()], 0);
+        for &event in &self.events {
+            match event {
+                HistoryEvent::Invoked(op) => next = next.max(op + 1),
+                HistoryEvent::Completed(op) => {
+                    if let Outcome::Unknown(error) = &self.operations[op].outcome {
+                        fences[op] = replies::is_final_uncertain(error).then_some(next);
+                    }
+                }
+            }
+        }
+        fences
     }
 
     /// Records the end of an operation.

@@ -50,6 +50,11 @@ pub fn error_kind(text: &[u8]) -> ErrorKind {
     }
 }
 
+/// Returns true if an error promises that its write precedes every write that is sent afterwards, or never takes effect.
+pub fn is_final_uncertain(error: &str) -> bool {
+    error.starts_with("UNCERTAIN ") && !error.ends_with("even after later writes")
+}
+
 /// Returns true for the error of a command, transaction or script that exceeded its budget.
 pub fn is_stopped(error: &str) -> bool {
     error.contains("and was stopped: nothing that it did took effect")

@@ -28,6 +28,7 @@ pub(crate) fn verify(problem: &Problem, program_order: bool) -> Result<(), usize
     order.sort_unstable();
     let order: Vec<usize> = order.into_iter().map(|(.., place)| place).collect();
     in_time(problem, &order, program_order)?;
+    within_fences(problem, &order)?;
     let mut keys = vec![vec![Contents::default()]; problem.slots];
     for place in order {
         let item = &problem.items[place];
@@ -58,6 +59,23 @@ fn in_time(problem: &Problem, order: &[usize], program_order: bool) -> Result<()
         let item = &problem.items[place];
         if program_order && item.known && latest.insert(item.process, place) > Some(place) {
             return Err(place);
+        }
+    }
+    Ok(())
+}
+
+/// Checks that no operation comes behind a write that was called after its `UNCERTAIN`.
+fn within_fences(problem: &Problem, order: &[usize]) -> Result<(), usize> {
+    let mut latest = vec![None; problem.slots];
+    for &place in order {
+        let item = &problem.items[place];
+        for slot in item.written_slots() {
+            let latest = &mut latest[slot as usize];
+            if item.fence.is_some() && *latest >= item.fence {
+                return Err(place);
+            } else if item.is_answered() {
+                *latest = Some(item.op).max(*latest);
+            }
         }
     }
     Ok(())

@@ -3,7 +3,8 @@
 //! Every operation that was answered must seem to take effect at one moment between its call and its
 //! return; one that failed, never; one of unknown outcome, at any moment after its call or never
 //! (Herlihy and Wing 1990). The operations of one process, which has one connection, take effect in the
-//! order in which it asked.
+//! order in which it asked. A write that got `UNCERTAIN` cannot follow an answered write on one of its
+//! keys that was called after that reply ([`History::fences`]). Reads do not bind it, because it may commit later.
 //!
 //! - Commands become steps of the judges' model. Keys of blocking commands are left to `queues` and `witness`.
 //! - Keys that no operation touches together are judged apart (linearizability is local). Keys that
@@ -239,7 +240,7 @@ impl Check<'_> {
     /// The operations in the model's words, and the keys whose commands it does not know.
     fn items(&mut self) -> (Vec<Option<Item>>, Vec<u32>) {
         let mut items = Vec::with_capacity(self.history.operations.len());
-        let mut strange_ops = Vec::new();
+        let (mut strange_ops, fences) = (Vec::new(), self.history.fences());
         for (op, operation) in self.history.operations.iter().enumerate() {
             let count = match operation.outcome {
                 Outcome::Done(_) => &mut self.counts.done,
@@ -255,6 +256,7 @@ impl Check<'_> {
                     steps,
                     known: matches!(operation.outcome, Outcome::Done(_)),
                     is_ordered: true,
+                    fence: fences[op],
                     hint: operation.position,
                 }),
                 Err(Unmodelled) => {

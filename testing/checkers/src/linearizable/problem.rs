@@ -19,6 +19,8 @@ pub(crate) struct Item {
     pub(crate) known: bool,
     /// It takes effect in the order in which its process asked.
     pub(crate) is_ordered: bool,
+    /// It cannot follow an answered write on one of its keys whose number in the history is at least this.
+    pub(crate) fence: Option<usize>,
     /// The position that a server reports. It is not trusted: see `search`.
     pub(crate) hint: Option<Position>,
 }
@@ -61,6 +63,24 @@ impl Item {
     /// It changes nothing, by its kind or by its reply.
     pub(crate) fn is_pure(&self) -> bool {
         self.steps.iter().all(Step::is_pure)
+    }
+
+    /// Returns the keys that it may change.
+    pub(crate) fn written_slots(&self) -> impl Iterator<Item = u32> {
+        let writes = self.steps.iter().filter(|step| !step.is_pure());
+        writes.map(|step| step.key)
+    }
+
+    /// Returns true if it was answered, so that it binds the items with a fence.
+    pub(crate) fn is_answered(&self) -> bool {
+        self.known && self.is_ordered
+    }
+
+    /// Returns true if it cannot take effect after `other`.
+    pub(crate) fn is_fenced_by(&self, other: &Item) -> bool {
+        self.fence.is_some_and(|fence| other.op >= fence)
+            && other.is_answered()
+            && (self.written_slots()).any(|slot| other.written_slots().any(|it| it == slot))
     }
 
     /// Returns true if it reads or writes a key.

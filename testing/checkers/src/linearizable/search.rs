@@ -9,6 +9,7 @@
 //!
 //! An operation with unknown outcome never has to take effect. So a situation is dropped if another one
 //! differs only in having used fewer of them. Equal unknown operations are used in order of their calls.
+//! One with a fence is forgotten once a write behind that fence has taken effect in all situations.
 //!
 //! Four rules cut the search without changing its result.
 //! - Only related operations are tried before an operation. They touch its keys or those of a
@@ -121,6 +122,10 @@ struct Search<'a> {
     pure: Vec<bool>,
     classes: Vec<Class>,
     class_of: Vec<u32>,
+    /// By item: true if it has a fence, and a write behind it has taken effect in all situations.
+    is_past: Vec<bool>,
+    /// The items with a fence that are not past.
+    fenced: Vec<usize>,
     /// By item: the operation that the process asked before on its connection.
     previous: Vec<u32>,
     /// By item: its bit, while it is open.
@@ -202,6 +207,8 @@ impl<'a> Search<'a> {
             pure: problem.items.iter().map(Item::is_pure).collect(),
             classes: Vec::new(),
             class_of: vec![NONE; items],
+            is_past: vec![false; items],
+            fenced: Vec::from_iter((0..items).filter(|it| problem.items[*it].fence.is_some())),
             previous: vec![NONE; items],
             bits: vec![NONE; items],
             free: u128::MAX,
@@ -254,7 +261,11 @@ impl<'a> Search<'a> {
                 continue;
             }
             let fresh = self.classes.len() as u32;
-            let class = *numbers.entry(&item.steps).or_insert(fresh);
+            // Fences are alike if the same write is the first behind them.
+            let later = item.fence.map_or(&[][..], |_| &self.problem.items[place..]);
+            let first = later.iter().find(|it| item.is_fenced_by(it));
+            let key = (&item.steps, first.map(|it| it.op));
+            let class = *numbers.entry(key).or_insert(fresh);
             if class == fresh {
                 self.classes.push(Class {
                     item: place,
@@ -314,7 +325,7 @@ impl<'a> Search<'a> {
                     self.retire(&mut frontier);
                 }
                 Event::Call(item) => {
-                    if self.class_of[item] != NONE {
+                    if self.class_of[item] != NONE && !self.is_past[item] {
                         self.classes[self.class_of[item] as usize].called += 1;
                     }
                 }
@@ -366,7 +377,8 @@ impl<'a> Search<'a> {
             .fold(u128::MAX, |known, it| known & it.known);
         let bits = &mut self.bits;
         let (seen, locks) = (&self.seen, &mut self.locks);
-        let mut retired = 0;
+        let (items, is_past) = (&self.problem.items, &mut self.is_past);
+        let (mut retired, mut past) = (0, Vec::new());
         self.open.retain(|&item| {
             let bit = 1 << bits[item];
             if everywhere & bit == 0 {
@@ -377,12 +389,24 @@ impl<'a> Search<'a> {
                 lock.left -= 1;
                 lock.open &= !bit;
             }
+            let is_fenced = |it: &mut usize| items[*it].is_fenced_by(&items[item]);
+            past.extend(self.fenced.extract_if(.., is_fenced));
             bits[item] = NONE;
             retired |= bit;
             false
         });
-        for situation in frontier {
+        for situation in &mut *frontier {
             situation.known &= !retired;
+        }
+        for item in past {
+            is_past[item] = true;
+            let class = self.class_of[item];
+            if class != NONE {
+                self.classes[class as usize].called = 0;
+                for situation in &mut *frontier {
+                    situation.unknown = self.sets.without(situation.unknown, class);
+                }
+            }
         }
         self.free |= retired;
     }
@@ -568,7 +592,7 @@ impl<'a> Search<'a> {
     ) {
         for &class in &involved.classes {
             let Class { item, called } = self.classes[class as usize];
-            if self.sets.count(from.unknown, class) == called {
+            if self.sets.count(from.unknown, class) == called || self.is_fenced(from, item) {
                 continue;
             }
             let state = self.step(item, from.state);
@@ -651,7 +675,7 @@ impl<'a> Search<'a> {
     /// Returns true if a known item is open, has not taken effect, and the one before it in its
     /// process has.
     fn is_enabled(&self, situation: Situation, item: usize) -> bool {
-        if situation.known >> self.bits[item] & 1 == 1 {
+        if situation.known >> self.bits[item] & 1 == 1 || self.is_fenced(situation, item) {
             return false;
         }
         let previous = self.previous[item];
@@ -660,6 +684,15 @@ impl<'a> Search<'a> {
         }
         let bit = self.bits[previous as usize];
         bit == NONE || situation.known >> bit & 1 == 1
+    }
+
+    /// Returns true if a write behind an item's fence has taken effect.
+    fn is_fenced(&self, situation: Situation, item: usize) -> bool {
+        let items = &self.problem.items;
+        let is_behind = |&other: &usize| {
+            situation.known >> self.bits[other] & 1 == 1 && items[item].is_fenced_by(&items[other])
+        };
+        items[item].fence.is_some() && (self.is_past[item] || self.open.iter().any(is_behind))
     }
 
     /// Returns true if all operations that saw the values which the item replaces have taken

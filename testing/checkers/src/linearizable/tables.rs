@@ -231,13 +231,24 @@ impl Sets {
             Ok(place) => counts[place].1 += 1,
             Err(place) => counts.insert(place, (class, 1)),
         }
-        let counts = counts.into_boxed_slice();
+        let number = self.number(counts.into_boxed_slice(), used);
+        self.grown.insert((set, class), number);
+        number
+    }
+
+    /// The set without any of a class.
+    pub(crate) fn without(&mut self, set: u32, class: u32) -> u32 {
+        let used = self.used(set) - self.count(set, class);
+        let counts = self.sets[set as usize].0.iter().copied();
+        self.number(counts.filter(|it| it.0 != class).collect(), used)
+    }
+
+    fn number(&mut self, counts: UsedCounts, used: u32) -> u32 {
         let fresh = self.sets.len() as u32;
         let number = *self.numbers.entry(counts.clone()).or_insert(fresh);
         if number == fresh {
             self.sets.push((counts, used));
         }
-        self.grown.insert((set, class), number);
         number
     }
 

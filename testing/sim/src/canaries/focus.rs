@@ -243,6 +243,10 @@ impl Focus {
                     SlowNetwork,
                 ],
             ),
+            Canary::AnsweredBatchResent => {
+                Focus::new(20, &[Nodes(3), BusyClients, Every(8, F::Isolate)])
+            }
+            Canary::LateForwardAppended => Focus::new(20, &[BusyClients, Every(3, F::Clog)]),
             Canary::SkewCountsAsDowntime => {
                 Focus::new(30, &[Every(10, F::ClockJump), Without(F::ClockDrift)])
             }
@@ -425,6 +429,12 @@ impl Focus {
             Canary::UsersAnsweredEarly => &[With(F::ShardsCut)],
             Canary::FeedOvertakesMove => &[CalmShards, Has(Feeds), With(F::ShardMessageLost)],
             Canary::RelayRepeatsWrite => STRUCK_MOVES,
+            Canary::FailedPartsResent => &[
+                CalmShards,
+                With(F::ShardsCut),
+                Without(F::ShardLost),
+                Without(F::ShardRestored),
+            ],
             Canary::ReplyKeptOnlyAtIntake => STRUCK_MOVES,
             Canary::RelayedBatchIgnoresEpoch => STEADY_MOVES,
             Canary::RelayKeepsPop => WAITING_CLIENTS,
@@ -536,6 +546,10 @@ impl Focus {
         match canary {
             Canary::PassingShortageEvicts => Focus::new(30, SPILLING_CACHES),
             Canary::NewLeaderKeepsStaleLimit => Focus::new(30, PLAIN_CACHES),
+            Canary::LeaderlessNodeKeepsAnswered => Focus::new(
+                30,
+                &[Nodes(3), Lacks(Shards), Lacks(Regions), Lacks(Eviction)],
+            ),
             Canary::DrillPassesAsideStandby => Focus::new(12, FULL_SPILL_DISKS),
             // The run ends after one procedure, so the operator repeats it when all is calm.
             Canary::FailoverIgnoresOldLeader => Focus::new(1, INTERRUPTED_FAILOVERS),

@@ -111,6 +111,8 @@ pub const ALL: &[(&str, Proof)] = &[
             WatchSurvivesLoan,
             ReadBeforeWriteRunsAgain,
             SidecarDropsWatch,
+            FailedPartsResent,
+            SidecarDeadlineIgnored,
         ]),
     ),
     ("list-append", Lacks(UNIT_TESTS)),
@@ -145,6 +147,14 @@ pub const ALL: &[(&str, Proof)] = &[
     ("model", Lacks(OF_SIMULATOR)),
     ("needless loss", Catches(&[FailoverIgnoresOldLeader])),
     ("no early time-out", Catches(&[WaitEndsEarly])),
+    (
+        "no late write",
+        Catches(&[
+            AnsweredBatchResent,
+            LateForwardAppended,
+            LeaderlessNodeKeepsAnswered,
+        ]),
+    ),
     ("no_leaks", Lacks(UNIT_TESTS)),
     ("nothing from nowhere", Lacks(UNIT_TESTS)),
     (

@@ -4,6 +4,8 @@ use super::*;
 use crate::history::{Operation, Position};
 use crate::samples::{Command, Noise, Server, command};
 
+const UNCERTAIN: &str = "UNCERTAIN no leader has confirmed it";
+
 /// Returns true if any order explains the history: every order of every choice of unknown
 /// operations is tried.
 fn brute_force(history: &History) -> bool {
@@ -28,7 +30,20 @@ fn brute_force(history: &History) -> bool {
                     && first < second
                     && operations[first].process == operations[second].process))
     };
-    explore(operations, &Server::default(), &left, &precedes)
+    let mut keys = Keys::default();
+    let mut written = |operation: &Operation| {
+        let steps = parse::steps(operation, &mut keys).unwrap_or_default();
+        BTreeSet::from_iter(steps.iter().filter(|it| !it.is_pure()).map(|it| it.key))
+    };
+    let written = Vec::from_iter(operations.iter().map(&mut written));
+    // True if `second` cannot take effect after `first`.
+    let excludes = |first: usize, second: usize| {
+        operations[second].outcome == Outcome::Unknown(UNCERTAIN.into())
+            && known(&operations[first])
+            && ends[second] < starts[first]
+            && !written[first].is_disjoint(&written[second])
+    };
+    explore(operations, &Server::default(), &left, &precedes, &excludes)
 }
 
 fn explore(
@@ -36,6 +51,7 @@ fn explore(
     server: &Server,
     left: &[usize],
     precedes: &impl Fn(usize, usize) -> bool,
+    excludes: &impl Fn(usize, usize) -> bool,
 ) -> bool {
     let must = |&op: &usize| matches!(operations[op].outcome, Outcome::Done(_));
     if !left.iter().any(must) {
@@ -52,8 +68,9 @@ fn explore(
         {
             return false;
         }
-        let rest: Vec<usize> = left.iter().copied().filter(|&other| other != op).collect();
-        explore(operations, &server, &rest, precedes)
+        let stays = |&other: &usize| other != op && !excludes(op, other);
+        let rest: Vec<usize> = left.iter().copied().filter(stays).collect();
+        explore(operations, &server, &rest, precedes, excludes)
     })
 }
 
@@ -66,10 +83,15 @@ fn tiny(noise: &mut Noise) -> History {
     let kind = noise.below(6);
     let keys = 1 + noise.below(2);
     let depth = 1 + noise.below(2) as usize;
+    let losses = *noise.pick(&[12, 40]);
     let lies = *noise.pick(&[5, 30]);
-    let mut now = 0;
+    let (mut now, mut late) = (0, Vec::<usize>::new());
     while history.operations.len() < count || !open.is_empty() {
         now += 1;
+        // An operation without a result may take effect later, whatever its error has promised.
+        if let Some(op) = late.pop_if(|_| noise.percent(10)) {
+            server.all(0, &history.operations[op].commands);
+        }
         let process = noise.below(3) as u32;
         let busy = open.iter().filter(|it| it.0 == process).count();
         if noise.percent(50) {
@@ -87,10 +109,16 @@ fn tiny(noise: &mut Noise) -> History {
         let (_, op, replies) = &mut open[place];
         let commands = &history.operations[*op].commands;
         match replies.take() {
-            None if noise.percent(12) => {
+            None if noise.percent(losses) => {
                 let (outcome, position) = match noise.percent(30) {
                     true => (Outcome::Failed(String::new()), None),
-                    false => (Outcome::Unknown(String::new()), position(noise)),
+                    false => {
+                        let error = *noise.pick(&["no reply", UNCERTAIN, UNCERTAIN]);
+                        if noise.percent(50) {
+                            late.push(*op);
+                        }
+                        (Outcome::Unknown(error.into()), position(noise))
+                    }
                 };
                 history.complete(now, *op, outcome, position);
                 open.remove(place);

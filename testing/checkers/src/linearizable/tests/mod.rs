@@ -60,6 +60,39 @@ fn an_unknown_write_takes_effect_late_or_never() {
 }
 
 #[test]
+fn an_uncertain_write_cannot_follow_a_write_that_was_sent_after_its_reply() {
+    for [old, new, right, wrong] in [
+        ["SET k a", "SET k b => OK", "GET k => b", "GET k => a"],
+        ["DEL k", "SET k b => OK", "GET k => b", "GET k => null"],
+        ["INCR k", "INCR k => 1", "GET k => $1", "GET k => $2"],
+        [
+            "APPEND k a,",
+            "APPEND k b, => 2",
+            "GET k => b,",
+            "GET k => b,a,",
+        ],
+        ["LPOP k", "RPUSH k b => 1", "LLEN k => 1", "LLEN k => 0"],
+        ["MSET j a k a", "SET k b => OK", "GET k => b", "GET k => a"],
+    ] {
+        let passes = |outcome: &str, replied: u64, read: &str| {
+            let old = format!("1 10 {replied} {old} => {outcome}");
+            passes(&[&old, &format!("2 30 40 {new}"), &format!("3 50 60 {read}")])
+        };
+        assert!(passes("uncertain", 20, right), "{old}");
+        assert!(!passes("uncertain", 20, wrong), "{old}");
+        assert!(passes("uncertain", 35, wrong), "{old}");
+        assert!(passes("info", 20, wrong), "{old}");
+    }
+    // It may commit after a read, and after a write that another shard has logged.
+    assert!(passes(&[
+        "1 10 20 SET k a => uncertain",
+        "2 30 40 SET other b => OK",
+        "2 50 60 GET k => null",
+        "2 70 80 GET k => a"
+    ]));
+}
+
+#[test]
 fn a_failed_write_is_never_seen() {
     let lines = ["1 10 20 SET k a => fail", "2 30 40 GET k => a"];
     assert!(!passes(&lines));

@@ -25,6 +25,8 @@ pub struct Write {
 pub enum Certainty {
     /// The write may take effect at any later time, or never.
     Unknown,
+    /// It got `UNCERTAIN`, so it precedes the next write or never takes effect.
+    Uncertain,
     Acknowledged,
     /// `WAIT` has counted a majority of the standbys.
     Confirmed,
@@ -43,7 +45,7 @@ impl Record {
             );
         }
         let is_kept = |it: &Write| match it.certainty {
-            Certainty::Unknown => false,
+            Certainty::Unknown | Certainty::Uncertain => false,
             Certainty::Acknowledged => losses.spare(it.sent_us),
             Certainty::Confirmed => it.sent_us > losses.shard_us,
         };
@@ -64,6 +66,15 @@ impl Record {
         let may_be_evicted = found.is_none() && self.is_evictable && sent_us <= losses.eviction_us;
         if may_be_evicted || possible.any(|it| it.version == found) {
             return Ok(());
+        }
+        let is_late = |it: &Write| it.certainty == Certainty::Uncertain && it.version == found;
+        if found.is_some() && losses.spare(sent_us) && earlier.iter().any(is_late) {
+            return broken(
+                "no late write",
+                format!(
+                    "{key} has the version {found:?}, whose write got UNCERTAIN before that of {version:?} was sent"
+                ),
+            );
         }
         let write = if is_transaction {
             "transaction"
@@ -88,6 +99,27 @@ impl Record {
 mod tests {
     use super::Certainty::*;
     use super::*;
+
+    #[test]
+    fn only_a_write_without_a_reply_may_follow_a_later_one() {
+        let writes = (1..).zip([Unknown, Uncertain, Acknowledged, Uncertain]);
+        let writes = writes.map(|(it, certainty)| Write {
+            version: Some(it),
+            sent_us: it,
+            certainty,
+            is_transaction: false,
+        });
+        let record = Record {
+            writes: writes.collect(),
+            is_evictable: false,
+        };
+        let verdicts =
+            [1, 2, 3, 4].map(|found| record.check("key", Some(found), Losses::default()));
+        assert_eq!(
+            verdicts.map(|it| it.err().map(|it| it.property)),
+            [None, Some("no late write"), None, None]
+        );
+    }
 
     #[test]
     fn each_loss_excuses_only_its_own_writes() {

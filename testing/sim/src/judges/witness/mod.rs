@@ -21,7 +21,7 @@
 //! | a follower of a feed gets each change once and in order, with the model's value; it misses only what the bound has removed | `feeds` |
 //! | a query of a search index gets the answer of a model without an index | `searches` |
 //! | listeners hear every message of the log, in its order | `deliveries` |
-//! | acknowledged: in the log, at its place; failed: not in it; unknown: at most once; no increment lost or doubled | `presence`, `replay` |
+//! | acknowledged: in the log, at its place; failed: not in it; unknown: at most once, and before the writes that follow its `UNCERTAIN`; no increment lost or doubled | `presence`, `replay` |
 
 mod budget;
 mod deliveries;
@@ -134,7 +134,7 @@ fn check_log<'a>(
     order::real_time(history, &asked)?;
     order::connection(&asked)?;
     let replayed = replay::replay(&asked, &entries, skipped, &mut stats)?;
-    let found = presence::unwitnessed(&asked, &entries, &replayed.unwitnessed)?;
+    let found = presence::unwitnessed(history, &asked, &entries, &replayed.unwitnessed)?;
     stats.limits.refused += replayed.memory.refusals_at_gateways(history, &asked)?;
     replayed.waits.nothing_lost(&asked, &entries, skipped)?;
     replayed.waits.unsent_pops_returned(excuses)?;

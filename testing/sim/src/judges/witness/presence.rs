@@ -1,11 +1,12 @@
 //! The log holds no failed operation, and no operation twice.
 //!
 //! The replay has found every acknowledged operation at its own place. The remaining records belong
-//! to operations of unknown outcome, each of which may appear once.
+//! to operations of unknown outcome, each of which may appear once. One that got `UNCERTAIN` must
+//! stand before all writes that were asked after that reply.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::history::{Outcome, Position};
+use crate::history::{History, HistoryEvent, Outcome, Position};
 use crate::judges::Violation;
 use crate::judges::witness::keyspace::Call;
 use crate::judges::witness::ledger::{Entry, Record};
@@ -16,8 +17,9 @@ use crate::judges::witness::violation;
 /// appears at most once. Increments may not outnumber the answered and unknown ones together.
 ///
 /// Returns the numbers and positions of the unknown operations that took effect. Equal operations
-/// sent to the same node are matched in request order.
+/// sent to the same node are matched by their [`Window`]s, and then in request order.
 pub(super) fn unwitnessed(
+    history: &History,
     asked: &[Asked<'_>],
     entries: &[Entry<'_>],
     unwitnessed: &BTreeMap<Moment, bool>,
@@ -31,7 +33,7 @@ pub(super) fn unwitnessed(
             unknown.entry(key).or_default().push_back(this.op);
         }
     }
-    let mut found = Vec::new();
+    let (mut found, windows) = (Vec::new(), windows(history, asked));
     for (moment, takes_effect) in unwitnessed {
         let entry = &entries[moment.index as usize - 1];
         let record = &entry.records[moment.order as usize];
@@ -47,15 +49,68 @@ pub(super) fn unwitnessed(
             .iter()
             .for_each(|call| call.sign(&mut signature));
         let key = (entry.gateway.map_or(0, |gateway| gateway.0), signature);
-        let Some(op) = unknown.get_mut(&key).and_then(VecDeque::pop_front) else {
+        let take = |ops: &mut VecDeque<usize>| {
+            let best = (0..ops.len()).min_by_key(|it| windows[ops[*it]].rank(*moment))?;
+            ops.remove(best)
+        };
+        let Some(op) = unknown.get_mut(&key).and_then(take) else {
             return Err(wrong(asked, record, *moment, &key.1));
         };
+        if let Some((_, later)) = windows[op].end.filter(|it| it.0 < *moment) {
+            let detail = format!(
+                "{} got UNCERTAIN, and is {moment}; but {} was asked after that reply",
+                asked[op], asked[later]
+            );
+            return Err(violation("no late write", detail));
+        }
         if *takes_effect {
             let (index, order) = (moment.index, moment.order);
             found.push((op, Position { index, order }));
         }
     }
     Ok(found)
+}
+
+/// The part of the log in which an operation of unknown outcome may stand.
+#[derive(Clone, Copy, Debug, Default)]
+struct Window {
+    /// The latest moment of the operations that were answered before it was asked.
+    start: Option<Moment>,
+    /// The earliest write that was asked after its `UNCERTAIN`, and the number of that write.
+    end: Option<(Moment, usize)>,
+}
+
+impl Window {
+    /// Orders the candidates for a record. Of the windows that contain it, the one that ends first
+    /// is the best, because it leaves the most choice to later records.
+    fn rank(&self, moment: Moment) -> (bool, bool, bool, Option<Moment>) {
+        let end = self.end.map(|it| it.0);
+        let has_ended = end.is_some_and(|it| it < moment);
+        (self.start > Some(moment), has_ended, end.is_none(), end)
+    }
+}
+
+/// Returns the window of each operation.
+fn windows(history: &History, asked: &[Asked<'_>]) -> Vec<Window> {
+    // By number, the earliest write of that operation and all later ones.
+    let mut earliest = vec![None; asked.len() + 1];
+    for this in asked.iter().rev() {
+        let own = this.moment.filter(|it| it.is_write).map(|it| (it, this.op));
+        earliest[this.op] = own.into_iter().chain(earliest[this.op + 1]).min();
+    }
+    let window = |fence: Option<usize>| Window {
+        start: None,
+        end: fence.and_then(|it| earliest[it]),
+    };
+    let mut windows = Vec::from_iter(history.fences().into_iter().map(window));
+    let mut latest = None;
+    for event in &history.events {
+        match *event {
+            HistoryEvent::Invoked(op) => windows[op].start = latest,
+            HistoryEvent::Completed(op) => latest = latest.max(asked[op].moment),
+        }
+    }
+    windows
 }
 
 fn signature(asked: &Asked<'_>) -> Vec<u8> {

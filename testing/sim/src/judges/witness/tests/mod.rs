@@ -215,6 +215,27 @@ fn good() -> Story {
 }
 
 #[test]
+fn an_uncertain_write_stands_before_the_writes_that_follow_its_reply() {
+    let story = |errors: &[&str], early_count: usize, late_count: usize| {
+        let mut story = Story::default();
+        for error in errors {
+            let op = story.ask(1, "INCR n1");
+            story.end(op, Outcome::Unknown((*error).into()), None);
+        }
+        (0..early_count).for_each(|_| _ = story.log(1, &["INCR n1"]));
+        story.put(2, "SET r1 new", "OK");
+        (0..late_count).for_each(|_| _ = story.log(1, &["INCR n1"]));
+        story
+    };
+    let uncertain = "UNCERTAIN no leader has confirmed it";
+    story(&[uncertain], 1, 0).passes();
+    story(&[uncertain], 0, 1).breaks("no late write", "SET r1 new");
+    story(&["gone", uncertain], 1, 1).passes();
+    story(&[uncertain, "gone"], 0, 1).passes();
+    story(&[uncertain, "gone"], 0, 2).breaks("no late write", "INCR n1");
+}
+
+#[test]
 fn a_good_run_passes() {
     let story = good();
     story.passes();

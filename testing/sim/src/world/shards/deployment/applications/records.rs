@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use resp::Value;
 
-use super::{Application, Scene, Setup, Stage, has_effect, number_of, text, value};
+use super::{Application, Scene, Setup, Stage, error_text, has_effect, number_of, text, value};
 use crate::clients::dice::Dice;
 use crate::features::{Feature, Features};
+use crate::history::replies::is_final_uncertain;
 use crate::judges::Violation;
 use crate::judges::promises::records::{Certainty, Record, Write};
 
@@ -236,8 +237,12 @@ impl Application for Records {
                         true => executed(replies, position, versions.len()),
                         false => replies.get(position),
                     };
-                    let certainty = match has_effect(reply) {
+                    let (effect, error) = (has_effect(reply), reply.and_then(error_text));
+                    let certainty = match effect {
                         Some(false) => continue,
+                        None if error.is_some_and(|it| is_final_uncertain(&it)) => {
+                            Certainty::Uncertain
+                        }
                         None => Certainty::Unknown,
                         Some(true) if is_confirmed => Certainty::Confirmed,
                         Some(true) => Certainty::Acknowledged,
@@ -248,11 +253,7 @@ impl Application for Records {
                         certainty,
                         is_transaction: *is_transaction,
                     });
-                    if let Some(unwritten) = self
-                        .unwritten
-                        .as_mut()
-                        .filter(|_| certainty != Certainty::Unknown)
-                    {
+                    if let Some(unwritten) = self.unwritten.as_mut().filter(|_| effect.is_some()) {
                         unwritten.remove(&index);
                     }
                 }
