@@ -33,10 +33,8 @@ START_SETTINGS = {
 class Harm:
     """The consequences that a fault permits. All others are findings."""
 
-    # These nodes cannot answer. Their clients may get errors, and the health signals must say so.
+    # These nodes cannot answer. Their clients may get errors or lose the connection, and the health signals must say so.
     down: list[Node] = dataclasses.field(default_factory=list)
-    # Their clients may also lose the connection.
-    closes_connections: bool = False
     # The clients of all nodes may get errors.
     is_outage: bool = False
     # The shards that may elect a leader.
@@ -114,7 +112,7 @@ class Scene:
         if int((node := self.mortal_leader()).info("memory").get("used_memory", 0)) < node.memory_limit:
             return
         self.lose([node])
-        self.harm.closes_connections, self.harm.timeout_seconds = True, SPILL_PATIENCE_SECONDS
+        self.harm.timeout_seconds = SPILL_PATIENCE_SECONDS
         self.zones.bed.set_reads(node.machine, ".spill", "hung")
         process = node.process
         assert process
@@ -173,12 +171,10 @@ class Scene:
 
     def cut_off(self, nodes: list[Node]) -> None:
         self.lose(nodes)
-        self.harm.closes_connections = True
         self.zones.cut_off(nodes)
 
     def kill(self, node: Node) -> None:
         self.lose([node])
-        self.harm.closes_connections = True
         node.kill()
 
     def mortal_leader(self) -> Node:

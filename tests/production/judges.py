@@ -16,10 +16,8 @@ def calls(seen: list[Call], harm: Harm) -> Iterator[str]:
     for call in seen:
         is_hit = harm.is_outage or call.node in harm.down + harm.unsteady
         code = call.error.partition(" ")[0]
-        # A node that stays unready ends its waits, so that those clients move.
-        may_close = harm.closes_connections and call.node in harm.down or is_hit and call.command == "BRPOP"
-        may_close |= call.node in harm.unsteady
-        if code and not (is_hit and code in UNAVAILABLE or may_close and code == "CLOSED" or harm.may_refuse and "OOM" in call.error):
+        # A node that cannot serve closes its clients, so that they move.
+        if code and not (is_hit and code in (*UNAVAILABLE, "CLOSED") or harm.may_refuse and "OOM" in call.error):
             wrong[f"error: {code}"].append(call)
         elif call.seconds > harm.pause_seconds + harm.timeout_seconds * is_hit:
             wrong["pause: a late reply"].append(call)
