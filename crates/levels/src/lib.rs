@@ -313,3 +313,5 @@ pub const LINES: u32 = 11;
 pub const FOUNDED_PLAIN: u32 = 11;
 /// Every blocking pop waits for its client's node to confirm it, whatever `confirm-blocking-pops` has been set to.
 pub const CONFIRMED_POPS: u32 = 11;
+/// After a failover or a replacement, two shards reconcile their loans without waiting for the later one's time.
+pub const TIMELESS_RECONCILING: u32 = 11;

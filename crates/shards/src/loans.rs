@@ -36,6 +36,8 @@
 //!   too, if it has forgotten their loans. No range moves to it meanwhile, because that would bring still newer values.
 //! - From level 9, it drops the return of a loan that its own log has ended. Among the returns of several borrowers, the
 //!   latest wins, and a restored borrower's have the time of its state.
+//! - From level 11, a pair that *reconciles* in this way takes a piece at once if its time is far ahead. The numbers keep
+//!   the order, and the logs have no common cut while only one of them knows the new life.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -84,6 +86,9 @@ pub trait Stored {
             ..Kept::default()
         }
     }
+
+    /// Returns true while this shard may lack pieces that end its loans with an earlier life of a peer, or the reverse.
+    fn is_reconciling(&self, peer: ShardId) -> bool;
 
     /// Returns true if so much waits for a shard that no more should be added.
     fn is_congested(&self, peer: ShardId) -> bool;
@@ -213,6 +218,15 @@ pub struct Piece {
     pub bytes: Vec<u8>,
 }
 
+impl Piece {
+    /// Returns true if a log may take it at this time. A pair that [reconciles](Stored::is_reconciling) does not wait
+    /// long, because a shard in doubt serves no key meanwhile.
+    pub fn is_due(&self, time_ms: u64, is_reconciling: bool) -> bool {
+        let wait_ms = self.time_ms.saturating_sub(time_ms);
+        wait_ms == 0 || (is_reconciling && wait_ms > BEHIND_MS_MAX.unsigned_abs())
+    }
+}
+
 /// Consecutive pieces on their way.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Shipment {
@@ -327,12 +341,12 @@ impl Pair {
         }
     }
 
-    /// Takes a piece of a shipment at a log time. Returns false if it is not the next one, or too early.
+    /// Takes a piece of a shipment at a log time. Returns false if it is not the next one.
     ///
     /// The sender's oldest piece always counts as the next, because the sender cannot fill a gap before it.
     pub fn take(&mut self, shipment: &Shipment, piece: &Piece, time_ms: u64) -> bool {
         let follows = piece.previous == self.taken.number || piece.number == shipment.oldest;
-        let is_taken = follows && piece.number > self.taken.number && time_ms >= piece.time_ms;
+        let is_taken = follows && piece.number > self.taken.number;
         if is_taken {
             let number = piece.number;
             self.taken = Receipt { number, time_ms };

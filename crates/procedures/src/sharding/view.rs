@@ -121,6 +121,12 @@ impl View {
         self.is_resting && self.shards.iter().all(is_settled)
     }
 
+    /// Returns true if a shard has reported a lower feature level.
+    pub(crate) fn has_level_below(&self, level: u32) -> bool {
+        let mut reports = self.shards.iter().filter_map(|it| it.report);
+        reports.any(|it| it.level < level.into())
+    }
+
     /// Returns the shards with the latest and the earliest clock, and the milliseconds between them.
     pub(crate) fn clock_gap(&self) -> Option<(u32, u32, u64)> {
         let clocks =

@@ -250,8 +250,8 @@ fn a_cluster_without_shards_fails_over_although_its_seed_is_slow() {
     assert_eq!(ask(seed, "GET kept"), "1");
 }
 
-/// Gives each shard in a view a time that is `gap_ms` later than that of the shard before it.
-fn spread_times(view: &mut resp::Value, gap_ms: i64) {
+/// Gives each shard in a view this level, and a time that is `gap_ms` later than that of the shard before it.
+fn spread_times(view: &mut resp::Value, level: u32, gap_ms: i64) {
     let resp::Value::Array(fields) = view else {
         return;
     };
@@ -260,25 +260,32 @@ fn spread_times(view: &mut resp::Value, gap_ms: i64) {
     {
         *offset = resp::Value::Integer(*number * gap_ms);
     }
-    fields.iter_mut().for_each(|it| spread_times(it, gap_ms));
+    let is_level = |it: &resp::Value| *it == resp::Value::Bulk(b"feature-level".to_vec());
+    if let Some(place) = fields.iter().position(is_level) {
+        fields[place + 1] = resp::Value::Integer(level.into());
+    }
+    fields
+        .iter_mut()
+        .for_each(|it| spread_times(it, level, gap_ms));
 }
 
 #[test]
-fn a_drill_fails_if_the_times_of_the_shards_differ_by_over_five_seconds() {
+fn a_drill_minds_the_times_of_the_shards_only_in_a_held_upgrade() {
     let shards = shards_with_standbys();
     fill(&shards);
     let seeds = [1, 2].map(|group| shards.node((group, 2)));
-    let drill = |gap_ms| {
+    let drill = |level, gap_ms| {
         let (outcome, _) = run_as(true, &seeds, |exchange, mut reply| {
             if exchange.asks_for_view() {
-                spread_times(&mut reply, gap_ms);
+                spread_times(&mut reply, level, gap_ms);
             }
             Ok(reply)
         });
         outcome.map(|it| it.text)
     };
-    drill(5_000).expect("a drill");
-    let failure = drill(5_001).expect_err("a refusal").to_string();
+    drill(11, 3_600_000).expect("a drill");
+    drill(10, 5_000).expect("a drill");
+    let failure = drill(10, 5_001).expect_err("a refusal").to_string();
     assert!(
         failure.contains("the time of shard 2 is 5 s ahead of shard 1"),
         "{failure}"

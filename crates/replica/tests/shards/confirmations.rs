@@ -15,7 +15,7 @@ const WEST: [u64; 3] = [2, 3, 4];
 const MAY_BE_LOST: &str = "-UNCERTAIN a shard has failed over or was replaced";
 
 /// Returns two shards, and a key of shard 2. That shard has node 1 in the east, and three standbys.
-fn with_standbys() -> (Shards, String) {
+pub(super) fn with_standbys() -> (Shards, String) {
     let mut shards = Shards::resting(2, 1);
     let world = shards.group(2);
     world.region = |id| if id == 1 { "east" } else { "west" };
@@ -50,7 +50,7 @@ fn step(shards: &mut Shards, id: u64, words: &str) -> RegionReport {
 }
 
 /// Loses the east of shard 2, and forks the log of node 2. From then on, only the `starved` nodes get no entries.
-fn fork(shards: &mut Shards, starved: &'static [u64]) {
+pub(super) fn fork(shards: &mut Shards, starved: &'static [u64]) {
     shards.group(2).kill(1);
     shards.run_ms(3_000);
     starve(shards, starved);
@@ -67,7 +67,7 @@ fn fork(shards: &mut Shards, starved: &'static [u64]) {
 }
 
 /// Opens the group with this peer address as shard 2, and makes its log longer than the lost one.
-fn reopen(shards: &mut Shards, (group, address): (usize, &str), key: &str) {
+pub(super) fn reopen(shards: &mut Shards, (group, address): (usize, &str), key: &str) {
     let line = format!("QUORATE SHARD ADD {address} REPLACE 2 ACCEPT-LOSS");
     shards.run_until(&line, |it| it.show(1, &line) == "2");
     await_open(shards, group);

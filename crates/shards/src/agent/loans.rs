@@ -290,9 +290,15 @@ impl Exchange {
     /// Logs the shipments whose time has come, and confirms those that the log has taken.
     fn take(&mut self, duty: &mut Duty<'_, '_, impl Host>, peer: ShardId) {
         let time_ms = duty.turn.local.figures.time_ms;
-        // The higher shard always takes, so the two sides never wait for each other.
-        let has_room = duty.turn.state.number() > Some(peer) || !duty.stored.is_congested(peer);
-        let is_due = |it: &&Shipment| has_room && it.pieces.iter().all(|it| it.time_ms <= time_ms);
+        let is_reconciling = !self.arrived.is_empty() && duty.stored.is_reconciling(peer);
+        // The higher shard always takes, so the two sides never wait for each other. A shard that reconciles takes too,
+        // because it can drop its own pieces only at the time of their receipt.
+        let has_room = duty.turn.state.number() > Some(peer)
+            || is_reconciling
+            || !duty.stored.is_congested(peer);
+        let is_due = |it: &&Shipment| {
+            has_room && (it.pieces.iter()).all(|it| it.is_due(time_ms, is_reconciling))
+        };
         let due_count = self.arrived.iter().take_while(is_due).count();
         let due = self.arrived.drain(..due_count);
         duty.entries.extend(due.map(|it| Entry::Take(it).encode()));

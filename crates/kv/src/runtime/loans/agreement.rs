@@ -46,6 +46,16 @@ pub(crate) fn is_agreed(state: &State, peer: ShardId, role: Role) -> bool {
     Lives::of(&state.shards, peer) == Some(agreed.unwrap_or_default())
 }
 
+/// Returns true while this home awaits a peer's [`Item::Done`], or the peer's [`Item::Ask`] may be on its way.
+///
+/// A home without loans asks only when it next lends, so one direction may never agree. But a peer that must ask
+/// does so before it answers.
+pub(crate) fn is_reconciling(state: &State, peer: ShardId) -> bool {
+    let asked = state.loans.pairs.get(&peer).map(|it| it.asked);
+    !is_agreed(state, peer, Role::Home)
+        && (asked == Lives::of(&state.shards, peer) || !is_agreed(state, peer, Role::Borrower))
+}
+
 /// Returns true for the only role that this shard has at level 6. The record of a pair has its agreement.
 fn is_role_of_pair(shards: &shards::State, role: Role) -> bool {
     (role == Role::Borrower) == shards.is_first()

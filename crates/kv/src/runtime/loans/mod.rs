@@ -57,7 +57,7 @@ use self::prefixes::Prefixes;
 use self::record::LoanMap;
 use self::sizes::Sizes;
 
-pub(crate) use self::agreement::{Role, agree, is_agreed, seek_agreement};
+pub(crate) use self::agreement::{Role, agree, is_agreed, is_reconciling, seek_agreement};
 pub(crate) use self::bundle::{Arrival, Head, Item, Packer, Passage, Unpacker};
 pub(crate) use self::contests::{claim_turn, drop_hold, hold, passes_turns, set_hold};
 pub(super) use self::copies::readable_copy;

@@ -24,8 +24,8 @@ const STILL_CLOSED: &str = "It is still closed. To finish the failover, run this
 /// The time within which the others stop hearing a shard that has died.
 const SILENCE_TIME: Duration = Duration::from_millis(2 * ShardView::SILENT_MS_MAX);
 
-/// A drill fails if the shards' times differ by more. After a failover, the shards settle their loans before they serve
-/// any key, and each exchange waits for the later time.
+/// Below [`levels::TIMELESS_RECONCILING`], a drill fails if the shards' times differ by more. Such shards serve no key
+/// after a failover until they have reached the later time.
 const CLOCK_GAP_MS_MAX: u64 = 5_000;
 
 #[derive(Default)]
@@ -284,12 +284,13 @@ impl Shards {
         let gap = self.seeds.values().flatten().find_map(|seed| {
             // A standby gets no reports of other shards.
             let view = ask_view(seed, console).ok()?;
-            ask_view(view.own_leader()?, console).ok()?.clock_gap()
+            let view = ask_view(view.own_leader()?, console).ok()?;
+            (view.clock_gap()).filter(|_| view.has_level_below(levels::TIMELESS_RECONCILING))
         });
         match gap.filter(|it| it.2 > CLOCK_GAP_MS_MAX) {
             Some((ahead, behind, apart_ms)) => Err(Failure::running(format!(
                 "the time of shard {ahead} is {} s ahead of shard {behind}, so after a failover their keys would be \
-                 unavailable for at least that long: correct the clocks, and wait until `quorate status` shows no difference",
+                 unavailable for at least that long: finish the upgrade, which removes that wait",
                 apart_ms / 1_000
             ))),
             None => Ok(()),

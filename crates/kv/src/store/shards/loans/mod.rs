@@ -251,9 +251,10 @@ impl Store {
 
     fn take_shipment(&mut self, shipment: &Shipment) {
         let (peer, time_ms) = (shipment.from, self.time_ms());
+        let is_reconciling = self.is_reconciling(peer);
         for piece in &shipment.pieces {
             if loans::change_pair(&mut self.state, peer, |pair, _| {
-                pair.take(shipment, piece, time_ms)
+                piece.is_due(time_ms, is_reconciling) && pair.take(shipment, piece, time_ms)
             }) && let Some(bundle) = loans::join_piece(&mut self.state, peer, piece)
             {
                 let arrived = &mut self.transit.bundles.arrived;

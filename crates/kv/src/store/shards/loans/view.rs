@@ -156,6 +156,11 @@ impl Stored for Store {
         self.state.loans.kept(peer)
     }
 
+    fn is_reconciling(&self, peer: ShardId) -> bool {
+        self.feature_level() >= levels::TIMELESS_RECONCILING
+            && loans::is_reconciling(&self.state, peer)
+    }
+
     fn is_congested(&self, peer: ShardId) -> bool {
         self.kept(peer).bytes >= UNCONFIRMED_BYTES_MAX
     }

@@ -4,13 +4,13 @@
 //!   takes a write may several answer reads, and all with the same value.
 //! - **Hand-over.** A key reaches its borrower, and its home again, with the value and the expiries with which it
 //!   left. As with a move, keys that clients change in those two entries are left to the history's judges.
-//! - **Log time.** A key arrives no earlier than it left.
+//! - **Log time.** A key arrives no earlier than it left. After a loss, it does not wait for a time that is far ahead.
 
 use std::collections::BTreeSet;
 
 use kv::{Store, key_slot};
 use shards::Standing;
-use shards::loans::Stored as _;
+use shards::loans::{BEHIND_MS_MAX, Stored as _};
 
 use crate::judges::Violation;
 use crate::judges::shards::contents::{self, Contents};
@@ -36,6 +36,7 @@ pub(super) struct Journey {
 pub(super) struct Before {
     stamp: u64,
     is_in_doubt: bool,
+    is_reconciling: bool,
     borrowed: Keys,
     /// The keys that the entry may send away, and their contents.
     leaving: Keys,
@@ -83,6 +84,9 @@ impl Owners {
         Before {
             stamp: store.loan_stamp(),
             is_in_doubt: is_in_doubt(store),
+            is_reconciling: (store.shards().roster().shards()).any(|(peer, _)| {
+                Some(peer) != store.shards().number() && store.is_reconciling(peer)
+            }),
             borrowed,
             contents: read(store, &leaving),
             leaving,
@@ -127,7 +131,7 @@ impl Owners {
         for key in &arrived {
             // A restored home has the marks of older loans.
             if let Some(journey) = self.journeys.remove(key).filter(|_| !before.is_in_doubt) {
-                self.check_arrival(group, key, journey)?;
+                self.check_arrival(group, key, journey, before.is_reconciling)?;
             }
         }
         Ok(arrived)
@@ -174,15 +178,21 @@ impl Owners {
         group: usize,
         key: &[u8],
         journey: Journey,
+        is_reconciling: bool,
     ) -> Result<(), Violation> {
         let (store, left_ms) = (self.store(group), journey.left_ms);
         let time_ms = store.time_ms();
-        require(time_ms >= left_ms, LOG_TIME_PROPERTY, || {
-            format!(
-                "{} arrives at {time_ms}, but left at {left_ms}",
-                key.escape_ascii()
-            )
-        })?;
+        let is_far_ahead = is_reconciling && left_ms > time_ms + BEHIND_MS_MAX.unsigned_abs();
+        require(
+            time_ms >= left_ms || is_far_ahead,
+            LOG_TIME_PROPERTY,
+            || {
+                format!(
+                    "{} arrives at {time_ms}, but left at {left_ms}",
+                    key.escape_ascii()
+                )
+            },
+        )?;
         // The key's range may have departed in the same entry, or its value may have stayed at home.
         let Some(mut left) = journey.contents.filter(|_| contents::serves(store, key)) else {
             return Ok(());
