@@ -141,6 +141,9 @@ pub(crate) struct Attachment {
     pub(crate) session: u64,
     pub(crate) generation: u32,
     pub(crate) user: UserId,
+    /// The node's era when it was attached. In another, the connection closes without a word, because the node no
+    /// longer knows which requests have run in the other region.
+    pub(crate) era: u32,
     /// The number of the last write that had run before. Requests up to it are repetitions.
     pub(crate) last: u64,
     /// The numbers of the next requests.

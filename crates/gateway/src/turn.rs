@@ -243,6 +243,9 @@ impl Node<'_> {
             self.gateway.blocked.copies.forget();
             self.gateway.reports.restart_silences();
             commands::note_master(self);
+            let era = self.group.consensus().term.era();
+            (self.gateway.sessions)
+                .close_where(|it| it.attachment.as_ref().is_some_and(|it| it.era != era));
         }
         let consensus = self.group.consensus();
         self.gateway

@@ -346,13 +346,16 @@ fn admit_request(
     batch: &mut BatchReader<'_>,
     sink: &mut impl Sink,
 ) -> Result<bool, MalformedCommand> {
+    // The lost entries may have resumed the session, and told its client that this request has not run.
+    let is_forked = group.machine.feature_level() >= levels::SESSION_FORKS
+        && (group.machine.roster).has_fork_after(Store::opening_index(numbered.id.session));
     let store = &mut group.machine.store;
     let (spec, writes) = match record {
         Record::Command(command) => (store.commands().by_id(command.id), 0),
         Record::Transaction { writes, .. } => (None, *writes),
     };
     let is_read = spec.is_some_and(|it| matches!(it.handler, Handler::Read(_)));
-    if let Some(session) = store.begin_request(numbered.id, is_read) {
+    if !is_forked && let Some(session) = store.begin_request(numbered.id, is_read) {
         sink.begin_request(numbered, &session);
         return Ok(true);
     }

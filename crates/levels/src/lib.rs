@@ -315,3 +315,6 @@ pub const FOUNDED_PLAIN: u32 = 11;
 pub const CONFIRMED_POPS: u32 = 11;
 /// After a failover or a replacement, two shards reconcile their loans without waiting for the later one's time.
 pub const TIMELESS_RECONCILING: u32 = 11;
+
+/// After a failover, the log runs no request of an earlier session.
+pub const SESSION_FORKS: u32 = 11;

@@ -100,6 +100,11 @@ pub(crate) fn two_regions() -> World {
 /// Stops the east, and lets the west take over.
 pub(crate) fn lose_the_east(world: &mut World) {
     world.crash(1);
+    take_over(world);
+}
+
+/// Lets the west take over, once it no longer hears the east.
+pub(crate) fn take_over(world: &mut World) {
     fail_over(&mut operator(world)).expect("a majority");
 }
 

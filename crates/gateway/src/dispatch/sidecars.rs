@@ -46,10 +46,15 @@ impl Node<'_> {
         if matches!(deadline, Some(Deadline::At(it)) if self.gateway.now.mono_us >= it) {
             return self.miss_deadline(client, run);
         }
+        let era = self.group.raft().term().era();
         let session = self.session(client);
         let Some(attachment) = session.numbering() else {
             return self.start(client, run, args);
         };
+        if attachment.era != era {
+            self.gateway.sessions.close(client);
+            return Taken::Yes;
+        }
         if !session.is_authenticated() || session.login.user() != attachment.user {
             return self.lose_session(client, run);
         }
@@ -282,10 +287,12 @@ impl Node<'_> {
         let Some(state) = state else {
             return self.lose_session(client, run);
         };
+        let era = self.group.raft().term().era();
         self.session(client).attachment = Some(Box::new(Attachment {
             session: id,
             generation: state.generation,
             user,
+            era,
             last: state.last,
             numbers: 0..0,
             acknowledged: 0,

@@ -112,6 +112,11 @@ impl Roster {
         fork.map(|it| it.time_ms)
     }
 
+    /// Returns true if entries may have been lost at a fork after this index.
+    pub(crate) fn has_fork_after(&self, index: u64) -> bool {
+        (self.regions.forks.iter()).any(|it| !it.is_retry && it.index >= index)
+    }
+
     /// The roster of a cluster's first members.
     pub(crate) fn of_first(members: impl IntoIterator<Item = (NodeId, String)>) -> Roster {
         let entry = |peer_addr| RosterEntry {

@@ -5,6 +5,7 @@ use raft::Random;
 use super::limits::{lose_replies, random_bytes, writer};
 use super::{Bed, Fault, encode};
 use crate::common::Client;
+use crate::regions;
 
 /// Returns a bed with two users. The second may use only the keys that begin with `open`.
 fn with_users() -> Bed {
@@ -67,6 +68,31 @@ fn a_session_of_another_era_is_lost() {
     let (client, id) = open(bed);
     assert_eq!(raw(bed, client, &format!("@attach {id} 5 0 0")), "+OK ");
     assert_eq!(raw(bed, client, &format!("@attach {id} 5 0 1")), "@lost ");
+}
+
+/// The east resumes a session whose write still waits at a standby. The failover loses that entry.
+#[test]
+fn a_failover_neither_runs_nor_denies_a_write_whose_session_the_old_region_has_resumed() {
+    let bed = &mut Bed::around(regions::two_regions());
+    let [old, plain, new] = [2, 2, 1].map(|id| bed.world().client(id));
+    let reply = raw(bed, old, "@open 5");
+    let id = reply[1..].trim();
+    assert_eq!(raw(bed, old, &format!("@attach {id} 5 0 0")), "+OK ");
+    bed.world().isolate(1);
+    assert_eq!(raw(bed, old, "@number 1 0 1; INCR n"), "");
+    assert_eq!(raw(bed, plain, "INCR later"), "");
+    let requests = format!("@resume {id} 5 1; @attach {id} 5 1 0; MULTI; INCR n");
+    assert_eq!(raw(bed, new, &requests), "+OK +OK +OK +QUEUED ");
+
+    regions::take_over(bed.world());
+    bed.world().heal();
+    bed.run_until("the east is superseded", |it| {
+        it.world().replica(1).group().refusal().is_some()
+    });
+    assert_eq!(raw(bed, new, "@number 1 0 1; EXEC"), "");
+    assert_eq!(raw(bed, old, "PING"), "");
+    let reader = bed.world().client(2);
+    assert_eq!(bed.ask_node(reader, "GET later; GET n"), "1; nil");
 }
 
 #[test]
