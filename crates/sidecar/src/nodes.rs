@@ -29,6 +29,9 @@ const SILENT_LEADER_AWAITED_US: u64 = 1_000_000;
 /// The time for which no node of the cluster must answer before another cluster takes its place.
 const REPLACED_AFTER_US: u64 = 4_000_000;
 
+/// The start of the obstacle of a node that has not applied the level of sessions.
+const BELOW_LEVEL: &str = "the cluster is below feature level";
+
 #[derive(Debug)]
 pub(crate) struct Nodes {
     /// The configured addresses come first, and stay for ever.
@@ -208,6 +211,12 @@ impl Nodes {
         }
     }
 
+    /// Returns true if the level may have risen unnoticed, because no node serves.
+    pub(crate) fn is_level_in_doubt(&self) -> bool {
+        self.outage_us.is_some()
+            && (self.obstacle.as_ref()).is_some_and(|it| it.starts_with(BELOW_LEVEL))
+    }
+
     pub(crate) fn chosen(&self) -> Option<&Chosen> {
         self.chosen.as_ref()
     }
@@ -366,9 +375,7 @@ impl Nodes {
         let mut states = self.probes.iter().filter_map(|it| it.state(now_us));
         self.has_seen_level |=
             states.any(|it| it.obstacle.is_none() && self.identity == Some(identity_of(it)));
-        let is_outdated = |it: &&String| {
-            self.has_seen_level && it.starts_with("the cluster is below feature level")
-        };
+        let is_outdated = |it: &&String| self.has_seen_level && it.starts_with(BELOW_LEVEL);
         let obstacle = match chosen.map(|it| it.obstacle.as_ref()) {
             Some(named) if !named.as_ref().is_some_and(is_outdated) => named,
             _ => self.obstacle.as_ref().filter(|it| !is_outdated(it)),

@@ -413,6 +413,27 @@ fn a_node_that_does_not_serve_can_show_that_the_level_has_risen() {
     bed.run_until("the level is known", |it| it.status().obstacle.is_none());
 }
 
+/// The remaining node may have missed the rise of the level.
+#[test]
+fn no_write_goes_without_a_session_to_a_node_that_does_not_serve() {
+    let levels = FeatureLevels::OF_THIS_RELEASE;
+    let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
+    world.await_ready();
+    let bed = &mut Bed::around(world);
+    let app = writer(bed);
+    let leader = bed.world().leader();
+    let (gone, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    bed.world().kill(leader);
+    bed.world().kill(gone);
+    bed.run_ms(2_000);
+    bed.send(app, "INCR n");
+    bed.run_ms(300);
+    assert_eq!(bed.shell.linked_nodes(), [(1, last)]);
+    bed.world().kill(last);
+    (1..=3).for_each(|id| bed.world().start(id));
+    assert_eq!(bed.take(app, 1), "1");
+}
+
 #[test]
 fn a_watcher_without_a_session_leaves_a_node_that_is_cut_off() {
     let levels = FeatureLevels::OF_THIS_RELEASE;

@@ -49,12 +49,15 @@ impl Connection {
         }
         let requests = || self.requests.range(places.clone());
         let first = self.requests[places.start];
-        if !is_attached
-            && may_open
-            && first.effect != Effect::Opaque
-            && requests().any(Request::needs_session)
+        if !is_attached && first.effect != Effect::Opaque && requests().any(Request::needs_session)
         {
-            return sent.count == 0 && self.get_session(context);
+            // The request would only wait at the node, and become uncertain if that fails.
+            if context.nodes.is_level_in_doubt() {
+                return false;
+            }
+            if may_open {
+                return sent.count == 0 && self.get_session(context);
+            }
         }
         let has_write = requests().any(|it| it.class == Class::Write);
         if is_attached && has_write && sent.read_count > 0 {
