@@ -32,7 +32,7 @@ const HEARING_PATIENCE: Duration = Duration::from_secs(5);
 /// The flags of `quorate status`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The exit code is 0 if one leader exists and a majority of the voters answers, else 1. \
+    after_help = "The exit code is 0 if one leader exists, a majority of the voters answers, and no full disk stops writes, else 1. \
                   In a sharded cluster, every shard with slots must serve too. With --wait it is 1 if the time runs out."
 )]
 pub(crate) struct StatusArguments {
@@ -60,7 +60,7 @@ pub(crate) struct StatusArguments {
 enum Condition {
     /// A node leads, and a majority of the voters answers.
     Ready,
-    /// Every node answers and has caught up, so the next one may be restarted.
+    /// Every node has caught up, and the voters reach each other, so the next one may be restarted.
     CaughtUp,
     /// Every standby answers and has caught up. The other conditions ignore standbys.
     Standby,
@@ -122,7 +122,8 @@ pub(crate) fn run(arguments: &StatusArguments) -> Result<ExitCode, Failure> {
             arguments.timeout
         )));
     }
-    let is_good = arguments.wait.is_some() || status.serves_all_slots();
+    let is_good =
+        arguments.wait.is_some() || (status.serves_all_slots() && !status.lacks_disk_space());
     Ok(ExitCode::from(u8::from(!is_good)))
 }
 

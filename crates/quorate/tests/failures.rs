@@ -574,6 +574,12 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     );
     let refused = text(&node.ask(&["APPEND", "key", "more"]));
     assert!(refused.starts_with("DISKFULL "), "{refused}");
+    let address = format!("127.0.0.1:{}", node.port);
+    let status = || harness::output(harness::quorate().args(["status", "--cluster", &address]));
+    let full = poll("the status names the full disk", || {
+        Some(status()).filter(|it| it.stdout.contains("for lack of disk space: node 1"))
+    });
+    assert_eq!(full.code, 1, "{full:?}");
 
     disk.free();
     poll("writes are accepted again, without a restart", || {

@@ -129,6 +129,41 @@ impl Status {
             .collect()
     }
 
+    /// Names two voters of which one does not hear the other. Both may follow the leader, but
+    /// neither can follow the other once that leader stops.
+    pub(super) fn missing_link(&self) -> Option<String> {
+        let (node, peer) = self.voter_pairs().find(|(node, peer)| {
+            // `lost_peers` waits for some seconds. Older releases report no heard peers.
+            let heard = &node.shell.heard_peers;
+            node.shell.lost_peers.contains(&peer.id)
+                || (!heard.is_empty() && heard.iter().all(|it| it.0 != peer.id))
+        })?;
+        let (_, trouble) = link(node, peer.id, "is down".to_owned());
+        Some(format!("{} {}", trouble.subject, trouble.finding))
+    }
+
+    /// Returns a number of voters without which no link between the others is down.
+    pub fn voters_cut_off(&self) -> usize {
+        let lost = self.voter_pairs().filter(|(node, peer)| {
+            node.id < peer.id
+                && node.shell.lost_peers.contains(&peer.id)
+                && peer.shell.lost_peers.contains(&node.id)
+        });
+        let (lower, higher): (BTreeSet<u64>, BTreeSet<u64>) =
+            lost.map(|(node, peer)| (node.id, peer.id)).unzip();
+        lower.len().min(higher.len())
+    }
+
+    /// Returns each two voters that answer, in both orders.
+    fn voter_pairs(&self) -> impl Iterator<Item = (&NodeInfo, &NodeInfo)> {
+        let voters = move || {
+            self.nodes()
+                .filter(move |it| self.voters().contains(&it.id))
+        };
+        let pairs = voters().flat_map(move |node| voters().map(move |peer| (node, peer)));
+        pairs.filter(|(node, peer)| node.id != peer.id)
+    }
+
     /// Returns a problem for each slow or hung disk or link.
     pub(super) fn slow_parts(&self) -> Vec<Problem> {
         let holds = |id: u64, test: &dyn Fn(&NodeInfo) -> bool| {
@@ -281,6 +316,26 @@ mod tests {
             status.sentence(),
             "Not serving: nothing commits without nodes 2, 3; 3 of 3 voters answer"
         );
+    }
+
+    #[test]
+    fn no_node_may_restart_while_two_voters_lack_their_link() {
+        let down = Some("the link between nodes 2 and 3 is down");
+        for (second, obstacle) in [
+            ("peers_heard:1@5,3@5", None),
+            ("", None),
+            ("peers_lost:4", None),
+            ("peers_heard:1@5", down),
+            ("peers_lost:3", down),
+        ] {
+            assert_eq!(
+                three("", second).obstacle(0).as_deref(),
+                obstacle,
+                "{second}"
+            );
+        }
+        let status = three("peers_lost:2", "peers_lost:1");
+        assert!(status.is_writable() && status.sentence().ends_with("none may fail"));
     }
 
     #[test]

@@ -155,8 +155,8 @@ impl Status {
         nodes.map(|node| node.raft.commit).max().unwrap_or(0)
     }
 
-    /// Returns true if every node answers, is ready, and has applied the log up to `index`, and no
-    /// change of the members is pending. Standbys do not count.
+    /// Returns true if every node answers, is ready, and has applied the log up to `index`, the voters
+    /// hear each other, and no change of the members is pending. Standbys do not count.
     pub fn has_applied(&self, index: u64) -> bool {
         self.obstacle(index).is_none()
     }
@@ -171,6 +171,7 @@ impl Status {
             .map(|id| format!("node {id} takes no part in commits"));
         of_nodes
             .or(stalled)
+            .or_else(|| self.missing_link())
             .or_else(|| self.changes().into_iter().next())
     }
 
@@ -242,7 +243,8 @@ impl Status {
     }
 
     fn failures_tolerated(&self) -> usize {
-        self.voters_writable().saturating_sub(self.quorum())
+        self.voters_writable()
+            .saturating_sub(self.quorum() + self.voters_cut_off())
     }
 
     fn takes_writes(&self) -> bool {

@@ -539,6 +539,13 @@ fn a_learner_that_was_heard_has_started_also_without_entries() {
 }
 
 #[test]
+fn disks_are_short_once_they_stop_writes() {
+    let full = "node_disk_full:1";
+    assert!(!three("", "").lacks_disk_space() && !three("", full).lacks_disk_space());
+    assert!(three(full, full).lacks_disk_space());
+}
+
+#[test]
 fn the_obstacle_names_the_node() {
     let obstacle = |status: Status| status.obstacle(10).unwrap_or_default();
     assert_eq!(obstacle(three("", "")), "");

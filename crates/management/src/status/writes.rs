@@ -8,6 +8,8 @@ use super::problems::{Problem, Severity};
 use super::text::duration_text;
 use super::{Absence, Row, Status, node_list};
 
+const NO_DISK_SPACE: &str = "for lack of disk space";
+
 record! {
     /// The commands that a node has refused for the state of the cluster, since its start.
     #[derive(Copy, Default)]
@@ -73,11 +75,21 @@ impl Status {
             && self.hindered_shards().next().is_none()
     }
 
+    /// Returns true if some shard refuses writes or new data because disks are full.
+    pub fn lacks_disk_space(&self) -> bool {
+        // Other shards send only the text.
+        let own = self.hindrance();
+        let others = self.hindered_shards().map(|it| it.1);
+        others
+            .chain(own.as_deref())
+            .any(|it| it.ends_with(NO_DISK_SPACE))
+    }
+
     /// Returns the beginning of the verdict, if these nodes refuse or hold writes although one of them leads.
     pub(super) fn hindrance(&self) -> Option<String> {
         let authority = self.authority().filter(|_| self.is_healthy())?;
         if !self.takes_writes() {
-            return Some("Refusing writes for lack of disk space".to_owned());
+            return Some(format!("Refusing writes {NO_DISK_SPACE}"));
         }
         if self.nodes().all(|node| node.script.is_some()) {
             return Some("Busy with a script".to_owned());
@@ -88,7 +100,7 @@ impl Status {
             ));
         }
         if self.nodes().any(super::NodeInfo::lacks_snapshot_space) {
-            return Some("Refusing new data for lack of disk space".to_owned());
+            return Some(format!("Refusing new data {NO_DISK_SPACE}"));
         }
         if authority.status.refuses_data || self.nodes().any(super::NodeInfo::limits_memory) {
             return Some("Refusing new data for lack of memory".to_owned());

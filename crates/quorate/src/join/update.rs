@@ -4,7 +4,7 @@ use procedures::{
     admin::{Admin, Member},
     survey,
 };
-use server::config::Config;
+use server::{config::Config, status::Status};
 
 use super::{ASK_TIMEOUT, Done, machine::Machine, refusal, service::Service, waiting};
 use crate::{
@@ -102,6 +102,11 @@ fn take_turn(config: &Config, login: &Login) -> Result<Connection, Failure> {
         let ask = |address| survey::ask(address, login, ASK_TIMEOUT).ok();
         let node = voter.client_addr.as_ref().and_then(ask);
         check_voter(voter, node.as_ref().and_then(|it| it.state()))?;
+    }
+    if Status::new(survey::survey(std::slice::from_ref(&own), login)).voters_cut_off() > 0 {
+        return Err(refusal(
+            "this node must restart, but a link between two voters is down: `quorate status` names it",
+        ));
     }
     match turn.map_err(refusal)? {
         (turn, 1) => Ok(turn),
