@@ -42,6 +42,15 @@ pub(crate) fn rewrite(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     })
 }
 
+/// Returns true if this process was started as redis-server.
+pub(crate) fn poses_as_server() -> bool {
+    let mut words = std::env::args_os().take(2);
+    words.any(|word| {
+        let name = Path::new(&word).file_name().unwrap_or_default();
+        SERVERS.iter().any(|it| name == *it)
+    })
+}
+
 /// Returns true if flags without a subcommand should start a node. Outside the image, one of them
 /// must be a flag of `serve`.
 fn means_a_node(flags: &[OsString]) -> bool {
@@ -82,12 +91,20 @@ fn serve_flags(words: &[OsString]) -> Result<Vec<OsString>, Failure> {
             _ => kept.extend_from_slice(group),
         }
     }
+    // In `bind`, port 0 would stand for any free port.
+    let is_off = port.as_ref().and_then(|it| it.to_str()?.parse().ok()) == Some(0_u16);
     if host.is_some() || port.is_some() {
         kept.push(bind_flag(host, port));
     }
     let translated = convert_config::flags::translate(&foreign);
     let translated =
         translated.map_err(|it| Failure::usage(format!("{it}; no node was started")))?;
+    if is_off {
+        return Err(Failure::usage(
+            "--port 0 turns TCP off, but a node always has a TCP port: give --bind 127.0.0.1 --port 6379 \
+             and a password, which work beside --unixsocket; no node was started",
+        ));
+    }
     kept.extend(translated.into_iter().map(OsString::from));
     Ok(kept)
 }
@@ -193,6 +210,8 @@ mod tests {
             "tls-port 6380",
             "user a~on",
             "include x",
+            "port 0",
+            "port~00 --unixsocket socket",
         ] {
             let refusal = rewritten(&format!("redis-server --{flag}")).expect_err(flag);
             assert!(refusal.ends_with("no node was started"), "{refusal}");

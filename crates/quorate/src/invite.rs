@@ -111,7 +111,11 @@ pub(crate) fn run(arguments: &InviteArguments) -> Result<ExitCode, Failure> {
             match (arguments.new_shard, task.machines.is_empty()) {
                 (true, _) => founders::new_shard(&task, &cluster)?,
                 (false, true) => newcomers::only_balancer(&task, &cluster)?,
-                (false, false) => newcomers::invite(&task, &cluster)?,
+                (false, false) => {
+                    let outcome = newcomers::invite(&task, &cluster)?;
+                    task.template.note_growth()?;
+                    outcome
+                }
             }
         }
     };

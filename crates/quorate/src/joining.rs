@@ -3,13 +3,19 @@
 //! The node stores a random token in its data directory, then uses it to request an id. It stores
 //! the answer before it starts. Repeating an interrupted join therefore gives the same id.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use procedures::{admin::Admin, join::Newcomer};
-use server::config::{Address, Config, Origin};
+use server::{
+    StartOptions,
+    config::{Address, Config, Origin},
+};
 use wal::Charter;
 
 use crate::{
     failure::Failure,
+    invitation::settings::Settings,
     login::{Login, LoginArguments},
 };
 
@@ -23,6 +29,10 @@ pub(crate) struct JoinArguments {
     /// is permanently lost. Ignored if this node has data.
     #[arg(long, conflicts_with = "replace", help_heading = "Joining a cluster")]
     new_cluster: bool,
+    /// Create the data directory of a new cluster of one, and exit. A lone node needs this once if
+    /// other machines can reach its peer address.
+    #[arg(long, conflicts_with = "join", help_heading = "Joining a cluster")]
+    pub(crate) found: bool,
     /// Credentials for the join request.
     #[command(flatten, next_help_heading = "Joining a cluster")]
     login: LoginArguments,
@@ -43,6 +53,11 @@ pub(crate) enum Prepared {
 impl JoinArguments {
     /// Refuses a flag that does not fit the settings.
     pub(crate) fn check(&self, config: &Config) -> Result<(), Failure> {
+        if self.found && (!config.founds_alone() || server::has_data(config).unwrap_or(false)) {
+            return Err(Failure::usage(
+                "--found is only for a lone node without data, so nothing was done: start this node without it",
+            ));
+        }
         match (self.learner, &config.join, config.replace) {
             (true, None, _) => Err(Failure::usage("--learner needs --join")),
             (true, _, Some(_)) => Err(Failure::usage("--learner cannot be used with replace")),
@@ -50,14 +65,30 @@ impl JoinArguments {
         }
     }
 
+    /// Returns the options of a first start with this file of settings.
+    pub(crate) fn options(&self, config: &Config, file: Option<PathBuf>) -> StartOptions {
+        StartOptions {
+            may_join: config.join.is_some(),
+            is_new_cluster: self.new_cluster,
+            is_founding: self.found,
+            installed_settings: file
+                .filter(|it| Settings::read(it).is_ok_and(|it| it.is_installed())),
+        }
+    }
+
     /// Decides whether a node without data founds a cluster, restores one, starts as a member or
     /// joins. Records the decision in the data directory.
-    pub(crate) fn prepare(&self, config: &Config) -> Result<Prepared, Failure> {
+    pub(crate) fn prepare(
+        &self,
+        config: &Config,
+        file: Option<PathBuf>,
+    ) -> Result<Prepared, Failure> {
+        let options = self.options(config, file);
         let Some(seeds) = &config.join else {
-            return self.ask_others(config).map(|(prepared, _)| prepared);
+            return Self::ask_others(config, &options).map(|(prepared, _)| prepared);
         };
         if !config.cluster.is_empty() && config.replace.is_none() {
-            let (prepared, joins) = self.ask_others(config)?;
+            let (prepared, joins) = Self::ask_others(config, &options)?;
             if !joins {
                 return Ok(prepared);
             }
@@ -71,11 +102,7 @@ impl JoinArguments {
     }
 
     /// Queries the configured nodes. The second result is true if this node must join.
-    fn ask_others(&self, config: &Config) -> Result<(Prepared, bool), Failure> {
-        let options = server::StartOptions {
-            may_join: config.join.is_some(),
-            is_new_cluster: self.new_cluster,
-        };
+    fn ask_others(config: &Config, options: &StartOptions) -> Result<(Prepared, bool), Failure> {
         match server::prepare(config, options) {
             Ok(server::Start::Join) => Ok((Prepared::Serve, true)),
             Ok(server::Start::Stop) => Ok((Prepared::Stop, false)),

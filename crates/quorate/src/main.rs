@@ -42,6 +42,7 @@ mod paths;
 mod point;
 mod progress;
 mod recover;
+mod redis_files;
 mod regions;
 mod restore;
 mod save;

@@ -6,7 +6,7 @@ use crate::{
     convert_config::advice,
     failure::Failure,
     joining::Prepared,
-    orphan,
+    orphan, redis_files,
     restore::at_start,
     serve_arguments::{ServeArguments, explain},
 };
@@ -38,6 +38,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
         std::io::stdout().write_all(config.to_toml().as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
+    redis_files::check(&config)?;
     server::check_ownership(&config.data_dir).map_err(Failure::usage)?;
     if arguments.exit_with_parent {
         let deadline = config.shutdown_timeout + ORPHAN_GRACE;
@@ -46,12 +47,17 @@ pub(crate) fn run(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     at_start::check_unfinished(&config)?;
     at_start::remove_unfinished(&config)?;
     if !server::has_data(&config).map_err(Failure::usage)? {
-        match arguments.join.prepare(&config)? {
+        match arguments.join.prepare(&config, arguments.config_file())? {
             Prepared::Serve => {}
             Prepared::Restore => at_start::restore_latest(&config)?,
             Prepared::RestorePoint => at_start::restore_point(&config)?,
             Prepared::Stop => return Ok(ExitCode::SUCCESS),
         }
+    }
+    if arguments.join.found {
+        let dir = config.data_dir.display();
+        println!("{dir} holds a new cluster: start its node without --found");
+        return Ok(ExitCode::SUCCESS);
     }
     let start = server::confirm_restored(&config);
     if start.map_err(|error| Failure::of_node(&error, &config))? == server::Start::Stop {
@@ -120,6 +126,15 @@ fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure
     let mut lines = texts(errors);
     let unfinished = at_start::check_unfinished(&config);
     lines.extend(unfinished.err().map(Failure::into_line));
+    lines.extend(redis_files::check(&config).err().map(Failure::into_line));
+    let options = arguments.join.options(&config, arguments.config_file());
+    let foresee = || {
+        let start = server::foresee(&config)?;
+        if !server::has_data(&config)? {
+            server::check_lone_start(&config, &options, start)?;
+        }
+        Ok::<_, server::ServeError>(start)
+    };
     match server::check_archive(&config) {
         Err(error) if arguments.require_archive || error.is_archive_mistake() => {
             lines.push(error.to_string());
@@ -127,7 +142,7 @@ fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure
         Err(error) => eprintln!("quorate: warning: {error}"),
         // A node that only joins ignores the archive.
         Ok(()) if !lines.is_empty() || (may_join && config.cluster.is_empty()) => {}
-        Ok(()) => match server::foresee(&config) {
+        Ok(()) => match foresee() {
             Ok(server::Start::RestorePoint) if arguments.require_archive => {
                 lines.extend(
                     at_start::check_source(&config)

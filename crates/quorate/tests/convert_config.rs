@@ -109,6 +109,12 @@ fn addresses_are_no_more_open_than_those_of_redis() {
         ("port 7000", "bind", "127.0.0.1:7000", "protected mode"),
         ("requirepass x", "bind", "0.0.0.0:6379", ""),
         (
+            "port 0\nprotected-mode no",
+            "bind",
+            "127.0.0.1:6379",
+            "only this machine",
+        ),
+        (
             "bind * ::*\nrequirepass x",
             "bind",
             "0.0.0.0:6379,[::]:6379",

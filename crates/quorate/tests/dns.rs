@@ -76,6 +76,20 @@ impl Dns {
         node
     }
 
+    /// Makes node 1 a cluster of one.
+    fn found(&self, settings: &[(&'static str, String)]) {
+        let mut command = harness::quorate();
+        let bind = format!("--bind={HERE}:{}", free_ports(1)[0]);
+        command.args(["serve", "--found", "--data-dir=node-1", &bind]);
+        command.args(
+            settings
+                .iter()
+                .map(|(key, value)| format!("--{key}={value}")),
+        );
+        let founded = harness::output(command.current_dir(self.directory.path()));
+        assert_eq!(founded.code, 0, "{founded:?}");
+    }
+
     fn set(&self, id: usize, answer: &str) {
         let new = self.directory.path().join("new");
         fs::write(&new, answer).expect("written");
@@ -141,6 +155,9 @@ fn another_shard_stays_reachable_without_dns() {
         let mut settings = peer_settings(id, ports[id - 1]);
         settings.push(("direct-bind", format!("{HERE}:{}", ports[id + 1])));
         settings.extend((id == 2).then(|| ("shard-of", format!("node-1.test:{}", ports[0]))));
+        if id == 1 {
+            dns.found(&settings);
+        }
         dns.start(id, HERE, settings)
     };
     let (first, mut second) = (start(1), start(2));

@@ -100,6 +100,24 @@ fn the_first_node_of_a_grown_cluster_founds_no_second_one() {
 }
 
 #[test]
+fn the_first_node_of_a_grown_cluster_founds_none_while_the_others_are_away() {
+    let (mut cluster, _) = grown();
+    let dir = cluster.node(1).data_dir().to_owned();
+    let note = server::growth_note(&dir);
+    poll("the growth is noted", || note.exists().then_some(()));
+    cluster.nodes.iter_mut().for_each(harness::Node::kill);
+    std::fs::remove_dir_all(&dir).expect("removed");
+    cluster.node_mut(1).start();
+    let (code, line) = stopped(&mut cluster, 1);
+    let advice = format!("delete {}", note.display());
+    assert!(code == Some(2) && line.ends_with(&advice), "{line}");
+    assert!(!dir.exists(), "nothing was written");
+    std::fs::remove_file(note).expect("removed");
+    cluster.node_mut(1).start();
+    cluster.await_ready(&[1]);
+}
+
+#[test]
 fn founders_without_data_wait_for_the_one_that_has_it() {
     let mut cluster = Cluster::of_three();
     cluster.node(1).ask(&["SET", "key", "value"]);

@@ -1,6 +1,7 @@
 //! Startup refusals and shutdown of `quorate serve`.
 
 mod by_hand;
+mod first_start;
 mod new_users;
 mod tools;
 mod users;

@@ -74,6 +74,7 @@ mod spill;
 pub use self::archive::own_objects;
 pub use config::Config;
 pub use config::reload::Loader;
+pub use data_dir::growth::{growth_note, write_growth_note};
 pub use data_dir::identity::{begin_charter, is_in_use, read_charter, write_charter};
 pub use data_dir::ownership::check_ownership;
 pub use data_dir::rejoin::finish_rejoin;
@@ -83,7 +84,7 @@ pub use disaster_recovery::{RecoverError as RebirthError, SurvivingData as Remai
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
-pub use founding::{Unanswered, ask_peer, confirm_restored, foresee};
+pub use founding::{Unanswered, ask_peer, check_lone_start, confirm_restored, foresee};
 pub use management::config::journal;
 pub use net::blocking::BlockingStream;
 pub use net::tls_failures::tls_error_in_words;

@@ -574,6 +574,15 @@ impl Config {
         self.cluster.len() > 1 || self.peer_bind.is_some()
     }
 
+    /// Returns true if these settings found a serving cluster of one on an empty data directory.
+    pub fn founds_alone(&self) -> bool {
+        let is_alone = match self.cluster.is_empty() {
+            true => self.join.is_none(),
+            false => self.cluster.len() == 1 && self.cluster.get(self.node_id).is_some(),
+        };
+        is_alone && self.shard_of.is_none()
+    }
+
     /// The address at which other nodes reach this one.
     pub fn reached_at(&self) -> Address {
         let listed = self.cluster.get(self.node_id);

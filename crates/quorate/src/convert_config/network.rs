@@ -18,6 +18,8 @@ const LOOPBACK: &str = "127.0.0.1";
 struct Port {
     number: u16,
     is_tls: bool,
+    /// True if Redis had no TCP port. Other machines then must not reach the node's.
+    is_off: bool,
     line: Option<Line>,
 }
 
@@ -33,6 +35,7 @@ pub(super) fn convert(
     }
     let bind = lines.take(&["bind"]);
     let mut addresses = addresses(bind.as_ref(), port.number, conversion);
+    addresses.retain(|it| !port.is_off || it.is_loopback());
     let protection = lines.take(&["protected-mode"]);
     let is_protected = protection.as_ref().map_or(Ok(true), Line::is_yes)?;
     let is_open = !requires_login && !addresses.iter().all(Address::is_loopback);
@@ -97,6 +100,7 @@ pub(super) fn convert_sentinel(
     }
     let bind = lines.take(&["bind"]);
     let mut addresses = addresses(bind.as_ref(), port.number, conversion);
+    addresses.retain(|it| !port.is_off || it.is_loopback());
     if let Some(line) = lines.take(&["protected-mode"]) {
         if line.is_yes()? && !conversion.has("sentinel-password") {
             addresses.retain(Address::is_loopback);
@@ -122,6 +126,7 @@ fn port(lines: &mut Lines, default: u16, conversion: &mut Conversion) -> Result<
         Ok(Port {
             number,
             is_tls,
+            is_off: number == 0,
             line,
         })
     };
@@ -141,7 +146,7 @@ fn port(lines: &mut Lines, default: u16, conversion: &mut Conversion) -> Result<
     if chosen.number == 0 {
         chosen.number = default;
         conversion.warn(format!(
-            "A node always has a TCP port, so it gets {default}."
+            "A node always has a TCP port, so it gets {default}, which only this machine can reach."
         ));
     }
     Ok(chosen)

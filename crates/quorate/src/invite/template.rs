@@ -43,6 +43,8 @@ pub(super) struct Template {
     pub(super) config: Config,
     /// The folder of `quorate init`, if it is at hand.
     pub(super) setup: Option<PathBuf>,
+    /// The file of this node's settings.
+    file: PathBuf,
     settings: Settings,
     files: BTreeMap<String, String>,
     /// The names in this node's certificate.
@@ -79,6 +81,7 @@ impl Template {
             setup: setup_dir(&authority_dir, &config),
             names: CertificateNames::default(),
             authority: None,
+            file,
             settings,
             config,
         };
@@ -91,6 +94,22 @@ impl Template {
             }
         }
         Ok(template)
+    }
+
+    /// Keeps a lone first node from founding its cluster again if it loses its disk. The node itself
+    /// cannot write beside its settings.
+    pub(super) fn note_growth(&self) -> Result<(), Failure> {
+        let is_installed = Settings::read(&self.file).is_ok_and(|it| it.is_installed());
+        if !is_installed || !self.config.founds_alone() {
+            return Ok(());
+        }
+        let note = server::growth_note(&self.file);
+        server::write_growth_note(&note).map_err(|error| {
+            refusal(format!(
+                "cannot write {}: {error}; run this as root",
+                note.display()
+            ))
+        })
     }
 
     /// Returns a machine's invitation. `edit` adds the settings of the task.

@@ -21,6 +21,16 @@ fn first_node(site: &Site) -> Running {
 }
 
 #[test]
+fn a_lone_founder_that_has_invited_others_never_founds_again() {
+    let mut site = Site::running(1);
+    site.at(1, "invite @2=z2");
+    site.nodes.clear();
+    let refused = site.run("serve --config ../1/quorate.toml --data-dir ../empty");
+    let is_noted = refused.stderr.contains("quorate.toml.grown");
+    assert!(refused.code == 2 && is_noted, "{refused:?}");
+}
+
+#[test]
 fn a_node_joins_by_its_settings_and_only_once() {
     let site = Site::new("@1");
     let _first = first_node(&site);

@@ -2,6 +2,7 @@
 
 pub(crate) mod crash_marker;
 pub(crate) mod free_space;
+pub(crate) mod growth;
 pub(crate) mod identity;
 pub(crate) mod last_backup;
 pub(crate) mod ownership;

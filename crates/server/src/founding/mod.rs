@@ -5,15 +5,17 @@
 //! serves.
 //!
 //! A node that would found or restore a cluster also heeds the archive: see `archived`.
+//! One that has nobody to ask needs other guards: see `alone`.
 //!
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
+mod alone;
 mod archived;
 mod inquiry;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -24,6 +26,7 @@ use replica::founding::{Answer, Decision, Founding, LISTEN_US, Place, Plan};
 use tracing::{info, warn};
 use wal::{Charter, DataDirError};
 
+pub use self::alone::check_lone_start;
 use self::archived::Archived;
 pub use self::archived::Waiting;
 pub use self::inquiry::{Unanswered, ask_peer};
@@ -75,12 +78,16 @@ pub enum Start {
 }
 
 /// The operator's flags for a node without data, beside its configuration.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartOptions {
     /// It may join a cluster that does not know it yet.
     pub may_join: bool,
     /// Founders that do not answer are gone for good.
     pub is_new_cluster: bool,
+    /// The operator founds a cluster of one with this command.
+    pub is_founding: bool,
+    /// The node's file of settings, if `quorate join` has installed it.
+    pub installed_settings: Option<PathBuf>,
 }
 
 /// The end of a round of questions.
@@ -97,7 +104,7 @@ enum Outcome {
 ///
 /// # Errors
 /// Fails if a port is taken, or if other nodes or the archive show that the node's data is missing.
-pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeError> {
+pub fn prepare(config: &Config, options: &StartOptions) -> Result<Start, ServeError> {
     logging::init(config);
     let bucket = check_first(config)?;
     // The other founders wait for this node's answer, so the archive cannot hold their first upload yet.
@@ -129,6 +136,7 @@ pub fn prepare(config: &Config, options: StartOptions) -> Result<Start, ServeErr
         }
     }
     let start = archived.choose_start(config)?;
+    check_lone_start(config, options, start)?;
     if start == Start::Serve {
         found(config)?;
     }
@@ -166,7 +174,7 @@ pub fn confirm_restored(config: &Config) -> Result<Start, ServeError> {
         info!(
             "the archive has later writes of this restored cluster, so this node starts only beside a member that runs"
         );
-        match ask_others(config, StartOptions::default(), Founding::knows_cluster)? {
+        match ask_others(config, &StartOptions::default(), Founding::knows_cluster)? {
             (Outcome::Stopped, _) => return Ok(Start::Stop),
             (Outcome::Decided(Decision::Stop(line) | Decision::Removed(line)), _) => {
                 return Err(ServeError::NotFounded(format!(
@@ -213,7 +221,7 @@ fn unstarted_restore(config: &Config) -> Result<Option<u64>, ServeError> {
 /// Asks the other nodes, and answers them as a node without data. Also returns true if the cluster exists.
 fn ask_others(
     config: &Config,
-    options: StartOptions,
+    options: &StartOptions,
     is_enough: impl Fn(&Founding, u64) -> bool,
 ) -> Result<(Outcome, bool), ServeError> {
     let tls = tls::peer_port(config)?;
@@ -292,7 +300,7 @@ fn enter(config: &Config, place: Place) -> Result<(), ServeError> {
     Ok(write_charter(&config.data_dir, &charter)?)
 }
 
-fn plan(config: &Config, options: StartOptions) -> Plan {
+fn plan(config: &Config, options: &StartOptions) -> Plan {
     let founders = match config.cluster.is_empty() {
         true => BTreeMap::from([(NodeId(config.node_id), config.reached_at().to_string())]),
         false => config

@@ -12,6 +12,7 @@ use super::{NodeInfo, Snapshot};
 use crate::archive::Rehearsal;
 use crate::config::Config;
 use crate::data_dir::free_space::FreeSpace;
+use crate::data_dir::growth::GrowthNote;
 use crate::data_dir::last_backup::LastBackup;
 use crate::disk::DiskMetrics;
 use crate::peer::Peers;
@@ -25,6 +26,7 @@ pub(crate) struct Observer {
     free_space: FreeSpace,
     last_backup: LastBackup,
     members: MembersFile,
+    growth: GrowthNote,
     rehearsal: Option<Rehearsal>,
     certificates: CertificateMetrics,
     disk: DiskMetrics,
@@ -45,6 +47,7 @@ impl Observer {
             model,
             last_backup,
             members: MembersFile::open(&config.data_dir),
+            growth: GrowthNote::new(config),
             rehearsal: Rehearsal::new(config),
             free_space: FreeSpace::watch(space),
             certificates: certificates.clone(),
@@ -88,6 +91,7 @@ impl Observer {
         let (own, rows) = self.model.observe(now, replica, peers, &readings);
         if snapshot.replica.ready {
             self.members.record(&own);
+            self.growth.record(own.members.len() > 1);
         }
         (snapshot.own, snapshot.rows) = (Some(own), rows);
         self.last_backup.record(self.model.backup_seconds());
