@@ -1,6 +1,6 @@
 //! Bounds the memory of large collections, to catch smaller or emptier leaves.
 
-use kv::tree::{Items, MemberScores, Members, Scores, Tree};
+use kv::tree::{Builder, Items, MemberScores, Members, Scores, Tree};
 
 /// Mixes the bits of a number, as the hash of a member does.
 fn hash(number: u32) -> u32 {
@@ -41,6 +41,23 @@ fn a_backlog_keeps_no_room_in_its_full_leaves() {
             bytes += size;
         }
         assert!(list.heap_bytes() <= bytes / 5 * 6, "{sizes:?}: {list:?}");
+    }
+}
+
+#[test]
+fn large_elements_fill_their_blocks() {
+    for size in (100..2_000).step_by(37).chain([1_010, 1_024, 1_036]) {
+        let (element, mut builder) = (vec![0; size], Builder::<Items>::new());
+        let [mut behind, mut before] = [Tree::<Items>::new(), Tree::new()];
+        for _ in 0..2_000 {
+            behind.push_back(&element);
+            before.push_front(&element);
+            builder.push_back(&element);
+        }
+        for list in [behind, before, builder.finish()] {
+            let percent = 100 * list.heap_bytes() / list.packed_bytes();
+            assert!(percent < 116, "elements of {size} bytes take {percent} %");
+        }
     }
 }
 

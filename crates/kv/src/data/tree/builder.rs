@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::baled::bale_levels;
 use super::inner::{CHILDREN_MAX, Inner};
 use super::layout::Layout;
-use super::leaf::LEAF_RECORDS_MAX;
+use super::leaf::{self, LEAF_RECORDS_MAX};
 use super::node::{Child, Node};
 use super::share::Sharer;
 use super::strip::Strip;
@@ -159,7 +159,7 @@ impl<L: Layout> Builder<L> {
         let length = record::length::<L>(element);
         let size = record::size(length);
         meter::charge_stored(size);
-        if self.sum.count > 0 && self.records.len() + size > LEAF_RECORDS_MAX {
+        if !leaf::takes::<L>(self.sum.count, self.records.len(), size) {
             self.close_leaf();
         }
         self.last = self.records.len();

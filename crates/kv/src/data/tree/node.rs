@@ -33,7 +33,7 @@ pub(super) struct Child<L: Layout> {
 }
 
 pub(super) enum Node<L: Layout> {
-    /// Some elements. Invariant: one, or at most [`LEAF_RECORDS_MAX`] bytes; none only in an empty tree.
+    /// Some elements. Invariant: a leaf [holds](leaf::holds) them; none only in an empty tree.
     Leaf(Strip<L>),
     Inner(Arc<Inner<L>>),
     /// A leaf or a parent of leaves, compressed. It has the height of that node.
@@ -232,7 +232,7 @@ impl<L: Layout> Child<L> {
     /// Returns true if the subtree is a leaf with too much in it.
     pub(super) fn is_overfull(&self) -> bool {
         match &self.node {
-            Node::Leaf(strip) => strip.packed_bytes() > LEAF_RECORDS_MAX && strip.len() > 1,
+            Node::Leaf(strip) => !leaf::holds::<L>(strip.len(), strip.packed_bytes()),
             Node::Inner(_) | Node::Baled(_) => false,
         }
     }
@@ -328,17 +328,25 @@ fn splice_leaf<L: Layout>(
         return (strip.splice(path.spot, removed_count, None), Vec::new());
     };
     let size = record::size(record::length::<L>(new));
-    let bytes = strip.packed_bytes() + size;
+    let (count, used) = (strip.len(), strip.packed_bytes());
     // At an end of the tree a leaf stays as it is, full, and the next one begins with the new element. An element
     // that is larger than a leaf gets one for itself.
-    let apart = bytes > LEAF_RECORDS_MAX
-        && strip.len() > removed_count
-        && (path.end.is_some() || size.max(bytes - size) > LEAF_RECORDS_MAX);
+    let apart = used + size > LEAF_RECORDS_MAX
+        && count > removed_count
+        && match (path.end, removed_count) {
+            (Some(_), 0) => !leaf::takes::<L>(count, used, size),
+            _ => {
+                let removed = strip.element_at(path.spot).filter(|_| removed_count > 0);
+                let removed = removed.map_or(0, |it| record::size(record::length::<L>(it)));
+                (path.end.is_some() || size.max(used) > LEAF_RECORDS_MAX)
+                    && !leaf::may_be_wide::<L>(count + 1 - removed_count, used + size - removed)
+            }
+        };
     if !apart {
         return (strip.splice(path.spot, removed_count, element), Vec::new());
     }
     let mut change = strip.removal(path.spot, removed_count, 1);
-    let behind = match (strip.packed_bytes() > LEAF_RECORDS_MAX, path.spot.index) {
+    let behind = match (count == 1 && used > LEAF_RECORDS_MAX, path.spot.index) {
         // The leaf holds one huge element, which must not be copied.
         (true, 0) => std::mem::take(strip),
         (true, _) => Strip::default(),
@@ -357,7 +365,7 @@ fn splice_leaf<L: Layout>(
     };
     let new = match is_at_end && path.children.len() >= RESERVING_HEIGHT_MIN {
         // Further elements of this size fill that room, so the full leaf needs no copy to shrink.
-        true => Strip::of_element(new, size * (LEAF_RECORDS_MAX / size).max(1)),
+        true => Strip::of_element(new, leaf::full_bytes::<L>(size)),
         false => Strip::of_element(new, size),
     };
     change.added = new.sum();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::inner::{CHILDREN_MAX, Inner};
 use super::layout::Layout;
-use super::leaf::LEAF_RECORDS_MAX;
+use super::leaf::{WIDE_RECORDS_MAX, takes};
 use super::node::{Child, Node};
 use super::strip::Strip;
 use super::sum::Sum;
@@ -21,7 +21,7 @@ use crate::data::pool::hash_of_parts;
 const CHILDREN_FILLED: usize = CHILDREN_MAX - CHILDREN_MAX / 8;
 
 /// The bytes of waiting leaves that a search needs: its own leaf, the next, and one more record.
-const LOOKAHEAD_BYTES: usize = 3 * LEAF_RECORDS_MAX;
+const LOOKAHEAD_BYTES: usize = 3 * WIDE_RECORDS_MAX;
 
 /// The leaves that the search for a known parent needs.
 const LOOKAHEAD_LEAVES: usize = 2 * CHILDREN_MAX;
@@ -105,10 +105,12 @@ impl<L: Layout> Sharer<L> {
     fn take_full_leaf(&mut self) -> Strip<L> {
         let mut leaf = self.waiting.pop_front().expect("bytes are waiting");
         while let Some(next) = self.waiting.front_mut() {
-            let mut bytes = leaf.packed_bytes();
+            let (mut count, mut bytes) = (leaf.len(), leaf.packed_bytes());
             let fitting = record::each(next.records()).take_while(|record| {
-                bytes += record::size(record.len());
-                bytes <= LEAF_RECORDS_MAX
+                let size = record::size(record.len());
+                let fits = takes::<L>(count, bytes, size);
+                (count, bytes) = (count + 1, bytes + size);
+                fits
             });
             let count = fitting.count();
             if count == 0 {
@@ -138,8 +140,8 @@ impl<L: Layout> Sharer<L> {
         let dropped = record::each(leaf.records()).take(window.count - 1);
         for (index, first) in (1..).zip(dropped) {
             window = window.without_start::<L::Order>(Sum::of_record(first));
-            while let Some(record) =
-                following.next_if(|it| window.bytes + record::size(it.len()) <= LEAF_RECORDS_MAX)
+            while let Some(record) = following
+                .next_if(|it| takes::<L>(window.count, window.bytes, record::size(it.len())))
             {
                 window = window.join::<L::Order>(Sum::of_record(record));
             }

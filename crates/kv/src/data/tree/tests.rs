@@ -6,7 +6,6 @@ use std::ops::Range;
 use proptest::prelude::*;
 
 use super::inner::Inner;
-use super::leaf::LEAF_RECORDS_MAX;
 use super::node::{Child, Node};
 use super::*;
 
@@ -30,7 +29,7 @@ impl<L: Layout> Child<L> {
     fn check(&self) -> usize {
         match &self.node {
             Node::Leaf(strip) => {
-                assert!(strip.packed_bytes() <= LEAF_RECORDS_MAX || strip.len() == 1);
+                assert!(leaf::holds::<L>(strip.len(), strip.packed_bytes()));
                 let mut again = Strip::<L>::new();
                 strip.iter().for_each(|element| again.push(element));
                 assert_eq!(strip.sum(), again.sum());
