@@ -251,6 +251,18 @@ mod tests {
         }
     }
 
+    /// `quorate init` of release 0.8.0 wrote the file. Its key and its password belong to no cluster.
+    #[test]
+    fn a_stored_invitation_of_format_1_is_read() {
+        let stored = Invitation::parse(include_str!("../tests/fixtures/format-1.invite"));
+        let mut stored = stored.expect("an invitation");
+        let files = std::mem::take(&mut stored.files);
+        assert_eq!(stored, Invitation::new(Kind::Found, "db1", "orders"));
+        let names = [AUTHORITY, CERT, KEY, "password", SETTINGS, "users.acl"];
+        assert_eq!(Vec::from_iter(files.keys()), names);
+        assert!(files[SETTINGS].contains("\nzone = \"a\"\n"));
+    }
+
     #[test]
     fn every_shorter_or_edited_copy_is_refused() {
         let text = example().text();

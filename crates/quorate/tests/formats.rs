@@ -31,6 +31,14 @@
 //! a lowered `maxmemory`, and a script that must not count a forbidden database. Their shards and
 //! regions have the history of those with an 8, and the feed's numbers have leapt at the failover.
 //!
+//! Release 0.8.0 (9af844a7) wrote those with a 10. Their one state has three sessions, of which one waits across the
+//! snapshot, and one is resumed and repeats a write. Its log has an edit of `acl-file`, and its directory the file
+//! `ACL-BASELINE`. Their shards and regions have the history of those with a 9, without spilling. The regions have `MEMBERS`.
+//!
+//! The same release wrote the directories that end in `script`, `copying` and `departed`, while `feature-level-max` held
+//! it at the level in their name. It was killed during a script that had no verdict yet, after the first piece of a slot
+//! move, or between that move's departure and the opening of its range.
+//!
 //! `fixtures/data-1` is in the format of release 0.1.0. It holds an identity, a snapshot, and a log
 //! that continues after it. Never rewrite it. When a disk format changes, add a new directory.
 //! `QUORATE_WRITE_FIXTURES=1` creates a missing one.
@@ -46,7 +54,9 @@ use std::{
 use harness::{
     Cluster, Connection, Node, Plan, free_ports, output, poll, quorate, text, wait_until,
 };
+use replica::{COMMANDS, UsersFile};
 use resp::Value;
+use server::KnownMembers;
 
 /// The year 2100, in milliseconds.
 const FAR_MS: &str = "4102444800000";
@@ -198,7 +208,8 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
     assert_eq!(count, Some(dataset_bytes));
 
     let announced = |node: &harness::Node| text(&node.connect().call(&["INFO", "server"]));
-    let version = if level < "5" { "7.2.4" } else { "8.8.0" };
+    let is_old = level.parse::<u32>().expect("a level") < 5;
+    let version = if is_old { "7.2.4" } else { "8.8.0" };
     assert!(announced(node).contains(&format!("redis_version:{version}")));
 
     let digest = connection.call(&["DEBUG", "DIGEST"]);
@@ -385,6 +396,77 @@ fn a_data_directory_of_level_9_keeps_the_times_of_its_backup_and_its_upgrade() {
     assert!(!is_past || line == format!("9 2 {UPGRADE_MS}\n"), "{line}");
 }
 
+fn check_level_10(data: &Path) {
+    // The sessions count until they expire, and this machine's clock may be behind theirs.
+    const SESSIONS_END_MS: u128 = 1_799_163_920_000;
+    let has_sessions = UNIX_EPOCH.elapsed().expect("a clock").as_millis() < SESSIONS_END_MS;
+    let bytes = if has_sessions { "75532" } else { "74572" };
+    check_level("10", data, include_str!("fixtures/data-10.txt"), bytes);
+}
+
+#[test]
+fn a_data_directory_of_level_10_gives_its_state() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    copy(&fixture().with_file_name("data-10"), directory.path());
+    check_level_10(directory.path());
+}
+
+#[test]
+fn a_backup_and_an_archive_of_level_10_give_their_state() {
+    restore_each("backup-10.snapshot", "archive-10", check_level_10);
+}
+
+/// The hashes also cover the sessions and the loans, which no reply shows after a start.
+#[test]
+fn the_archives_of_level_10_replay_to_the_hashes_of_their_release() {
+    for (name, hash_count) in [
+        ("archive-10", 7),
+        ("archive-10-regions", 5),
+        ("archive-10-shards", 22),
+    ] {
+        let archive = fixture().with_file_name(name);
+        let verified = output(quorate().args(["archive", "verify", "--json"]).arg(archive));
+        assert_eq!(verified.code, 0, "{verified:?}");
+        let report: serde_json::Value = verified.stdout.parse().expect("JSON");
+        assert_eq!(report["hashes_compared"], hash_count, "{name}");
+    }
+}
+
+#[test]
+fn the_baseline_of_level_10_has_the_users_of_its_file() {
+    let text = "user default on nopass ~* &* +@all\nuser reader on >second ~* +get\n";
+    let file = UsersFile::parse(&COMMANDS, text.as_bytes()).expect("users");
+    let stored = fs::read(fixture().with_file_name("data-10/ACL-BASELINE")).expect("the file");
+    let baseline = UsersFile::from_bytes(&COMMANDS, &stored).expect("a baseline");
+    assert_eq!(baseline.to_bytes(), file.to_bytes());
+}
+
+#[test]
+fn the_file_of_members_of_level_10_names_the_other_node() {
+    let known = KnownMembers::read(&fixture().with_file_name("data-10-regions/1"));
+    let expected = KnownMembers {
+        history: "a0fbb88b1276fbbb".to_owned(),
+        node: 1,
+        others: BTreeMap::from([(2, "127.0.0.1:22002".parse().expect("an address"))]),
+    };
+    assert_eq!(known, Some(expected));
+}
+
+/// The log has two scripts that count `ended` after a long loop. Below level 5, their verdicts have other rules.
+#[test]
+fn a_script_that_a_kill_has_interrupted_runs_once() {
+    for name in ["data-4-script", "data-10-script"] {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        copy(&fixture().with_file_name(name), directory.path());
+        let cluster = start_on(directory.path(), &plan());
+        let mut connection = cluster.node(1).connect();
+        wait_until("the script has ended", || {
+            text(&connection.ask(&["GET", "before"]).expect("a reply")) == "1"
+        });
+        assert_eq!(text(&connection.call(&["GET", "ended"])), "2", "{name}");
+    }
+}
+
 #[test]
 fn regions_of_level_8_remember_their_failover() {
     check_regions("data-8-regions", check_failover);
@@ -393,6 +475,11 @@ fn regions_of_level_8_remember_their_failover() {
 #[test]
 fn regions_of_level_9_remember_their_failover() {
     check_regions("data-9-regions", check_failover_with_leap);
+}
+
+#[test]
+fn regions_of_level_10_remember_their_failover() {
+    check_regions("data-10-regions", check_failover);
 }
 
 /// The nodes get new ports here, so each one knows of the failover from its own files alone.
@@ -430,6 +517,13 @@ fn a_backup_and_an_archive_of_regions_of_level_8_give_the_new_era() {
 fn a_backup_and_an_archive_of_regions_of_level_9_give_the_new_era() {
     restore_each("backup-9-regions.snapshot", "archive-9-regions", |data| {
         check_failover_with_leap(start_on(data, &plan()).node(1));
+    });
+}
+
+#[test]
+fn a_backup_and_an_archive_of_regions_of_level_10_give_the_new_era() {
+    restore_each("backup-10-regions.snapshot", "archive-10-regions", |data| {
+        check_failover(start_on(data, &plan()).node(1));
     });
 }
 
@@ -507,23 +601,48 @@ fn shards_of_level_6_return_their_lent_keys_and_keep_their_index_and_feed() {
 
 #[test]
 fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
-    check_loans(
+    check_homes(
         "data-7-shards",
-        [("read-lease", "200ms"), ("split-commands", "outside-multi")],
+        &[("read-lease", "200ms"), ("split-commands", "outside-multi")],
     );
 }
 
 #[test]
 fn shards_of_level_8_return_the_keys_that_they_have_lent_each_other() {
-    check_loans("data-8-shards", [("spill", "yes"), ("redis-mode", "plain")]);
+    check_homes(
+        "data-8-shards",
+        &[("spill", "yes"), ("redis-mode", "plain")],
+    );
 }
 
 #[test]
 fn shards_of_level_9_return_the_keys_that_they_have_lent_each_other() {
-    check_loans("data-9-shards", [("spill", "yes"), ("read-lease", "200ms")]);
+    check_homes(
+        "data-9-shards",
+        &[("spill", "yes"), ("read-lease", "200ms")],
+    );
 }
 
-fn check_loans(name: &str, settings: [(&str, &str); 2]) {
+#[test]
+fn shards_of_level_10_return_the_keys_that_they_have_lent_each_other() {
+    let settings = [("read-lease", "200ms"), ("split-commands", "outside-multi")];
+    check_homes("data-10-shards", &settings);
+}
+
+#[test]
+fn shards_of_level_5_finish_the_move_that_a_kill_has_interrupted() {
+    check_homes("data-5-copying", &[]);
+    check_homes("data-5-departed", &[]);
+}
+
+#[test]
+fn shards_of_level_6_finish_the_move_that_a_kill_has_interrupted() {
+    check_homes("data-6-copying", &[]);
+    check_homes("data-6-departed", &[]);
+}
+
+/// Starts two stored shards, and waits until each has the keys of its half of the slots.
+fn check_homes(name: &str, settings: &[(&str, &str)]) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let first = start_shard(name, 1, directory.path(), plan());
     let plan = plan().set("shard-of", first.peer_address());
@@ -544,7 +663,7 @@ fn check_loans(name: &str, settings: [(&str, &str); 2]) {
         connection.call(&["DBSIZE"]),
         Value::Integer(SHARDED_KEY_COUNT as i64)
     );
-    for (name, value) in settings {
+    for &(name, value) in settings {
         let setting = connection.call(&["CONFIG", "GET", name]);
         assert_eq!(text(&setting.as_slice().expect("a pair")[1]), value);
     }
@@ -602,6 +721,12 @@ fn a_backup_and_an_archive_of_shards_of_level_8_give_their_lent_keys() {
 fn a_backup_and_an_archive_of_shards_of_level_9_give_their_lent_keys() {
     check_import("backup-9-shards");
     check_import("archive-9-shards");
+}
+
+#[test]
+fn a_backup_and_an_archive_of_shards_of_level_10_give_their_lent_keys() {
+    check_import("backup-10-shards");
+    check_import("archive-10-shards");
 }
 
 fn check_import(name: &str) {
