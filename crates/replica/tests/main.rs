@@ -38,6 +38,7 @@ mod pipelines;
 mod plain_mode;
 mod purity;
 mod random;
+mod recordings;
 mod regions;
 mod replay;
 mod rights;

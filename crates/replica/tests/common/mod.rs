@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
+mod recorder;
 pub mod spill_disk;
 mod timed;
 
@@ -376,6 +377,7 @@ impl World {
             )
         };
         change(&mut config);
+        recorder::limit_levels(&mut config);
         let mut replica = match open(
             config,
             region,
