@@ -53,7 +53,7 @@ class Archive(Release):
 
     def test_two_shards_stop_and_one_value_restores_them(self) -> None:
         self.install("--wait", "--wait-for-jobs", shards=2, archive={"address": ADDRESS}, **STORE)
-        self.status("balanced")
+        self.status("resting")
         client = self.write_and_lose_all()
         self.api.wait("a refusal", lambda: any("the archive has data" in self.log(f"quorate-{it}").read_text() for it in range(3)))
         self.assertFalse(self.api.call("GET", "statefulsets/quorate")["status"].get("readyReplicas"))

@@ -32,7 +32,7 @@ class StrictPlatform(Release):
 
         self.step("a pod and a shard join")
         self.upgrade("--wait", "--wait-for-jobs", shards=2, replicas=4)
-        self.api.wait("four voters", lambda: self.status("balanced")["voters"] == 4)
+        self.api.wait("four voters", lambda: self.status("resting")["voters"] == 4)
         self.assertEqual(self.quorate(*login, "--cert=/certs/tls.crt", "--key=/certs/tls.key", "mget", "a", "b").split(), ["1", "2"])
         self.assertIn("good", self.back_up("first"))
         store.wait_for_archive()

@@ -19,7 +19,7 @@ class Regions(Release):
         self.start_cluster()
         self.create_secret()
         self.install("--wait", "--wait-for-jobs", region="east", **SHARED)
-        name = self.status("balanced")["cluster"]
+        name = self.status("resting")["cluster"]
         client = Client(self, uses_tls=True)
         west = {"fullnameOverride": "west", "region": "west", "clusterName": name, "join": first_pods("quorate")}
         self.api.helm("install", "west", CHART, "--wait", TIMEOUT, "--values=-", input=json.dumps(VALUES | SHARED | west))

@@ -36,7 +36,7 @@ class Upgrade(Release):
         self.start_store()
         values = {"replicas": 1, "founders": 1, "shards": 2, "s3": {"existingSecret": "s3"}, "archive": {"address": ADDRESS}}
         self.install("--wait", "--wait-for-jobs", chart=self.old_chart, **values)
-        self.status("balanced")
+        self.status("resting")
         self.quorate("cli", "set", "old", "1")
         moment = datetime.now(UTC)
         for pod in ("quorate-0", "quorate-s2-0"):
@@ -44,7 +44,7 @@ class Upgrade(Release):
         self.api.helm("upgrade", "quorate", self.old_chart, TIMEOUT, "--reuse-values", "--wait", "--wait-for-jobs",
                       f"--set=restore.time={moment.isoformat()}")
         [pod] = self.first_pods()
-        self.status("balanced", pod=pod)
+        self.status("resting", pod=pod)
         self.quorate("cli", "set", "new", "2", pod=pod)
 
         self.step("upgrade, and add a shard")
@@ -53,7 +53,7 @@ class Upgrade(Release):
         self.assertEqual(self.first_pods(), [pod])
         self.assertIn("now runs at feature level", self.quorate("finish-upgrade", pod=pod))
         self.upgrade("--wait", "--wait-for-jobs", shards=3)
-        self.status("balanced", pod=pod)
+        self.status("resting", pod=pod)
         self.assertEqual(self.quorate("cli", "mget", "old", "new", pod=pod).split(), ["1", "2"])
 
         self.step("the archive of the old restore keeps empty volumes from restoring again")
@@ -65,7 +65,7 @@ class Upgrade(Release):
         self.start_cluster()
         store = self.start_store()
         self.install("--wait", "--wait-for-jobs", chart=self.old_chart, shards=2, s3={"existingSecret": "s3"}, archive={"address": ADDRESS})
-        self.quorate("status", "--wait", "balanced", "--timeout=10m")
+        self.quorate("status", "--wait", "resting", "--timeout=10m")
         client = Client(self, uses_tls=False)
         client.check()
 

@@ -7,9 +7,6 @@ import yaml
 
 from support import DOCS, PACKAGING, QUORATE, Case, LocalNode, LocalShard, attempt, get, run, wait_for, wait_for_text
 
-DEPRECATED = {"quorate_" + name for name in """clock_off_milliseconds cpu_system_microseconds_total
-cpu_user_microseconds_total peer_round_trip_microseconds resident_memory_bytes snapshot_last_milliseconds""".split()}
-
 
 def names_in(text):
     return set(re.findall(r"\b(?:quorate|process)_[a-z_]+", text))
@@ -67,17 +64,15 @@ class Metrics(Case):
         sidecar = wait_for_text(lambda: get("http://127.0.0.1:8479/metrics")[1], "quorate_sidecar_degraded 1")
         self.assertLessEqual(names_in((DOCS / "developing/sidecar.md").read_text()), names_in(sidecar))
         existing = names_in(" ".join(samples(node) | samples(first)) + " " + sidecar)
-        self.assertLessEqual(DEPRECATED, existing)
         for file in ("alerts.yaml", "dashboard.json"):
             used = names_in((PACKAGING / "monitoring" / file).read_text())
-            self.assertEqual(used - (existing - DEPRECATED), set(), file)
+            self.assertEqual(used - existing, set(), file)
         self.assertIn("# TYPE quorate_commands counter", node.get("/metrics", accept="application/openmetrics-text"))
         text = node.get("/metrics")
         documented = names_in((DOCS / "reference/metrics.md").read_text())
-        self.assertLessEqual(DEPRECATED, documented)
         self.assertEqual(documented - names_in(text + sharded + sidecar) - {"quorate_sidecar_"}, set())
-        for lines in (text.splitlines(True), sharded.splitlines(True), sidecar.splitlines(True)):
-            run("promtool", "check", "metrics", input="".join(line for line in lines if not names_in(line) & DEPRECATED))
+        for page in (text, sharded, sidecar):
+            run("promtool", "check", "metrics", input=page)
 
     def test_dashboard_queries_parse(self):
         panels = json.loads((PACKAGING / "monitoring/dashboard.json").read_text())["panels"]

@@ -118,7 +118,7 @@ class Shards(Case):
 
         for shard in (second, third):
             self.first.tool("add-shard", shard.peer, "--no-wait")
-        self.first.tool("status", "--wait", "balanced")
+        self.first.tool("status", "--wait", "resting")
         self.expect("shards-balanced", "Serving all slots on 3 shards", "the shards are balanced")
         self.check_figures(second)
 

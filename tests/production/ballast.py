@@ -68,8 +68,8 @@ class Ballast:
     def level(self) -> None:
         """Gives each shard the same number of blocks. The balancer only comes within a tenth of that."""
         while True:
-            if len(self.zones.shards) > 1 and (result := self.zones.nodes[0].tool("status", "--wait", "balanced")).returncode != 0:
-                raise Failure(f"the shards are not balanced: {result.stderr.strip()}")
+            if len(self.zones.shards) > 1 and (result := self.zones.nodes[0].tool("status", "--wait", "resting")).returncode != 0:
+                raise Failure(f"the shards do not rest: {result.stderr.strip()}")
             owned = {shard[0]: self.blocks_of(shard[0]) for shard in self.zones.shards}
             if not (rounds := max(abs(len(own) - self.blocks_per_shard) for own in owned.values())):
                 return

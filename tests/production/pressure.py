@@ -39,7 +39,7 @@ class Pressure:
             self.zones.configure("maxmemory", self.zones.maxmemory())
             # The next fault relies on the owners of slots.
             if len(self.zones.shards) > 1:
-                self.node.tool("status", "--wait", "balanced")
+                self.node.tool("status", "--wait", "resting")
             # After a snapshot of this load, the log could grow to the same size.
             save_all(self.zones)
 

@@ -66,8 +66,6 @@ enum Condition {
     Standby,
     /// The shards have finished moving slots, even if their sizes still differ. Use this after add-shard.
     Resting,
-    /// An older name for `resting`. It does not wait for equal sizes either.
-    Balanced,
     /// Like `resting`, but the shards must also have about the same size. A few large keys can prevent that for good.
     Even,
 }
@@ -209,7 +207,7 @@ fn wait(
         let obstacle = match (status.is_healthy(), condition) {
             (false, _) => Some(status.sentence()),
             (true, Condition::Ready) => None,
-            (true, Condition::Resting | Condition::Balanced) => status.unrest(),
+            (true, Condition::Resting) => status.unrest(),
             (true, Condition::Even) => status.imbalance(),
             (true, Condition::Standby) => status
                 .standby_obstacle(goal.unwrap_or(status.commit()))

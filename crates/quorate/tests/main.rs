@@ -42,6 +42,7 @@ mod membership;
 mod memory;
 mod migrate;
 mod monitors;
+mod names;
 mod one_history;
 mod plain_mode;
 mod power;

@@ -224,7 +224,7 @@ fn shards_that_cannot_become_even_end_the_wait_for_balance() {
     let second = shards.start_group();
     shards.add(second);
     shards.await_rest();
-    for (condition, timeout, code) in [("balanced", "60s", 0), ("even", "1s", 1)] {
+    for (condition, timeout, code) in [("resting", "60s", 0), ("even", "1s", 1)] {
         let flags = ["status", "--wait", condition, "--timeout", timeout];
         let result = run(&shards, 1, &flags);
         assert_eq!(result.code, code, "{}", result.stdout);

@@ -101,8 +101,6 @@ fn gauges(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Resu
         Kind::Gauge.write(encoder, name, help, value.into())?;
     }
     figures! { encoder,
-        /// Deprecated: use process_resident_memory_bytes
-        Gauge resident_memory_bytes: host.rss_bytes,
         /// Peak of the resident memory
         Gauge resident_memory_peak_bytes: host.rss_peak_bytes,
     }
@@ -127,16 +125,12 @@ fn gauges(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Resu
         }
     }
     figures! { encoder,
-        /// Deprecated: use quorate_clock_offset_seconds
-        Gauge clock_off_milliseconds: replica.clock_off_ms,
         /// 1 while a snapshot is being written
         Gauge snapshot_writing: snapshots.is_writing,
         /// Size of the last snapshot written
         Gauge snapshot_last_bytes: snapshots.last_bytes,
         /// Size of the newest snapshot before compression
         Gauge snapshot_uncompressed_bytes: snapshots.uncompressed_bytes,
-        /// Deprecated: use quorate_snapshot_write_duration_seconds
-        Gauge snapshot_last_milliseconds: snapshots.last_millis,
         /// Last entry of the newest snapshot
         Gauge snapshot_last_index: snapshots.last_index,
         /// Bytes that snapshots take on disk
@@ -157,10 +151,6 @@ fn counters(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Re
         Counter client_received_bytes: host.net_input_bytes,
         /// Bytes written to clients
         Counter client_sent_bytes: host.net_output_bytes,
-        /// Deprecated: use process_cpu_seconds_total
-        Counter cpu_user_microseconds: host.cpu_user_us,
-        /// Deprecated: use process_cpu_seconds_total
-        Counter cpu_system_microseconds: host.cpu_sys_us,
         /// Turns of the reactor
         Counter reactor_turns: snapshot.turns,
         /// Snapshots written
@@ -208,8 +198,6 @@ fn role_and_peers(
         Gauge peer_connected[peer]: each(|it| it.is_connected.into()),
         /// Bytes queued for the peer
         Gauge peer_queue_bytes[peer]: each(|it| it.queued_bytes),
-        /// Deprecated: use quorate_peer_round_trip_seconds
-        Gauge peer_round_trip_microseconds[peer]: each(|it| it.round_trip_us),
         /// Bytes sent to the peer, counted before compression
         Counter peer_sent_uncompressed_bytes[peer]: each(|it| it.sent_uncompressed_bytes),
         /// Bytes sent to the peer
