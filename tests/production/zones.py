@@ -27,7 +27,7 @@ SETTINGS = {
 # The added time of a read in a spill file.
 READ_MS = 1
 # The level of the last release.
-HELD_LEVEL = 8
+HELD_LEVEL = 10
 LOGIN = "shop", "secret"
 
 

@@ -6,7 +6,6 @@
 mod additions;
 mod grammar;
 mod lists;
-pub mod modules;
 mod streams;
 
 /// SplitMix64: small, and good enough to draw test data.

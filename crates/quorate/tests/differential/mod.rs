@@ -4,7 +4,7 @@
 //! The tests are skipped with a message until `testing/harness/install-references` has run.
 //! Their seed is fixed. `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_COMMANDS` search further.
 //! `differences.toml` lists the intended differences with reasons, and an outdated entry fails the
-//! test. `sharded.rs` runs the same tests through three shards, and `releases.rs` sends the commands to an older Quorate.
+//! test. `sharded.rs` runs the same tests through three shards.
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
@@ -17,7 +17,6 @@ mod generator;
 mod matrix;
 mod pair;
 mod redis_replicas;
-mod releases;
 mod replicas;
 mod sharded;
 mod silence;

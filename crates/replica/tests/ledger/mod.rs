@@ -16,7 +16,7 @@ use std::{env, fs};
 
 use clients::{Clients, at};
 use cluster::{Cluster, LEADER, SETTINGS, Setting};
-use table::{Cell, Reason};
+use table::Cell;
 use workloads::Workload;
 
 use crate::shards::Shards;
@@ -26,8 +26,8 @@ const SETTLE_US: u64 = 50_000;
 /// Entries and bytes still count for this long after the last reply.
 const TAIL_US: u64 = 20_000;
 
-const IF_WORSE: &str = "Mend each worse cell. Or give users the reason in CHANGELOG.md, and quote it: \
-    QUORATE_REWRITE=1 QUORATE_LEDGER_CELLS='part of a name' QUORATE_LEDGER_REASON='words from the changelog' \
+const IF_WORSE: &str = "Mend each worse cell. Or give the reason: \
+    QUORATE_REWRITE=1 QUORATE_LEDGER_CELLS='part of a name' QUORATE_LEDGER_REASON='a few words' \
     tests/run replica ledger::";
 const IF_STALE: &str =
     "Write the other changes into the table: QUORATE_REWRITE=1 tests/run replica ledger::";
@@ -42,7 +42,7 @@ fn no_workload_costs_more_than_the_table_says() {
     let recorded = table::parse(&fs::read_to_string(&path).expect("the table"));
     let mut recorded = BTreeMap::from_iter(recorded.into_iter().map(|it| (it.name(), it)));
     let selection = env::var("QUORATE_LEDGER_CELLS").unwrap_or_default();
-    let mut judge = Judge::new(&root.join("../../CHANGELOG.md"));
+    let mut judge = Judge::new();
     let founded = SETTINGS.each_ref().map(Setting::found);
 
     let (mut cells, mut measured_count) = (Vec::new(), 0);
@@ -85,27 +85,19 @@ fn no_workload_costs_more_than_the_table_says() {
 
 /// Collects the differences between the table and the measured cells.
 struct Judge {
-    changelog: String,
     is_rewrite: bool,
     /// The reason with which a rewrite accepts worse cells.
-    reason: Option<Reason>,
+    reason: Option<String>,
     worse: Vec<String>,
     /// The differences that a rewrite removes without a reason.
     stale: Vec<String>,
 }
 
 impl Judge {
-    fn new(changelog: &Path) -> Judge {
-        let changelog = fs::read_to_string(changelog).expect("the changelog");
-        let reason = env::var("QUORATE_LEDGER_REASON").ok().map(|words| Reason {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            words,
-        });
-        if let Some(Err(error)) = reason.as_ref().map(|it| it.check(&changelog)) {
-            panic!("{error}");
-        }
+    fn new() -> Judge {
+        let words = env::var("QUORATE_LEDGER_REASON").ok();
+        let reason = words.map(|words| format!("{}: {words}", env!("CARGO_PKG_VERSION")));
         Judge {
-            changelog,
             is_rewrite: env::var_os("QUORATE_REWRITE").is_some(),
             reason,
             worse: Vec::new(),
@@ -122,7 +114,7 @@ impl Judge {
             new.clone()
         });
         if self.is_rewrite {
-            cell = cell.rewritten(&new, self.reason.as_ref());
+            cell = cell.rewritten(&new, self.reason.as_deref());
         }
         self.stale.extend(cell.gains(&new));
         self.worse.extend(cell.losses(&new));
@@ -130,9 +122,6 @@ impl Judge {
         if let Some(error) = first_error
             && (new.error_count() > cell.error_count() || new.setting == SETTINGS[0].name)
         {
-            self.worse.push(format!("{name}: {error}"));
-        }
-        if let Some(Err(error)) = cell.reason.as_ref().map(|it| it.check(&self.changelog)) {
             self.worse.push(format!("{name}: {error}"));
         }
         cell

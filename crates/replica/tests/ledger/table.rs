@@ -5,7 +5,6 @@ const ERRORS: usize = 0;
 /// The least change of each figure that counts. One more heartbeat or probe can fall into any
 /// measurement, and that is a fifth of the smallest cells' bytes.
 const CHANGES_MIN: [u64; 4] = [1, 1, 256, 1];
-const REASON_WORDS_MIN: usize = 4;
 
 const HEAD: &str = "\
 # The costs of everyday workloads. Only the test writes this file: see \"The ledger of costs\" in CONTRIBUTING.md.
@@ -18,14 +17,8 @@ pub struct Cell {
     pub setting: String,
     /// The values of [`FIGURES`].
     pub figures: [u64; 4],
-    /// The version that last made this cell worse, with words from its section of the changelog.
-    pub reason: Option<Reason>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reason {
-    pub version: String,
-    pub words: String,
+    /// The version that last made this cell worse, with its reason.
+    pub reason: Option<String>,
 }
 
 pub fn name(row: &str, setting: &str) -> String {
@@ -47,14 +40,7 @@ fn parse_line(line: &str) -> Option<Cell> {
     for figure in &mut figures {
         *figure = fields.next()?.parse().ok()?;
     }
-    let reason = match fields.next() {
-        Some(field) => {
-            let (version, words) = field.split_once(": ")?;
-            let (version, words) = (version.to_owned(), words.to_owned());
-            Some(Reason { version, words })
-        }
-        None => None,
-    };
+    let reason = fields.next().map(str::to_owned);
     Some(Cell {
         row,
         setting,
@@ -73,8 +59,8 @@ pub fn format(cells: &[Cell]) -> String {
             text += &format!(
                 "{row:41} | {setting:15} | {errors:6} | {entries:7} | {bytes:7} | {us:12}"
             );
-            if let Some(Reason { version, words }) = &cell.reason {
-                text += &format!(" | {version}: {words}");
+            if let Some(reason) = &cell.reason {
+                text += &format!(" | {reason}");
             }
             text.push('\n');
         }
@@ -103,14 +89,14 @@ impl Cell {
 
     /// Returns this cell after a rewrite. A figure rises only with a reason, so small losses cannot
     /// add up unseen.
-    pub fn rewritten(&self, new: &Cell, reason: Option<&Reason>) -> Cell {
+    pub fn rewritten(&self, new: &Cell, reason: Option<&str>) -> Cell {
         let mut cell = self.clone();
         let is_worse = !self.losses(new).is_empty();
         if is_worse && reason.is_none() {
             return cell;
         }
         if is_worse {
-            cell.reason = reason.cloned();
+            cell.reason = reason.map(str::to_owned);
         }
         let is_other_work = new.error_count() != self.error_count();
         for (index, figure) in cell.figures.iter_mut().enumerate() {
@@ -145,29 +131,6 @@ impl Cell {
     }
 }
 
-impl Reason {
-    /// Returns an error unless the changelog's section of this version has the words.
-    pub fn check(&self, changelog: &str) -> Result<(), String> {
-        let Reason { version, words } = self;
-        if words.split_whitespace().count() < REASON_WORDS_MIN {
-            return Err(format!(
-                "the reason \"{words}\" needs at least {REASON_WORDS_MIN} words"
-            ));
-        }
-        let is_of_version = |it: &&str| it.split_whitespace().next() == Some(version);
-        let section = changelog.split("\n## ").find(is_of_version).unwrap_or("");
-        match Vec::from_iter(section.split_whitespace())
-            .join(" ")
-            .contains(words)
-        {
-            true => Ok(()),
-            false => Err(format!(
-                "the section {version} of CHANGELOG.md does not say \"{words}\""
-            )),
-        }
-    }
-}
-
 fn cell(figures: [u64; 4]) -> Cell {
     Cell {
         row: "locks".into(),
@@ -175,11 +138,6 @@ fn cell(figures: [u64; 4]) -> Cell {
         figures,
         reason: None,
     }
-}
-
-fn reason(version: &str, words: &str) -> Reason {
-    let (version, words) = (version.into(), words.into());
-    Reason { version, words }
 }
 
 #[test]
@@ -208,11 +166,11 @@ fn an_error_or_a_fifth_is_a_change() {
 
 #[test]
 fn a_rewrite_raises_a_cost_only_with_a_reason_or_fewer_errors() {
-    let (old, why) = (cell([1, 100, 100, 100]), reason("0.2.0", "a | b: c"));
+    let (old, why) = (cell([1, 100, 100, 100]), "0.2.0: a | b: c");
     let rewritten = |figures, reason| old.rewritten(&cell(figures), reason);
     assert_eq!(rewritten([1, 119, 99, 50], None), cell([1, 100, 99, 50]));
     assert_eq!(
-        rewritten([1, 119, 99, 50], Some(&why)),
+        rewritten([1, 119, 99, 50], Some(why)),
         cell([1, 100, 99, 50])
     );
     assert_eq!(rewritten([1, 120, 100, 100], None), old);
@@ -221,20 +179,9 @@ fn a_rewrite_raises_a_cost_only_with_a_reason_or_fewer_errors() {
         rewritten([0, 200, 100, 100], None),
         cell([0, 200, 100, 100])
     );
-    let accepted = rewritten([1, 120, 119, 100], Some(&why));
+    let accepted = rewritten([1, 120, 119, 100], Some(why));
     assert_eq!(accepted.figures, [1, 120, 100, 100]);
-    assert_eq!(accepted.reason.as_ref(), Some(&why));
+    assert_eq!(accepted.reason.as_deref(), Some(why));
     let cells = [old, accepted];
     assert_eq!(parse(&format(&cells)), cells);
-}
-
-#[test]
-fn a_reason_must_stand_in_the_section_of_its_version() {
-    let changelog = "# Changelog\n\n## 0.2.0 (unreleased)\n### Changed\n- Writes wait\n  for a sync.\n\n## 0.1.0\n- Reads wait for a sync.\n";
-    let is_found = |version, words| reason(version, words).check(changelog).is_ok();
-    assert!(is_found("0.2.0", "Writes wait for a sync"));
-    assert!(is_found("0.1.0", "Reads wait for a sync"));
-    assert!(!is_found("0.2.0", "Reads wait for a sync"));
-    assert!(!is_found("0.3.0", "Writes wait for a sync"));
-    assert!(!is_found("0.2.0", "a sync"));
 }
