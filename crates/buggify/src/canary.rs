@@ -2,16 +2,14 @@
 
 /// Declares the canaries: description, name and row.
 macro_rules! canaries {
-    ($($(#[doc = $doc:literal])+ $name:ident = $row:literal $(, $hidden:ident)?;)+) => {
+    ($($(#[doc = $doc:literal])+ $name:ident = $row:literal;)+) => {
         /// A known mistake, added by `testing/sim/mistakes/NAME.patch`.
         /// Mistakes of one kind share a number, their *row*, such as 101 for spilling and 102 for regions.
         /// Only the list in this file defines the rows.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Canary {
-            $($(#[doc = $doc])+ $(#[doc($hidden)])? $name,)+
-            /// Has no effect, and is not in `ALL`. Release 0.2.0 had it for lazy writes.
-            KeyNotForced,
+            $($(#[doc = $doc])+ $name,)+
         }
 
         impl Canary {
@@ -22,7 +20,6 @@ macro_rules! canaries {
             pub fn row(self) -> u32 {
                 match self {
                     $(Canary::$name => $row,)+
-                    Canary::KeyNotForced => 76,
                 }
             }
 
@@ -30,7 +27,6 @@ macro_rules! canaries {
             pub fn name(self) -> &'static str {
                 match self {
                     $(Canary::$name => stringify!($name),)+
-                    Canary::KeyNotForced => "KeyNotForced",
                 }
             }
 
@@ -38,7 +34,6 @@ macro_rules! canaries {
             pub fn summary(self) -> &'static str {
                 match self {
                     $(Canary::$name => concat!($($doc),+).trim_ascii(),)+
-                    Canary::KeyNotForced => "Has no effect.",
                 }
             }
         }
@@ -191,7 +186,7 @@ canaries! {
     /// Entries have the time of the leader's wall clock, or that of the entry before if it is later.
     StampedByWallClock = 56;
     /// After a restart of all nodes, the log's time jumps to clocks that were set before it.
-    SkewCountsAsDowntime = 56, hidden;
+    SkewCountsAsDowntime = 56;
     /// A new leader's slow clock turns the time of the log back.
     LogTimeGoesBack = 56;
     /// A read hides a key that is due by the clock of the node, though not by the log.
@@ -229,7 +224,7 @@ canaries! {
     /// A batch that was refused is answered before those that were sent before it.
     RefusalOvertakesReplies = 68;
     /// A request that waits for time or for room is never woken.
-    StalledRequestNotWoken = 68, hidden;
+    StalledRequestNotWoken = 68;
     /// EXEC ignores changes to watched keys.
     WatchIgnored = 69;
     /// The undo of a stopped write forgets all keys but the first two.
@@ -385,11 +380,11 @@ canaries! {
     /// A borrower keeps idle keys for ever.
     IdleLoansStay = 90;
     /// A key gains no weight by its journeys.
-    JourneyAddsNoWeight = 90, hidden;
+    JourneyAddsNoWeight = 90;
     /// A large key follows small ones.
-    BacklogHasNoWeight = 90, hidden;
+    BacklogHasNoWeight = 90;
     /// A home reads its copy of a key that a silent borrower may change.
-    ChangedCopyIsRead = 90, hidden;
+    ChangedCopyIsRead = 90;
     /// A replaced home serves its slots before the first shard has returned their keys.
     NewHomeIgnoresLoans = 90;
     /// A read over several shards confirms keys that have changed.
@@ -489,9 +484,9 @@ canaries! {
     /// A follower commits entries that the holders of leases lack.
     AnnouncedBesideLeases = 98;
     /// Reads wait for an announced entry that a follower has declined.
-    DeclineIgnored = 98, hidden;
+    DeclineIgnored = 98;
     /// A leader that stops ignores the priorities of its followers.
-    HandoverIgnoresPriority = 98, hidden;
+    HandoverIgnoresPriority = 98;
     /// A leader grants a lease without a quorum.
     LeaseWithoutQuorum = 99;
     /// A grant names the commit index instead of the last entry.
@@ -511,7 +506,7 @@ canaries! {
     /// A new leader does not wait for the leases of learners.
     NewLeaderForgetsLearners = 99;
     /// A leader tells its successor that a holder has no lease.
-    HandoverReleasesHolder = 99, hidden;
+    HandoverReleasesHolder = 99;
     /// A new leader takes a closed connection for the end of a lease.
     ResetReleasesLease = 99;
     /// A lease outlasts a membership entry.
@@ -539,103 +534,103 @@ canaries! {
     /// A holder reads a key that its last entries evict.
     LeaseScanIgnoresEviction = 100;
     /// A write pays for the cold values that its own replica opens.
-    RealReadsCharged = 101, hidden;
+    RealReadsCharged = 101;
     /// A script pays steps for a pause at the gate.
-    GateTakesSteps = 101, hidden;
+    GateTakesSteps = 101;
     /// Later requests of a connection pass its read that waits for the spill disk.
-    WaitingReadOvertaken = 101, hidden;
+    WaitingReadOvertaken = 101;
     /// A cold value returns to memory as another value of its bale.
-    WarmingTakesNeighbour = 101, hidden;
+    WarmingTakesNeighbour = 101;
     /// A bale's checksum is not compared, so a lost write exposes the page's earlier bale.
-    BaleNotChecked = 101, hidden;
+    BaleNotChecked = 101;
     /// A bale's pages are free while it still has owners.
-    PagesFreedEarly = 101, hidden;
+    PagesFreedEarly = 101;
     /// A dropped bale keeps its pages, so a flush frees no disk.
-    PagesKept = 101, hidden;
+    PagesKept = 101;
     /// A wait for the spill disk counts as a long command, so a leader with a hung disk stays.
-    FetchCountsAsBusy = 101, hidden;
+    FetchCountsAsBusy = 101;
     /// DEL reads the cold value that it deletes.
-    DeletionFetches = 101, hidden;
+    DeletionFetches = 101;
     /// A node without free memory goes on applying while bales wait for its writer.
-    ApplyOutrunsWriter = 101, hidden;
+    ApplyOutrunsWriter = 101;
     /// A cold value counts fewer bytes than it did in memory.
-    ColdValueLosesSize = 101, hidden;
+    ColdValueLosesSize = 101;
     /// A blocked command reads its bales on the reactor when it is served.
-    ServedWaitSkipsGate = 101, hidden;
+    ServedWaitSkipsGate = 101;
     /// A key that waits to leave a sparse bale gets the value that it had then.
-    RepackingRestoresOldValue = 101, hidden;
+    RepackingRestoresOldValue = 101;
     /// A failed read of a bale does not stop the node, so `pcall` can swallow it.
-    FailedReadOnlyUnwinds = 101, hidden;
+    FailedReadOnlyUnwinds = 101;
     /// A reader opens bales through the stored root of a backlog, which keeps their contents.
-    ReaderKeepsBales = 101, hidden;
+    ReaderKeepsBales = 101;
     /// A standby gets a read lease, so writes wait for its region.
-    StandbyHoldsLease = 102, hidden;
+    StandbyHoldsLease = 102;
     /// A standby without free memory makes the cluster refuse writes.
-    StandbyLimitsMemory = 102, hidden;
+    StandbyLimitsMemory = 102;
     /// A leader ignores the lease of a voter that a switchover demotes.
-    DemotionEndsBound = 102, hidden;
+    DemotionEndsBound = 102;
     /// A failover continues the log of the first sealed node.
-    ForkTakesAnyLog = 102, hidden;
+    ForkTakesAnyLog = 102;
     /// A seal counts before it is durable.
-    SealNotSynced = 102, hidden;
+    SealNotSynced = 102;
     /// A standby follows the new era although it has committed abandoned entries.
-    DivergedStandbyFollows = 102, hidden;
+    DivergedStandbyFollows = 102;
     /// Raft takes the messages of another era.
-    MessageCrossesEras = 102, hidden;
+    MessageCrossesEras = 102;
     /// A node forgets at its restart that it is superseded.
-    SupersededNodeForgets = 102, hidden;
+    SupersededNodeForgets = 102;
     /// The list of lost writes begins one entry late.
-    LostWritesListedLate = 102, hidden;
+    LostWritesListedLate = 102;
     /// A fork that is not committed stops the nodes that it leaves behind.
-    UncommittedForkSupersedes = 102, hidden;
+    UncommittedForkSupersedes = 102;
     /// A node believes the evidence of an incoming greeting that no dial has confirmed.
-    GreetingBelieved = 102, hidden;
+    GreetingBelieved = 102;
     /// The archive continues its timeline after a failover.
-    NewEraKeepsTip = 102, hidden;
+    NewEraKeepsTip = 102;
     /// The source of a move drops its keys before the standbys of the target have them.
-    MoveFinishesEarly = 102, hidden;
+    MoveFinishesEarly = 102;
     /// An addition overflows. It wraps to the right result, so only an overflow check shows it.
-    AdditionOverflows = 103, hidden;
+    AdditionOverflows = 103;
     /// Raft counts one byte too many in its cache. Only its own invariants show that.
-    CacheMiscounted = 103, hidden;
+    CacheMiscounted = 103;
     /// A shortage that will pass by itself evicts keys.
-    PassingShortageEvicts = 104, hidden;
+    PassingShortageEvicts = 104;
     /// A new leader never eases the limit of eviction that it has found in the log.
-    NewLeaderKeepsStaleLimit = 104, hidden;
+    NewLeaderKeepsStaleLimit = 104;
     /// A drill passes a standby that has stepped aside, and applies no entries.
-    DrillPassesAsideStandby = 104, hidden;
+    DrillPassesAsideStandby = 104;
     /// The tool `rejoin` takes a superseded or sealed node for one that already follows.
-    RejoinSkipsStoppedNode = 104, hidden;
+    RejoinSkipsStoppedNode = 104;
     /// A repeated failover overlooks the old leader that its sealed nodes still hear.
-    FailoverIgnoresOldLeader = 104, hidden;
+    FailoverIgnoresOldLeader = 104;
     /// A node without a leader keeps the commands that it has answered with `UNCERTAIN`, for the next leader.
     LeaderlessNodeKeepsAnswered = 104;
     /// A request of an earlier generation still runs after its session was resumed.
-    ResumeDoesNotFence = 105, hidden;
+    ResumeDoesNotFence = 105;
     /// A sidecar without a session repeats a write whose reply is missing.
-    MissingReplyRepeatsWrite = 105, hidden;
+    MissingReplyRepeatsWrite = 105;
     /// Resuming an expired session opens it again, without the number of its last write.
-    ExpiredSessionReopens = 105, hidden;
+    ExpiredSessionReopens = 105;
     /// A repeated read gets no kept reply, so it sees the write that follows it.
-    ReadBeforeWriteRunsAgain = 105, hidden;
+    ReadBeforeWriteRunsAgain = 105;
     /// A sidecar does not restore the watched keys on a new link.
-    SidecarDropsWatch = 105, hidden;
+    SidecarDropsWatch = 105;
     /// The state that a node loads from a snapshot lacks the sessions.
-    SnapshotOmitsSessions = 105, hidden;
+    SnapshotOmitsSessions = 105;
     /// A node returns the element of a session's pop, although another node hands out its kept reply.
-    SessionPopEntersReceipt = 105, hidden;
+    SessionPopEntersReceipt = 105;
     /// Any user who knows the secret can resume a session.
-    AnotherUserResumes = 105, hidden;
+    AnotherUserResumes = 105;
     /// A subscriber can ask for the messages from before its session.
-    SubscriberResumesEarly = 105, hidden;
+    SubscriberResumesEarly = 105;
     /// A subscriber resumes one message before its position.
-    PositionOneOff = 105, hidden;
+    PositionOneOff = 105;
     /// A sidecar does not make its client drop its cache when the link ends.
-    NullInvalidationOmitted = 105, hidden;
+    NullInvalidationOmitted = 105;
     /// A node answers a repeated write with `UNCERTAIN`, although it has the reply.
-    KeptReplyIgnored = 105, hidden;
+    KeptReplyIgnored = 105;
     /// A sidecar that gives up says that a write in flight has not run.
-    SentWriteCalledRefused = 105, hidden;
+    SentWriteCalledRefused = 105;
     /// A node runs the request of a sidecar after its deadline.
     SidecarDeadlineIgnored = 105;
 }

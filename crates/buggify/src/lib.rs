@@ -45,10 +45,3 @@ pub fn is_active(point: Point) -> bool {
     let _ = point;
     false
 }
-
-/// Returns false, because a build without the switches makes no mistake on purpose.
-#[cfg(not(feature = "on"))]
-#[deprecated(note = "production code has no canaries")]
-pub fn canary(_canary: Canary) -> bool {
-    false
-}

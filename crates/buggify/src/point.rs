@@ -9,8 +9,6 @@ macro_rules! points {
         #[repr(u8)]
         pub enum Point {
             $($(#[doc = $doc])+ $name,)+
-            /// Has no effect, and is not in `ALL`. Release 0.2.0 had it for lazy writes.
-            WriteInParts,
         }
 
         impl Point {
@@ -21,7 +19,6 @@ macro_rules! points {
             pub fn name(self) -> &'static str {
                 match self {
                     $(Point::$name => stringify!($name),)+
-                    Point::WriteInParts => "WriteInParts",
                 }
             }
 
@@ -29,7 +26,6 @@ macro_rules! points {
             pub fn summary(self) -> &'static str {
                 match self {
                     $(Point::$name => concat!($($doc),+).trim_ascii(),)+
-                    Point::WriteInParts => "Has no effect.",
                 }
             }
         }

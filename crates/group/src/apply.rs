@@ -25,8 +25,6 @@ use crate::entry::relayed::Relayed;
 use crate::group::Group;
 use crate::state::Admission;
 
-#[allow(deprecated)]
-pub use self::routing::misrouted;
 pub use self::routing::{misrouted_for, transaction_need};
 pub use self::sink::{Applied, Observer, Sink, Start};
 

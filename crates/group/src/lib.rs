@@ -49,8 +49,6 @@ mod peer_clock;
 mod replay;
 mod state;
 
-#[allow(deprecated)]
-pub use apply::misrouted;
 pub use apply::{
     Applied, Cursor, Observer, Sink, Start, misrouted_for, transaction_need, watches_hold,
 };

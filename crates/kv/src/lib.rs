@@ -116,8 +116,6 @@ pub use store::{
     Read, ReadResult, ReadStamp, Sequel, SnapshotLoader, Stats, Store, Suspended, UnblockReply,
     WaitNote,
 };
-#[allow(deprecated)]
-pub use store::{BulkWrite, all, lookup_full_name, lookup_subcommand};
 pub use store::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX, Section, SectionBuilder};
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};

@@ -4,7 +4,6 @@ mod allocations;
 mod bitmaps;
 mod bloom;
 mod budget;
-mod bulk;
 mod changes;
 mod defrag;
 mod determinism;

@@ -1,8 +1,4 @@
 //! The jobs of search: queries that run side by side, their limits, and FT.ALTER.
-#![expect(
-    deprecated,
-    reason = "these tests also cover the reads of earlier releases"
-)]
 
 use kv::{QueryTicket, SearchJob, SearchJobKind};
 
@@ -21,7 +17,7 @@ fn indexed() -> Replica {
 
 fn queue(replica: &mut Replica, line: &str) -> QueryTicket {
     let reply = replica.run(line);
-    replica.store.take_query().expect(&reply)
+    replica.take_query().expect(&reply)
 }
 
 fn take(replica: &Replica, is_wanted: &dyn Fn(QueryTicket) -> bool) -> Vec<SearchJob> {

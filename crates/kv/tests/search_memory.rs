@@ -1,8 +1,4 @@
 //! The memory of indexes and queries, compared with their real allocations.
-#![expect(
-    deprecated,
-    reason = "these tests also cover the reads of earlier releases"
-)]
 
 use kv::{QueryTicket, SearchJob};
 use resp::Protocol;
@@ -39,7 +35,7 @@ fn put_large(replica: &mut Replica, number: usize) {
 fn queue(replica: &mut Replica, line: &str) -> Result<QueryTicket, String> {
     let words = Vec::from_iter(line.split(' ').map(|it| it.replace('~', " ")));
     let reply = replica.run_args(&Vec::from_iter(words.iter().map(String::as_bytes)));
-    replica.store.take_query().ok_or(reply)
+    replica.take_query().ok_or(reply)
 }
 
 /// Runs all jobs, as if each had a thread. Passes on the answers.
@@ -180,9 +176,7 @@ fn waiting_queries_are_bounded_and_leave_with_their_clients() {
 fn shares_count_until_they_are_joined() {
     let (replica, line) = (&mut large(1), "FT.SEARCH i0 * LIMIT 0 30");
     let keys = (1..=30).map(|it| it.to_string().into_bytes());
-    replica
-        .store
-        .want_share(Some(kv::Extent::Keys(keys.collect()).into()));
+    replica.wanted_share = Some(kv::Extent::Keys(keys.collect()).into());
     queue(replica, line).expect("room");
     let mut share = Vec::new();
     work(replica, |reply| {

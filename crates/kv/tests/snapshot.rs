@@ -53,6 +53,8 @@ fn replica_of(store: Store, like: &Replica) -> Replica {
         steps_per_turn: u64::MAX,
         verdicts: 0,
         pause_count: 0,
+        wanted_share: None,
+        sequel: None,
     }
 }
 

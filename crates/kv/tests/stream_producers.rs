@@ -1,8 +1,4 @@
 //! XADD IDMP, and the other parts of Redis 8.8's streams that depend on time or the feature level.
-#![expect(
-    deprecated,
-    reason = "these tests also cover the reads of earlier releases"
-)]
 
 use crate::support::Replica;
 
@@ -192,6 +188,6 @@ fn a_read_in_a_script_does_not_wait() {
     let script = b"return redis.call('XREAD', 'BLOCK', 0, 'STREAMS', 's', '$')";
     for name in ["EVAL", "EVAL_RO"] {
         assert_eq!(replica.run_args(&[name.as_bytes(), script, b"0"]), "$-1|");
-        assert!(replica.store.take_read_wait().is_none());
+        assert!(replica.sequel.is_none());
     }
 }

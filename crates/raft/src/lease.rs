@@ -124,7 +124,7 @@ impl Raft {
     /// serves the reads that arrived before that time.
     ///
     /// On a follower, it is the end of the log, which may never be committed. A read can still run at
-    /// once if the [entries](Raft::entries_after) after the applied index cannot change its result.
+    /// once if the [entries](Raft::entries_between) after the applied index cannot change its result.
     #[inline]
     pub fn leased_index(&self, now_us: u64) -> Option<LogIndex> {
         (now_us < self.lease.end_us).then(|| match &self.state {
@@ -133,12 +133,7 @@ impl Raft {
         })
     }
 
-    /// Returns all entries after `index`, if they are in memory and have at most `bytes_max` bytes.
-    pub fn entries_after(&self, index: LogIndex, bytes_max: usize) -> Option<Vec<Entry>> {
-        self.entries_between(index, self.log.last().index, bytes_max)
-    }
-
-    /// Like [`Raft::entries_after`], but ends with the entry at `last`.
+    /// Returns the entries after `index` and up to `last`, if they are in memory and have at most `bytes_max` bytes.
     pub fn entries_between(
         &self,
         index: LogIndex,

@@ -26,7 +26,6 @@
 //! | `replica/regions` | takes the steps of QUORATE REGION |
 //! | `replica/attached` | passes copies and changes to Redis replicas |
 //! | `replica/{archiving,clients,defrag,shards,snapshots,sources,stop}` | the shell's other calls |
-//! | `replica/deprecated` | calls that only older shells make |
 //! | `output`, `apply_position` | the shell's work, and its view of the entry that is being applied |
 //! | `failover` | the operator's side of a failover: survey, seal and fork |
 //! | `reopening` | the order in which the operator then enrols the closed shards |
@@ -47,8 +46,6 @@ mod output;
 mod reopening;
 mod replica;
 
-/// The name in release 0.1.0.
-pub use gateway::BackupStep as BackupWish;
 pub use gateway::{
     ACL_REASONS, AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, Backlog, BackupAnswer, BackupRequest,
     BackupStep, COMMANDS, ClientId, ClientInfo, ClientPort, ClientState, ClusterSetting, FullCopy,

@@ -4,7 +4,6 @@ mod archiving;
 mod attached;
 mod clients;
 mod defrag;
-mod deprecated;
 mod early_reads;
 mod leased_reads;
 mod pressure;

@@ -153,16 +153,7 @@ impl RequestParser {
         };
     }
 
-    /// Returns the lengths of an incomplete request's arguments, as far as they are announced.
-    pub fn announced_lengths(&self) -> impl Iterator<Item = usize> {
-        let current = match self.stage {
-            Stage::Argument(length) => Some(length),
-            _ => None,
-        };
-        self.args.iter().map(Range::len).chain(current)
-    }
-
-    /// Returns the sum of the [announced lengths](Self::announced_lengths). It visits each argument only once.
+    /// Returns the announced bytes of an incomplete request's arguments. It visits each argument only once.
     pub fn announced_bytes(&mut self) -> usize {
         let (count, bytes) = self.summed;
         let bytes = bytes + self.args.iter().skip(count).map(Range::len).sum::<usize>();

@@ -79,8 +79,6 @@ pub use data_dir::identity::{begin_charter, is_in_use, read_charter, write_chart
 pub use data_dir::ownership::check_ownership;
 pub use data_dir::rejoin::finish_rejoin;
 pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
-/// The name in release 0.1.0.
-pub use disaster_recovery::{RecoverError as RebirthError, SurvivingData as Remains};
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
 pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
@@ -92,9 +90,7 @@ pub use os::allocator::set_allocator;
 pub use ports::tls::{
     Certificate, DROPPED_LABEL, Names as CertificateNames, dropped_names, probe_client,
 };
-pub use ports::tls::{
-    ClientTlsNames, chain_end, pem_item, pem_items, server_verifier, vouches_for,
-};
+pub use ports::tls::{ClientTlsNames, pem_item, pem_items, server_verifier, vouches_for};
 pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_archive, check_certificate_files, is_running};

@@ -238,12 +238,7 @@ pub struct Shipment {
 }
 
 impl Shipment {
-    /// Returns true if the sender is the current life of a shard that deals with this one at [`LEVEL`].
-    pub fn is_for(&self, state: &State) -> bool {
-        self.is_taken_at(LEVEL, state)
-    }
-
-    /// Does the same for any feature level.
+    /// Returns true if the sender is the current life of a shard that deals with this one at `level`.
     pub fn is_taken_at(&self, level: u32, state: &State) -> bool {
         let has_first = state.is_first() || self.from == ShardId::FIRST;
         state.standing() == Standing::Open

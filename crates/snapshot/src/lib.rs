@@ -36,8 +36,6 @@ mod writer;
 use bytes::Bytes;
 
 pub use choice::{Choice, LogMismatch, Position, Settled, SkippedFile};
-/// The name in release 0.1.0.
-pub use choice::{LogMismatch as Misfit, SkippedFile as PassedOver};
 pub use damage::{Damage, DamageKind};
 pub use directory::{Directory, Found};
 pub use error::SnapshotError;

@@ -11,8 +11,7 @@ use crate::format::{RECEIVING_SUFFIX, receiving_name};
 use crate::load::load_with;
 use crate::writer::publish;
 use crate::{
-    DamageKind, Directory, FileId, Found, Load, Meta, Reader, Report, SnapshotError, Unloadable,
-    Watch, verify,
+    DamageKind, Directory, FileId, Found, Load, Meta, Reader, SnapshotError, Unloadable, Watch,
 };
 
 /// Bytes received between syncs. This is more than the writer uses, because no commit waits for the
@@ -131,20 +130,6 @@ impl Receiver {
         Ok(())
     }
 
-    /// Verifies the file's checksums, and gives it its final name. Deletes a damaged file.
-    #[deprecated(note = "use `complete` and `Received::load`, which also checks the content")]
-    #[allow(deprecated)]
-    pub fn finish(self) -> Result<Found, ReceiveError> {
-        let received = self.complete()?;
-        match verify(received.vfs().as_ref(), received.path()) {
-            Ok(report) => received.publish(report),
-            Err(error) => {
-                received.discard();
-                Err(error.into())
-            }
-        }
-    }
-
     /// Syncs the file, or fails if bytes are missing. It counts as a snapshot only after
     /// [`Received::load`].
     pub fn complete(mut self) -> Result<Received, ReceiveError> {
@@ -244,19 +229,6 @@ impl Received {
         let path = self.directory.finished_path(self.id.index, self.id.term);
         publish(self.vfs().as_ref(), &self.path, &path)?;
         Ok((state, report.at(path)))
-    }
-
-    /// Gives the file its final name, or deletes it if `report` differs from its announcement.
-    #[deprecated(note = "use `load`, which also checks the content")]
-    pub fn publish(self, report: Report) -> Result<Found, ReceiveError> {
-        if report.id() != self.id {
-            let error = SnapshotError::damaged(&self.path, 0, DamageKind::Other);
-            self.discard();
-            return Err(error.into());
-        }
-        let path = self.directory.finished_path(self.id.index, self.id.term);
-        publish(self.vfs().as_ref(), &self.path, &path)?;
-        Ok(report.at(path))
     }
 
     /// Returns the file's temporary path.

@@ -510,19 +510,3 @@ fn a_file_that_was_received_has_no_name_until_it_was_loaded() {
     assert_eq!((state, found.id()), (blocks_of(9).len(), sent.id()));
     assert_eq!(to.list().unwrap().len(), 1);
 }
-
-#[test]
-#[allow(deprecated)]
-fn finishing_without_a_load_publishes_only_an_intact_file() {
-    let Pair { to, source, .. } = pair();
-    for is_intact in [false, true] {
-        let mut bytes = source.read(0, usize::MAX).unwrap().to_vec();
-        let middle = bytes.len() / 2;
-        bytes[middle] ^= u8::from(!is_intact);
-        let (mut receiver, offset) = Receiver::begin(&to, source.id()).unwrap();
-        assert_eq!(offset, 0);
-        receiver.chunk(0, &bytes).unwrap();
-        assert_eq!(receiver.finish().is_ok(), is_intact);
-        assert_eq!(to.list().unwrap().len(), usize::from(is_intact));
-    }
-}

@@ -307,13 +307,6 @@ impl Wal {
         self.writer.is_short_of_zeros()
     }
 
-    /// Returns true if [`Wal::prepare_next`] has work to do.
-    pub fn needs_preparation(&self) -> bool {
-        self.writer.can_zero_ahead()
-            || self.reserve.is_filling()
-            || self.reserve.ready() < self.options.reserve_segments
-    }
-
     /// Tries to allocate the reserve, and reports the result. This takes about a millisecond if the
     /// file system supports preallocation. Poll it while the result is `Low`.
     pub fn space(&mut self) -> Space {

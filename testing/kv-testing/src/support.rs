@@ -73,6 +73,10 @@ pub struct Replica {
     /// The number of scripts that became killable.
     pub verdicts: u64,
     pub pause_count: u64,
+    /// The keys of which a search returns a share.
+    pub wanted_share: Option<Arc<kv::Extent>>,
+    /// The work that the last command has left to its caller, if it was a read.
+    pub sequel: Option<kv::Sequel>,
 }
 
 impl Default for Replica {
@@ -109,6 +113,8 @@ impl Replica {
             steps_per_turn: u64::MAX,
             verdicts: 0,
             pause_count: 0,
+            wanted_share: None,
+            sequel: None,
         }
     }
 
@@ -210,7 +216,10 @@ impl Replica {
             let (part, outcome) = self.execute_for_a_turn(args);
             reply += &part;
             if outcome == ReadOutcome::Stopped {
-                let error = self.store.take_stop_error();
+                let error = match self.sequel.take() {
+                    Some(kv::Sequel::Error(error)) => error,
+                    _ => self.store.take_stop_error(),
+                };
                 return (format!("-{error}|"), ReadOutcome::Done);
             }
             if outcome != ReadOutcome::Paused {
@@ -237,13 +246,18 @@ impl Replica {
         );
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, self.protocol);
+        self.sequel = None;
         let outcome = match spec.handler {
             Handler::Read(_) => {
                 let env = ReadEnv {
                     wall_ms: self.wall_ms,
                     seed: self.seed,
                 };
-                self.store.read(spec, self.database, args, &env, &mut out)
+                let mut read = kv::Read::new(spec, self.database, args, env);
+                read.wanted_share = self.wanted_share.as_ref();
+                let result = self.store.answer(&read, &mut 0, &mut out);
+                self.sequel = result.sequel.map(|it| *it);
+                result.outcome
             }
             Handler::Write(_) => {
                 let effects = &mut self.effects;
@@ -262,6 +276,14 @@ impl Replica {
             String::from_utf8_lossy(&reply).replace("\r\n", "|"),
             outcome,
         )
+    }
+
+    /// Returns the query that the last command has queued.
+    pub fn take_query(&mut self) -> Option<kv::QueryTicket> {
+        match self.sequel.take()? {
+            kv::Sequel::Query(ticket) => Some(ticket),
+            _ => None,
+        }
     }
 
     /// Runs commands and compares each reply.

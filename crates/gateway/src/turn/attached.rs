@@ -23,16 +23,6 @@ impl Node<'_> {
         attached.recording()
     }
 
-    /// Like [`Node::cut_copies_after`], for changes that are encoded already.
-    pub fn cut_copies(
-        &mut self,
-        changes: Result<Vec<u8>, ChangesLost>,
-        copies: &mut Vec<FullCopy>,
-    ) -> Option<Recording> {
-        let part = |bytes: Vec<u8>| (!bytes.is_empty()).then_some(ChangePart::Commands(bytes));
-        self.cut_copies_after(changes.map(|bytes| Vec::from_iter(part(bytes))), copies)
-    }
-
     /// Passes the changes to the replicas that have room for them, and ends the WAITs that they satisfy.
     pub fn feed_attached(&mut self) {
         let is_current =

@@ -22,16 +22,6 @@ pub fn misrouted_for<'a>(
     judge(store, (is_relayed, false), watches, commands)
 }
 
-#[deprecated(note = "use `misrouted_for`")]
-#[expect(deprecated)]
-pub fn misrouted<'a>(
-    store: &Store,
-    watches: &Watches<'_>,
-    commands: impl Iterator<Item = Command<'a>>,
-) -> Option<Start> {
-    misrouted_for(store.are_reads_relayed(), store, watches, commands)
-}
-
 /// Does the same for a transaction of the current batch. A relay keeps the watches, so it may be redirected.
 pub(super) fn misrouted_in_log<'a>(
     store: &Store,

@@ -56,11 +56,6 @@ pub(crate) struct Memories {
 }
 
 impl Group {
-    /// Like [`Group::climb_ladder`], for a caller that knows only the size of the process.
-    pub fn on_memory_sample(&mut self, sample: MemorySample) {
-        self.climb_ladder(sample, None, false);
-    }
-
     /// Takes a sample, and the steps that it calls for from [`Pressure::Drop`] on. `held_bytes` is
     /// the most memory that the data can be holding now.
     pub fn climb_ladder(
@@ -108,15 +103,6 @@ impl Group {
     pub(super) fn revoke_views_for_load(&mut self) {
         if self.memories.may_revoke_views {
             (self.machine.store).revoke_views(self.memories.snapshot_view.as_ref());
-        }
-    }
-
-    /// Takes the number of a [`PeerMessage::MemoryRoom`](crate::PeerMessage::MemoryRoom), which may
-    /// be a notice.
-    pub fn on_memory_report(&mut self, from: NodeId, bytes: u64) {
-        match Notice::decode_number(bytes) {
-            Some(notice) => self.on_notice(from, notice),
-            None => self.on_room(from, bytes),
         }
     }
 

@@ -66,9 +66,4 @@ impl Store {
         self.state.release_changes();
         self.state.changes.take()
     }
-
-    #[inline]
-    pub fn is_recording_changes(&self) -> bool {
-        self.state.changes.is_recording()
-    }
 }

@@ -2,11 +2,9 @@
 //!
 //! `execute` runs a command, and `unit` ends it. `waits` then serves the waiting clients.
 
-mod bulk;
 mod changes;
 mod common;
 mod cover;
-mod deprecated;
 mod eviction;
 mod execute;
 mod export;
@@ -19,7 +17,6 @@ mod overflow;
 mod parts;
 mod prefetch;
 mod read;
-mod read_cells;
 mod repacking;
 mod routing;
 mod scripts;
@@ -55,11 +52,7 @@ use crate::runtime::{CommandTable, Local, State, empty_databases};
 use crate::spill::Spill;
 use crate::system::{SPILL, TRANSIT_DATABASE};
 
-#[allow(deprecated)]
-pub use self::bulk::BulkWrite;
 pub use self::cover::CoverNote;
-#[allow(deprecated)]
-pub use self::deprecated::{all, lookup_full_name, lookup_subcommand};
 pub use self::execute::Suspended;
 pub use self::export::{Affected, Contents, Export, Payload, SavedFeed, Setup, Survey};
 pub use self::export::{CutError, InFlight, LentValues, LoanRecords};
@@ -93,8 +86,6 @@ pub struct Store {
     expired: Vec<(KeyEvent, u8, Key)>,
     /// The step at which the end of the current unit has paused.
     ending: Option<Ending>,
-    /// The applied steps at the last [`Store::reset_undone_steps`].
-    steps_at_reset: u64,
     paused_read: RefCell<Option<Box<PausedRead>>>,
     waits: WaitIndex,
     sessions: SessionIndex,
@@ -104,7 +95,6 @@ pub struct Store {
     /// See [`Store::is_catching_up`].
     is_catching_up: bool,
     repacker: repacking::Repacker,
-    read_cells: RefCell<read_cells::ReadCells>,
     /// True if the last transaction that has begun has a write.
     has_transaction_write: bool,
 }
@@ -137,7 +127,6 @@ impl Store {
             local: Local::of_new_store(),
             expired: Vec::new(),
             ending: None,
-            steps_at_reset: 0,
             paused_read: RefCell::default(),
             waits: WaitIndex::default(),
             sessions: SessionIndex::default(),
@@ -146,7 +135,6 @@ impl Store {
             sweeper: Sweeper::default(),
             is_catching_up: true,
             repacker: repacking::Repacker::default(),
-            read_cells: RefCell::default(),
             has_transaction_write: false,
         };
         store.index_waits();

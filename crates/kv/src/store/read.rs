@@ -99,8 +99,34 @@ impl Store {
         ReadResult { outcome, sequel }
     }
 
+    /// Executes a read, and drops its [`Sequel`]. It is the short form of [`Store::answer`], for a caller without clients.
+    pub fn read(
+        &self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        env: &ReadEnv,
+        out: &mut Encoder<'_>,
+    ) -> ReadOutcome {
+        self.read_after(&mut 0, spec, database, args, env, out)
+    }
+
+    /// Does the same in a transaction. `steps` holds the steps of its earlier reads.
+    pub fn read_after(
+        &self,
+        steps: &mut u64,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+        env: &ReadEnv,
+        out: &mut Encoder<'_>,
+    ) -> ReadOutcome {
+        let read = Read::new(spec, database, args, *env);
+        self.execute_read(&read, steps, out).0
+    }
+
     #[cold]
-    pub(super) fn sequel_of(&self, remainder: Remainder) -> Option<Sequel> {
+    fn sequel_of(&self, remainder: Remainder) -> Option<Sequel> {
         match remainder {
             Remainder::Wait(wait) => Some(Sequel::Wait(wait)),
             Remainder::Value(value) => Some(Sequel::Payload(Payload(value, self.skew()))),
@@ -113,7 +139,7 @@ impl Store {
         }
     }
 
-    pub(super) fn execute_read(
+    fn execute_read(
         &self,
         read: &Read<'_>,
         steps: &mut u64,

@@ -148,14 +148,6 @@ pub enum Problem {
         /// The setting that is missing.
         missing: &'static str,
     },
-    /// The name of `Incomplete` in release 0.2.0. No check returns it.
-    #[deprecated(note = "match `Incomplete`")]
-    #[error("{key} ({origin}) needs {missing}, which is not set: set it, or remove {key}")]
-    TlsIncomplete {
-        key: &'static str,
-        origin: Origin,
-        missing: &'static str,
-    },
     /// The archive would be lost together with the data that it protects.
     #[error(
         "archive = {} ({origin}) is inside the data directory {}, and would be lost with it: choose a \

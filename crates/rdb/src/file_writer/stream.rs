@@ -63,19 +63,10 @@ impl FileWriter<'_> {
         self.stream_of((key, false), entries, state, group_count);
     }
 
-    /// Like [`FileWriter::stream`], in the layout of Redis 8.8, which no [`Target`](crate::Target) loads.
-    /// [`FileWriter::released`] must end each group, and [`FileWriter::producers`] the stream.
-    pub fn whole_stream<'e, I: Iterator<Item = (StreamId, Fields<'e>)>>(
-        &mut self,
-        key: KeyHead<'_>,
-        entries: impl Fn() -> I,
-        state: StreamState,
-        group_count: usize,
-    ) {
-        self.stream_of((key, true), entries, state, group_count);
-    }
-
-    /// Does [`FileWriter::stream`] or [`FileWriter::whole_stream`], with names and values that may be owned.
+    /// Like [`FileWriter::stream`], with names and values that may be owned.
+    ///
+    /// A whole stream has the layout of Redis 8.8, which no [`Target`](crate::Target) loads.
+    /// [`FileWriter::released`] must end each of its groups, and [`FileWriter::producers`] the stream.
     pub fn stream_of<T: Deref<Target = [u8]>, I: Iterator<Item = Entry<T>>>(
         &mut self,
         (key, is_whole): (KeyHead<'_>, bool),

@@ -1,11 +1,7 @@
 //! The servers on which the checks run. Each has an administrator, and a connection of the user `app`.
-#![expect(
-    deprecated,
-    reason = "these tests also cover the reads of earlier releases"
-)]
 
 use kv::users::{CHANGE, Context, UserId};
-use kv::{CommandTable, Handler, ReadEnv, Store};
+use kv::{CommandTable, Handler, Read, ReadEnv, Sequel, Store};
 use resp::{Encoder, Protocol, ReplyParser, Value};
 
 use super::{Words, parse};
@@ -88,13 +84,19 @@ impl Subject for Node {
 pub(super) struct Bare {
     store: Store,
     database: u8,
+    /// True if the answer to a query replaces the last reply.
+    has_query: bool,
 }
 
 impl Bare {
     pub(super) fn new(table: &'static CommandTable) -> Bare {
         let mut store = Store::new().with_commands(table);
         store.bootstrap([7; 16]);
-        Bare { store, database: 0 }
+        Bare {
+            store,
+            database: 0,
+            has_query: false,
+        }
     }
 
     fn execute(&mut self, who: Who, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -114,7 +116,11 @@ impl Bare {
             seed: 1,
         };
         match (spec.handler, spec.name) {
-            (Handler::Read(_), _) => _ = store.read(spec, self.database, args, &env, out),
+            (Handler::Read(_), _) => {
+                let read = Read::new(spec, self.database, args, env);
+                let sequel = store.answer(&read, &mut 0, out).sequel;
+                self.has_query = matches!(sequel.as_deref(), Some(Sequel::Query(_)));
+            }
             (Handler::Write(_), _) => _ = store.write(spec, self.database, args, &mut Unheard, out),
             (_, "setuser") => _ = store.write(&CHANGE, 0, args, &mut Unheard, out),
             (_, "select") => {
@@ -134,7 +140,7 @@ impl Subject for Bare {
                 Vec::new(),
             );
             self.execute(who, &args, &mut Encoder::new(&mut reply, Protocol::Resp2));
-            if self.store.take_query().is_some() {
+            if std::mem::take(&mut self.has_query) {
                 return Value::Integer(0);
             }
             let parsed = ReplyParser::new().parse(&reply).expect("a reply");

@@ -6,8 +6,6 @@
 //!
 //! The rules are in [`replica::admission`].
 
-/// The name in release 0.1.0.
-pub use replica::admission::MemberList as Roll;
 pub use replica::admission::{
     Denial, Hello, LivePeer, MemberList, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose,
     RefusalReason, Refused, judge_hello, judge_protocol, judge_welcome,

@@ -31,7 +31,7 @@ use crate::net::tls_failures::tls_error_in_words;
 use crate::net::transport::{PeerTls, ServerTls, server_name};
 
 pub use self::certificate::{Certificate, DROPPED_LABEL, dropped_names};
-pub use self::chain::{chain_end, vouches_for};
+pub use self::chain::vouches_for;
 pub use self::client::ClientTlsNames;
 pub(crate) use self::metrics::CertificateMetrics;
 pub use self::names::Names;

@@ -90,11 +90,6 @@ impl Changes {
         self.buffer.roll_back();
         self.propagation = Propagation::Results;
     }
-
-    #[inline]
-    pub(crate) fn is_recording(&self) -> bool {
-        self.is_recording
-    }
 }
 
 impl WriteContext<'_> {

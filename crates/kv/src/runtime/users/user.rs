@@ -259,13 +259,6 @@ impl User {
         self.root.is_unrestricted()
     }
 
-    /// Returns true if the rules outside of parentheses allow a request. If they allow each key of
-    /// a command, they allow all of it.
-    pub fn root_allows(&self, spec: &CommandSpec, args: &[&[u8]]) -> bool {
-        self.is_unrestricted()
-            || (self.root.databases.is_none() && self.root.lack(None, spec, args).is_none())
-    }
-
     /// Checks the command, the keys and the channels of a request in database 0, as feature level 5 does.
     /// [`Store::check_user`](crate::Store::check_user) follows the cluster's level.
     ///

@@ -17,14 +17,6 @@ struct Link<'a> {
     der: CertificateDer<'static>,
 }
 
-/// Returns the earliest end along the chain of the first certificate in `cert`, and the file of the
-/// certificate that ends then. Authorities that have signed no part of the chain do not count.
-pub fn chain_end(cert: &Path, authorities: &[&Path]) -> Option<(SystemTime, PathBuf)> {
-    let links = chain(cert, authorities).into_iter();
-    let (validity, path) = links.min_by_key(|(it, _)| it.end_seconds)?;
-    Some((end_of(validity)?, path))
-}
-
 /// Returns true if a certificate in `authorities` is, or has signed, one in `cert`.
 pub fn vouches_for(authorities: &Path, cert: &Path) -> bool {
     let chain = read(cert);
