@@ -48,13 +48,13 @@ class Stages(unittest.TestCase):
     def test_every_stage_runs_and_a_warm_tree_lints_first(self) -> None:
         self.warm()
         self.assertEqual(self.ci(), {"passed": re.findall(r"(?m)^stage_(\w+)", SCRIPT.read_text())})
-        self.assertLess(self.calls.index("--only libraries"), self.calls.index("tests/run --build"))
+        self.assertLess(self.calls.index("cargo doc"), self.calls.index("tests/run --build"))
         self.assertNotIn("incremental=0", self.calls)
 
     def test_a_lint_ends_the_run_after_the_other_lints(self) -> None:
         self.warm()
         self.assertNotIn("passed", self.ci(code=1, failing="fmt"))
-        self.assertIn("--only libraries", self.calls)
+        self.assertIn("cargo doc", self.calls)
         self.assertNotIn("not finished", self.ci("--keep-going", code=1, failing="clippy"))
 
     def test_failures_hide_no_others_and_only_they_are_resumed(self) -> None:
