@@ -112,7 +112,8 @@ impl Node<'_> {
                 Verdict::Closes => self.gateway.force_disconnect(client),
             }
         }
-        let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
+        let users = self.group.store().users();
+        let requirepass = (self.gateway.requirepass()).filter(|_| !self.offers_new_password());
         let access = &mut self.gateway.access;
         if access.rounds.has_caught_up() && owns_common_state(self.group) {
             // The next change, of another node, may hide that this node's own was applied.

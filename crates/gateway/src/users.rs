@@ -20,6 +20,8 @@ pub(crate) struct Access {
     pub(crate) sources: Sources,
     /// No change of `sources` is sent again before this time.
     pub(crate) next_offer_us: u64,
+    /// The same for the record of this node's `requirepass`.
+    pub(crate) next_setting_us: u64,
     /// The last value of CONFIG SET requirepass at this node, for CONFIG GET.
     pub(crate) clear_password: Option<Bytes>,
     /// The passwords that `requirepass-file` has replaced, until the default user has followed.

@@ -318,3 +318,11 @@ pub const TIMELESS_RECONCILING: u32 = 11;
 
 /// After a failover, the log runs no request of an earlier session.
 pub const SESSION_FORKS: u32 = 11;
+/// The log records each node's `requirepass`, and a new one replaces the password of a changed default user.
+pub const PASSWORD_SETTINGS: u32 = 11;
+
+/// ACL LOAD ends with an entry that changes nothing, and so waits until all shards have the edits of the file.
+pub const LOAD_BARRIER: u32 = 11;
+
+/// A node takes CLIENT PAUSE and CLIENT UNPAUSE from other nodes.
+pub const CLUSTER_PAUSE: u32 = 11;

@@ -29,6 +29,9 @@ fn arity_flags_keys_and_categories_are_those_of_redis() {
         let expected = match spec.name {
             "subscribe" | "psubscribe" | "ssubscribe" => line.replacen("denyoom,", "", 1),
             "wait" | "waitaof" => line.replace("@blocking,", "").replace("blocking", ""),
+            "load" | "unpause" if matches!(spec.container, "acl" | "client") => {
+                line.replacen("| 2 |", "| -2 |", 1)
+            }
             _ => (*line).to_owned(),
         };
         if describe(spec) != expected {

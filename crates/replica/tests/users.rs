@@ -470,6 +470,100 @@ fn edits_that_wait_at_a_lagging_node_undo_no_later_change() {
     assert_replicas_equal(&mut world);
 }
 
+/// Sends a form of ACL LOAD, and gives its node a file when that node asks for it.
+fn load(world: &mut World, client: Client, request: &[&str], text: &str) -> String {
+    world.send(client, &[request]);
+    world.run_ms(50);
+    let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
+    let replica = world.replica(client.node);
+    let request = replica.acl_file_request();
+    replica.user_news(UserNews::File { file, request });
+    show(&world.pipeline_rest(client, 1)[0])
+}
+
+#[test]
+fn acl_load_revives_nothing_unless_it_is_forced() {
+    let held = World::ready_with(3, |config| config.feature_level_max = 10);
+    for mut world in [held, World::ready(3)] {
+        let (world, old) = (&mut world, "user app on >a +get\nuser intern");
+        give_file(world, 1, old);
+        assert_eq!(state_of_app(world), "a +get");
+        let steps = [
+            ("ACL SETUSER app resetpass >b", "OK"),
+            ("ACL DELUSER intern", "1"),
+            ("ACL SAVE", "OK"),
+        ];
+        let (admin, new) = (visit(world, 1, &steps), format!("{old}\nuser reports"));
+        for (text, users) in [(old, "[app default]"), (&new, "[app default reports]")] {
+            assert_eq!(load(world, admin, &["ACL", "LOAD"], text), "OK");
+            assert_eq!(ask(world, admin, "ACL USERS"), users);
+            assert_eq!(state_of_app(world), "b +get");
+        }
+        assert_eq!(load(world, admin, &["ACL", "LOAD", "FORCE"], &new), "OK");
+        assert_eq!(state_of_app(world), "a +get");
+        world.isolate(1);
+        let reply = load(world, admin, &["ACL", "LOAD"], old);
+        assert!(reply.starts_with("-UNCERTAIN the edits"), "{reply}");
+    }
+}
+
+fn restart(world: &mut World, node: u64, config: fn(&mut replica::Config)) {
+    world.kill(node);
+    world.config = config;
+    world.start(node);
+    world.await_ready();
+}
+
+#[test]
+fn a_new_requirepass_replaces_a_rotated_password_and_a_stale_one_does_not() {
+    let mut world = World::ready_with(3, |config| config.requirepass = Some("old".into()));
+    world.run_until("the log has the setting of node 2", |world| {
+        let old = Some(kv::users::Sha256::of(b"old"));
+        world
+            .replica(1)
+            .store()
+            .users()
+            .setting_change(2, old)
+            .is_none()
+    });
+    let steps = ["AUTH old", "CONFIG SET requirepass leaked"];
+    visit(&mut world, 1, &steps.map(|it| (it, "OK")));
+    restart(&mut world, 2, |it| it.requirepass = Some("new".into()));
+    let logins = [
+        ("AUTH new", "OK"),
+        ("AUTH leaked", "-WRONGPASS"),
+        ("AUTH old", "-WRONGPASS"),
+    ];
+    visit(&mut world, 2, &logins);
+    restart(&mut world, 3, |it| it.requirepass = Some("leaked".into()));
+    restart(&mut world, 2, |it| it.requirepass = Some("old".into()));
+    world.run_ms(300);
+    (1..=3).for_each(|node| _ = visit(&mut world, node, &logins));
+    assert_replicas_equal(&mut world);
+}
+
+#[test]
+fn an_upgrade_does_not_take_a_retired_requirepass_for_a_new_one() {
+    let mut world = World::ready_with(1, |config| {
+        (config.requirepass, config.feature_level_max) = (Some("old".into()), 10);
+    });
+    let steps = ["AUTH old", "CONFIG SET requirepass second"];
+    visit(&mut world, 1, &steps.map(|it| (it, "OK")));
+    restart(&mut world, 1, |it| it.requirepass = Some("old".into()));
+    world.run_ms(3_000);
+    visit(
+        &mut world,
+        1,
+        &[("AUTH old", "-WRONGPASS"), ("AUTH second", "OK")],
+    );
+    restart(&mut world, 1, |it| it.requirepass = Some("new".into()));
+    visit(
+        &mut world,
+        1,
+        &[("AUTH second", "-WRONGPASS"), ("AUTH new", "OK")],
+    );
+}
+
 #[test]
 fn a_restart_with_a_retired_requirepass_does_not_bring_it_back() {
     let mut world = World::ready_with(3, |config| config.requirepass = Some("old".into()));
@@ -642,10 +736,16 @@ fn a_password_file_stays_in_force_after_a_rotation_or_is_reported() {
         admin,
         &[("CONFIG SET requirepass fourth", "OK")],
     );
-    assert!(store(&mut world, "fifth"));
+    assert!(store(&mut world, "second"));
     visit(
         &mut world,
         1,
-        &[("AUTH fifth", "-WRONGPASS"), ("AUTH fourth", "OK")],
+        &[("AUTH second", "-WRONGPASS"), ("AUTH fourth", "OK")],
+    );
+    assert!(!store(&mut world, "fifth"));
+    visit(
+        &mut world,
+        1,
+        &[("AUTH fourth", "-WRONGPASS"), ("AUTH fifth", "OK")],
     );
 }

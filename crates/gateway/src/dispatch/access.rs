@@ -32,6 +32,11 @@ const CATCHING_UP: &str =
 const AWAITS_FILE: &str = "LOADING the users of acl-file are not in the log yet, nothing was done; that needs a leader and feature level 2";
 const BACKUP_UNCONFIRMED: &str = "NOQUORUM no majority confirmed this node's users, nothing was read; without a majority, use `quorate recover` on the data directory";
 
+const LOAD_UNCONFIRMED: &str = "UNCERTAIN the edits of acl-file are not in the log yet; this node applies them once the cluster takes writes";
+const LOAD_AT_LATER_SHARD: &str = "ERR acl-file has no effect on this shard, no user was changed; edit it and send ACL LOAD at a node of the first shard";
+const LOAD_WITHOUT_EDITS: &str = "ERR acl-file differs from the files that the cluster has applied, and has no edit since this node joined, so no user \
+    was changed; edit it, or apply all of it with ACL LOAD FORCE, which brings back any old password in it";
+
 /// The arguments of [`CHANGE`].
 type Change = Vec<Vec<u8>>;
 
@@ -104,7 +109,7 @@ impl Node<'_> {
         let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
         let needs_current = denial.is_some()
             || (is_admin && (is_exposed || spec.container == "acl" || begins_backup(spec, args)))
-            || (logs_in && commands::is_wrong_login(self, args))
+            || (logs_in && (commands::is_wrong_login(self, args) || self.offers_new_password()))
             || self.awaits_acl_file();
         if needs_current {
             self.await_users(client, run, spec, args)?;
@@ -199,7 +204,9 @@ impl Node<'_> {
             }
         });
         self.session(client).login.delay = Some(delay);
-        if self.gateway.access.rounds.is_confirmed(delay.round) {
+        let is_confirmed = self.gateway.access.rounds.is_confirmed(delay.round);
+        let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
+        if is_confirmed && !(logs_in && self.offers_new_password()) {
             return Continue(());
         }
         let refusal = match self.awaits_acl_file() {
@@ -269,24 +276,7 @@ impl Node<'_> {
                 hide_passwords(&commands::COMMANDS, level, args)
             }
             ("acl", "deluser") if has_users => Ok(words.collect()),
-            ("acl", "load") if self.gateway.access.sources.has_file() => {
-                let request = self
-                    .session(client)
-                    .login
-                    .delay
-                    .map_or(0, |delay| delay.file_request);
-                match self.gateway.access.sources.file_for(request) {
-                    Some(Ok(file)) => match file.refusal_at(level) {
-                        None => Ok(words.chain(file.to_args()).collect()),
-                        Some(reason) => Err(format!("ERR {reason}; no user was changed").into()),
-                    },
-                    Some(Err(error)) => Err(format!("ERR {error}; no user was changed").into()),
-                    None => {
-                        self.gateway.sessions.stall(client);
-                        return Break(Taken::No);
-                    }
-                }
-            }
+            ("acl", "load") => return self.load_file(client, spec, args),
             ("config", "set")
                 if has_users
                     && args.len().is_multiple_of(2)
@@ -301,6 +291,55 @@ impl Node<'_> {
             }
         };
         Continue(change.map(Some))
+    }
+
+    /// Does `ACL LOAD [FORCE]`. Without FORCE, it only waits until the node has sent the file's edits, as it does by
+    /// itself. The whole file would bring back the passwords and users that commands have retired.
+    fn load_file(
+        &mut self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Result<Option<Change>, Vec<u8>>> {
+        let is_forced = match args[2..] {
+            [] => false,
+            [word] if word.eq_ignore_ascii_case(b"force") => true,
+            _ => return Continue(Err(kv::error_text::wrong_number_of_arguments(spec).into())),
+        };
+        let delay = self.session(client).login.delay;
+        let (sources, now_us) = (&self.gateway.access.sources, self.gateway.now.mono_us);
+        if !sources.has_file() {
+            return Continue(Ok(None));
+        }
+        let level = self.group.machine().feature_level();
+        let unchanged =
+            |reason: &str| Continue(Err(format!("ERR {reason}; no user was changed").into()));
+        let file = match sources.file_for(delay.map_or(0, |it| it.file_request)) {
+            Some(Ok(file)) => file,
+            Some(Err(error)) => return unchanged(error),
+            None => {
+                self.gateway.sessions.stall(client);
+                return Break(Taken::No);
+            }
+        };
+        if let Some(reason) = file.refusal_at(level) {
+            return unchanged(&reason);
+        }
+        let words = args[..2].iter().map(|arg| arg.to_vec());
+        let is_known = self.group.store().users().files().contains(&file.digest());
+        Continue(match sources.is_file_settled() {
+            _ if is_forced => Ok(Some(words.chain(file.to_args()).collect())),
+            _ if !owns_common_state(self.group) => Err(LOAD_AT_LATER_SHARD.into()),
+            true if !is_known => Err(LOAD_WITHOUT_EDITS.into()),
+            true => {
+                Ok((level >= levels::LOAD_BARRIER).then(|| words.chain([Vec::new()]).collect()))
+            }
+            false if delay.is_some_and(|it| now_us < it.since_us + self.gateway.timeout_us()) => {
+                self.gateway.sessions.stall(client);
+                return Break(Taken::No);
+            }
+            false => Err(LOAD_UNCONFIRMED.into()),
+        })
     }
 
     /// The first change of the default user begins with the log's `requirepass`. Makes that this node's own.

@@ -12,7 +12,7 @@ impl Gateway {
     /// Takes the contents of a file about users.
     pub fn user_news(&mut self, news: UserNews) {
         let access = &mut self.access;
-        access.next_offer_us = 0;
+        (access.next_offer_us, access.next_setting_us) = (0, 0);
         match news {
             UserNews::File { file, request } => access.sources.note_file(file, request),
             UserNews::Baseline(file) => access.sources.note_baseline(file),
@@ -50,6 +50,7 @@ impl Node<'_> {
             access.next_offer_us = 0;
         }
         if owns_common_state(self.group) {
+            self.offer_requirepass();
             self.offer_files();
         } else if !store.shards().is_first() && store.common_version() != 0 {
             self.gateway.access.sources.pass_over(store.users());
@@ -61,21 +62,54 @@ impl Node<'_> {
         has_changed
     }
 
+    /// Records this node's `requirepass` in the log, where a new one replaces the password of the default user.
+    fn offer_requirepass(&mut self) {
+        let now_us = self.gateway.now.mono_us;
+        if now_us < self.gateway.access.next_setting_us
+            || !self.may_offer(levels::PASSWORD_SETTINGS)
+        {
+            return;
+        }
+        let (users, node) = (self.group.store().users(), self.gateway.config.node.0);
+        let own = self.gateway.requirepass();
+        let Some(change) = users.setting_change(node, own) else {
+            return;
+        };
+        // Only an edit counts, so the log needs the password that the file had before.
+        let old = self.gateway.access.replaced_passwords.first().copied();
+        let earlier = old
+            .filter(|_| old != own)
+            .and_then(|_| users.setting_change(node, old));
+        if earlier.is_some() || self.offers_new_password() {
+            (self.gateway).audit_file(AuditKind::Users, "requirepass", Vec::new());
+        }
+        for args in earlier.into_iter().chain([change]) {
+            self.gateway.send_user_change(&args);
+        }
+        self.gateway.access.next_setting_us = now_us + self.gateway.timeout_us();
+    }
+
+    fn may_offer(&self, level_min: u32) -> bool {
+        self.is_ready()
+            && !self.group.consensus().disk_full
+            && self.group.machine().feature_level() >= level_min
+            && (self.gateway.access.rounds.has_caught_up() || self.awaits_acl_file())
+    }
+
     /// Sends the changes of this node's files that the log lacks.
     fn offer_files(&mut self) {
         let now_us = self.gateway.now.mono_us;
-        let may_send = now_us >= self.gateway.access.next_offer_us
-            && self.is_ready()
-            && !self.group.consensus().disk_full
-            && self.group.machine().feature_level() >= CHANGE.feature_level
-            && (self.gateway.access.rounds.has_caught_up() || self.awaits_acl_file());
-        if !may_send {
+        if now_us < self.gateway.access.next_offer_us || !self.may_offer(CHANGE.feature_level) {
             return;
         }
         let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
         let level = self.group.machine().feature_level();
+        let (is_new, has_records) = (
+            self.offers_new_password(),
+            level >= levels::PASSWORD_SETTINGS,
+        );
         let access = &mut self.gateway.access;
-        let new = requirepass.filter(|_| level >= levels::LOGINS);
+        let new = requirepass.filter(|_| level >= levels::LOGINS && !has_records);
         let replacement = access
             .replaced_passwords
             .iter()
@@ -83,7 +117,7 @@ impl Node<'_> {
         if replacement.is_none() {
             access.replaced_passwords.clear();
         }
-        let requirepass = requirepass.filter(|_| replacement.is_none());
+        let requirepass = requirepass.filter(|_| replacement.is_none() && !is_new);
         let others = access.sources.pending(users, requirepass).into_iter();
         let mut changes = Vec::from_iter(others.map(|(file, it)| (file, Vec::new(), it.to_args())));
         if let Some((names, args)) = access.sources.pending_file(users, level) {
@@ -101,6 +135,13 @@ impl Node<'_> {
             self.gateway.send_user_change(&args);
             self.gateway.access.next_offer_us = now_us + self.gateway.timeout_us();
         }
+    }
+
+    /// Returns true while this node's `requirepass` is about to replace the password of the default user.
+    pub(crate) fn offers_new_password(&self) -> bool {
+        let (users, node) = (self.group.store().users(), self.gateway.config.node.0);
+        let own = self.gateway.requirepass();
+        own.is_some_and(|it| users.takes_setting(node, it)) && owns_common_state(self.group)
     }
 
     fn report_users(&mut self) {

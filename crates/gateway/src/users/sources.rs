@@ -116,6 +116,11 @@ impl Sources {
         )
     }
 
+    /// Returns true once the log has taken the edits of the last contents, or has passed over them.
+    pub(crate) fn is_file_settled(&self) -> bool {
+        self.is_file_settled
+    }
+
     /// Offers the last contents, settles them, or lets them wait for a feature level.
     fn judge_file(&mut self, users: &Users, feature_level: u32) {
         let (Some(Ok(file)), Some((digest, was_watched))) = (&self.file, self.newest) else {
@@ -126,13 +131,13 @@ impl Sources {
         if users.has_seen(baseline, file, was_watched) {
             if !is_unedited && users.files().last() != Some(&digest) {
                 tracing::warn!(
-                    "acl-file has no effect: the cluster has applied a newer one; ACL LOAD goes back to this one"
+                    "acl-file has no effect: the cluster has applied a newer one; ACL LOAD FORCE goes back to this one"
                 );
             }
         } else if is_unedited && !users.files().is_empty() {
             tracing::warn!(
                 "acl-file differs from the files that the cluster has applied, so only later edits of it take effect; \
-                 ACL LOAD applies all of it"
+                 ACL LOAD FORCE applies all of it"
             );
         } else if let Some(reason) = file.refusal_at(feature_level) {
             if !std::mem::replace(&mut self.is_file_early, true) {

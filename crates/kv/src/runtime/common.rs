@@ -82,10 +82,12 @@ impl WriteContext<'_> {
             .then(|| tables::MERGED_FEEDS.name(&()).to_vec());
         let has_indexes = self.state().feature_level() >= levels::SEARCH;
         let counts_flushes = self.state().feature_level() >= levels::SCRIPT_FLUSHES;
+        let has_passwords = self.state().feature_level() >= levels::PASSWORD_SETTINGS;
         let changed = records.into_iter().filter(|(name, value)| {
             tables::is_common(name)
                 && skipped.as_ref() != Some(name)
                 && (has_indexes || !tables::is_of_index(name))
+                && (has_passwords || !tables::is_of_password_settings(name))
                 && (counts_flushes || name[..] != *tables::SCRIPT_FLUSHES.name(&()))
                 && old.remove(name).as_ref() != Some(value)
         });

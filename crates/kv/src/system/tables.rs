@@ -77,6 +77,10 @@ pub(crate) const USERS: Table<Cluster, [u8], [u8]> = Table::new("user:");
 pub(crate) const LAST_USER_ID: Table<Cluster, (), u64> = Table::new("users:last-id");
 /// The digest of the `requirepass` that a node has written to the log.
 pub(crate) const REQUIREPASS: Table<Cluster, (), [u8]> = Table::new("users:requirepass");
+/// The digest of each node's last `requirepass`, by the node's id. It is empty for a node without that setting.
+pub(crate) const NODE_PASSWORDS: Table<Cluster, [u8], [u8]> = Table::new("users:node-password:");
+/// The digests of the latest passwords that a setting or the default user has had, the newest last.
+pub(crate) const SEEN_PASSWORDS: Table<Cluster, (), [u8]> = Table::new("users:seen-passwords");
 /// The digests of the latest files of users, the newest last.
 pub(crate) const USER_FILES: Table<Cluster, (), [u8]> = Table::new("users:files");
 /// The names in the newest of those files, with spaces between them.
@@ -170,6 +174,12 @@ pub(crate) fn is_common(name: &[u8]) -> bool {
         || MERGED_FEEDS.owns(name)
         || SCRIPT_FLUSHES.owns(name)
         || is_of_index(name)
+        || is_of_password_settings(name)
+}
+
+/// Returns true for a record that needs [`levels::PASSWORD_SETTINGS`].
+pub(crate) fn is_of_password_settings(name: &[u8]) -> bool {
+    NODE_PASSWORDS.owns(name) || SEEN_PASSWORDS.owns(name)
 }
 
 /// Returns true for a record that loans need.

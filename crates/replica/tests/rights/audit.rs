@@ -294,7 +294,7 @@ fn each_effect_of_a_file_on_a_user_has_one_line_without_a_password() {
     let client = world.client(id);
     world.call(client, &["AUTH", "default", "secret"]);
     world.call(client, &["ACL", "DELUSER", "cid"]);
-    world.send(client, &[&["ACL", "LOAD"]]);
+    world.send(client, &[&["ACL", "LOAD", "FORCE"]]);
     world.run_ms(100);
     let request = world.replica(id).acl_file_request();
     let same = file("user ann on >other ~* +@all\nuser cid", request);
@@ -303,7 +303,10 @@ fn each_effect_of_a_file_on_a_user_has_one_line_without_a_password() {
     let mut lines = take_effects(&mut world, id);
     lines.sort();
     let created = "user-created cid off resetchannels -@all";
-    assert_eq!(lines, ["acl|deluser cid", "acl|load", "auth", created]);
+    assert_eq!(
+        lines,
+        ["acl|deluser cid", "acl|load FORCE", "auth", created]
+    );
 
     // A start applies the log again.
     world.kill(id);

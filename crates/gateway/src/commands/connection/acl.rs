@@ -72,11 +72,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "",
             )
             .facts(&UNAUDITED.session(&in_place(list))),
-        admin_row(475, "load", 2, "6.0.0")
+        admin_row(475, "load", -2, "6.0.0")
             .docs(
-                "Reads the users from a file.",
+                "Applies the edits of the file of users, or all of it.",
                 "O(N), N being the number of users",
-                "",
+                "[FORCE]",
             )
             .facts(&audited(AuditKind::Users).session(&in_place(load))),
         admin_row(476, "log", -2, "6.0.0")
@@ -162,8 +162,11 @@ fn deluser(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encode
     }
 }
 
-/// `ACL LOAD` at a node without a file.
-fn load(_node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+/// `ACL LOAD` if it needs no entry in the log. Dispatch has waited for the edits of the file.
+fn load(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
+    if node.gateway.access.sources.has_file() {
+        return out.ok();
+    }
     out.error("ERR This Redis instance is not configured to use an ACL file. Set acl-file, or use ACL SETUSER.");
 }
 

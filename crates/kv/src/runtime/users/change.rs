@@ -4,10 +4,12 @@
 //! | --- | --- |
 //! | `ACL SETUSER name rule…`, without clear passwords | a client |
 //! | `ACL DELUSER name…` | a client |
-//! | `ACL LOAD file…` | a client |
+//! | `ACL LOAD file…` | a client, for `ACL LOAD FORCE` |
+//! | `ACL LOAD ""`, which changes nothing, from [`levels::LOAD_BARRIER`] | a client |
 //! | `CONFIG SET requirepass digest`, in hexadecimal digits or empty | a client |
 //! | `node requirepass digest` | a node |
 //! | `node password old-digest new-digest`, from [`levels::LOGINS`] | a node |
+//! | `node setting node-id digest`, with an empty digest for no password, from [`levels::PASSWORD_SETTINGS`] | a node |
 //! | `node file previous-digest file…` | a node |
 //! | `node edit previous-digest digest [name before after]…`, from [`levels::FILE_EDITS`] | a node |
 //! | `node reset token digest` | a node |
@@ -35,7 +37,7 @@ pub static CHANGE: CommandSpec = subcommand(780, "acl", "setuser", -3)
     .shards(ShardRule::Common)
     .writes(apply);
 
-/// The number of files, and of resets, that the log remembers.
+/// The number of files, of resets, and of passwords that the log remembers.
 const REMEMBERED_MAX: usize = 256;
 
 /// A change that a node makes because of its own files. Sending it twice does no harm.
@@ -102,6 +104,31 @@ impl Users {
             .then(|| args.map(Vec::from).into())
     }
 
+    /// Returns the arguments of the [`CHANGE`] that records a node's `requirepass`, if the log lacks it.
+    /// The absence of that setting is recorded only once the default user has changed.
+    pub fn setting_change(&self, node: u64, password: Option<Sha256>) -> Option<Vec<Vec<u8>>> {
+        let node = node.to_string().into_bytes();
+        let is_needed = match self.node_passwords.get(&node) {
+            Some(recorded) => *recorded != password,
+            None => password.is_some() || self.named(DEFAULT_NAME).is_some(),
+        };
+        let digest = password.map_or(Vec::new(), |it| it.as_bytes().to_vec());
+        is_needed.then(|| vec![b"node".into(), b"setting".into(), node, digest])
+    }
+
+    /// Returns true if a node's `requirepass` would replace the passwords of the stored default user.
+    ///
+    /// Only an edit counts, and only with a password that the log has never seen. A node's first setting may be one
+    /// that was retired before the log kept these records. A line of `acl-file` wins over the setting, as in Redis.
+    pub fn takes_setting(&self, node: u64, password: Sha256) -> bool {
+        let recorded = self.node_passwords.get(node.to_string().as_bytes());
+        let lacks_it = |user: &Arc<User>| !user.password_digests().contains(&password);
+        recorded.is_some_and(|it| *it != Some(password))
+            && !self.seen_passwords.contains(&password)
+            && self.named(DEFAULT_NAME).is_some_and(lacks_it)
+            && self.file_names.iter().all(|it| it != DEFAULT_NAME)
+    }
+
     /// Returns true if a node's file would be applied. Contents that were applied before count as an old copy, unless
     /// the node saw them replace the newest.
     pub fn takes_file(&self, digest: Sha256, previous: Option<Sha256>) -> bool {
@@ -162,8 +189,12 @@ impl State {
 
     /// See [`Store::remove_users`](crate::Store::remove_users).
     pub(crate) fn remove_users(&mut self) {
-        for name in std::mem::take(&mut self.users).by_name.keys() {
+        let users = std::mem::take(&mut self.users);
+        for name in users.by_name.keys() {
             self.set_record(&tables::USERS, name, None);
+        }
+        for node in users.node_passwords.keys() {
+            self.set_record(&tables::NODE_PASSWORDS, node, None);
         }
         if self.common_version() != 0 {
             // A shard that has kept its users must not take this state for its own, or for a newer one.
@@ -173,6 +204,7 @@ impl State {
         self.set_record(&tables::LAST_USER_ID, &(), None);
         for table in [
             tables::REQUIREPASS,
+            tables::SEEN_PASSWORDS,
             tables::USER_FILES,
             tables::USER_FILE_NAMES,
             tables::USER_RESETS,
@@ -280,6 +312,7 @@ fn edit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
                     .sum(),
             );
         }
+        (b"load", [b""]) if editor.0.feature_level() >= levels::LOAD_BARRIER => {}
         (b"load", [digest, users @ ..]) => editor.load(digest, users),
         (b"set", [_, password]) => {
             let mut user = editor.user(DEFAULT_NAME);
@@ -291,13 +324,10 @@ fn edit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
             editor.users_mut().requirepass = digests_of(password).first().copied();
         }
         (b"password", [old, new]) if editor.0.feature_level() >= levels::LOGINS => {
-            if let Some((old, new)) = Sha256::from_bytes(old).zip(Sha256::from_bytes(new))
-                && editor.users().password_change(old, new).is_some()
-            {
-                let mut user = editor.user(DEFAULT_NAME);
-                user.replace_password(old, new);
-                editor.save(user);
-            }
+            editor.replace_password(old, new);
+        }
+        (b"setting", [node, password]) if editor.0.feature_level() >= levels::PASSWORD_SETTINGS => {
+            editor.note_setting(node, password);
         }
         (b"file", [previous, digest, users @ ..]) => {
             if editor.takes_file(digest, previous) {
@@ -311,17 +341,7 @@ fn edit(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
                 editor.merge(digest, lines);
             }
         }
-        (b"reset", [token, password]) => {
-            if !editor
-                .users()
-                .resets
-                .iter()
-                .any(|known| known.as_bytes() == *token)
-            {
-                editor.save(User::initial(Sha256::from_bytes(password)));
-                editor.users_mut().resets = editor.remember(&tables::USER_RESETS, token);
-            }
-        }
+        (b"reset", [token, password]) => editor.reset(token, password),
         _ => return out.error(errors::SYNTAX),
     }
     out.ok();
@@ -372,6 +392,46 @@ impl Editor<'_, '_> {
         self.note_file(digest, &Vec::from_iter(names).join(&b' '));
     }
 
+    fn replace_password(&mut self, old: &[u8], new: &[u8]) {
+        if let Some((old, new)) = Sha256::from_bytes(old).zip(Sha256::from_bytes(new))
+            && self.users().password_change(old, new).is_some()
+        {
+            let mut user = self.user(DEFAULT_NAME);
+            user.replace_password(old, new);
+            self.save(user);
+        }
+    }
+
+    /// Records a node's `requirepass`, and gives a new one to the default user.
+    fn note_setting(&mut self, node: &[u8], digest: &[u8]) {
+        let password = digests_of(digest).pop();
+        let id = str::from_utf8(node).ok().and_then(|it| it.parse().ok());
+        if let Some((id, password)) = id.zip(password) {
+            if self.users().takes_setting(id, password) {
+                let mut user = self.user(DEFAULT_NAME);
+                user.set_password(Some(password));
+                self.save(user);
+            }
+            self.note_password(password);
+        }
+        self.0.put(&tables::NODE_PASSWORDS, node, digest);
+        (self.users_mut().node_passwords).insert(node.to_vec(), password);
+    }
+
+    fn note_password(&mut self, password: Sha256) {
+        if !self.users().seen_passwords.contains(&password) {
+            let seen = self.remember(&tables::SEEN_PASSWORDS, password.as_bytes());
+            self.users_mut().seen_passwords = seen;
+        }
+    }
+
+    fn reset(&mut self, token: &[u8], password: &[u8]) {
+        if !self.users().resets.iter().any(|it| it.as_bytes() == token) {
+            self.save(User::initial(Sha256::from_bytes(password)));
+            self.users_mut().resets = self.remember(&tables::USER_RESETS, token);
+        }
+    }
+
     fn takes_file(&self, digest: &[u8], previous: &[u8]) -> bool {
         let previous = Sha256::from_bytes(previous);
         Sha256::from_bytes(digest).is_some_and(|it| self.users().takes_file(it, previous))
@@ -395,6 +455,11 @@ impl Editor<'_, '_> {
                 UserId(id)
             }
         };
+        if user.name() == DEFAULT_NAME && self.0.feature_level() >= levels::PASSWORD_SETTINGS {
+            for password in user.password_digests().iter().rev().take(REMEMBERED_MAX) {
+                self.note_password(*password);
+            }
+        }
         let (table, record) = (self.0.state().commands(), self.record(&mut user));
         self.0.put(&tables::USERS, user.name(), &record);
         self.users_mut().insert(table, user.name(), &record);

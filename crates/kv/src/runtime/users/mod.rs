@@ -67,6 +67,9 @@ pub struct Users {
     by_name: BTreeMap<Vec<u8>, Arc<User>>,
     by_id: BTreeMap<UserId, Arc<User>>,
     requirepass: Option<Sha256>,
+    /// The last `requirepass` of each node, by the digits of its id.
+    node_passwords: BTreeMap<Vec<u8>, Option<Sha256>>,
+    seen_passwords: Vec<Sha256>,
     files: Vec<Sha256>,
     /// The users that come from files.
     file_names: Vec<Vec<u8>>,
@@ -81,11 +84,16 @@ impl Users {
             requirepass: digests(tables::REQUIREPASS.get(system, &()))
                 .first()
                 .copied(),
+            seen_passwords: digests(tables::SEEN_PASSWORDS.get(system, &())),
             files: digests(tables::USER_FILES.get(system, &())),
             file_names: names_of(&tables::USER_FILE_NAMES.get(system, &()).unwrap_or_default()),
             resets: digests(tables::USER_RESETS.get(system, &())),
             ..Users::default()
         };
+        for (node, entry) in tables::NODE_PASSWORDS.entries(system) {
+            let password = digests(tables::NODE_PASSWORDS.decode(entry)).pop();
+            users.node_passwords.insert(node.to_vec(), password);
+        }
         for (name, entry) in tables::USERS.entries(system) {
             users.insert(
                 table,

@@ -161,6 +161,10 @@ impl User {
         self.passwords = Vec::from_iter(password);
     }
 
+    pub(super) fn password_digests(&self) -> &[Sha256] {
+        &self.passwords
+    }
+
     pub(super) fn replace_password(&mut self, old: Sha256, new: Sha256) {
         self.passwords.retain(|it| *it != old);
         self.passwords.push(new);
