@@ -59,7 +59,7 @@ pub(crate) struct AllShards {
     needs_turn: bool,
 }
 
-/// A message of CLIENT LIST or CLIENT KILL. The module of those commands takes it.
+/// A message of CLIENT LIST, KILL, PAUSE or UNPAUSE. The module of those commands takes it.
 pub(crate) enum ForClients {
     /// Holds the asking node's peer address.
     Inquiry(String, AskSubscribers),

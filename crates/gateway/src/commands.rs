@@ -51,6 +51,7 @@ mod connection {
     pub(super) mod client_filter;
     pub(super) mod client_kill;
     pub(super) mod client_list;
+    pub(super) mod client_pause;
     pub(super) mod other_nodes;
     pub(super) mod password;
     pub(super) mod pubsub;

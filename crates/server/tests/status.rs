@@ -95,7 +95,7 @@ fn a_shard_shows_the_page_the_pause_and_the_events_of_another() {
     await_status(&first.node, "the link to the second shard", |it| {
         it["sharding"]["shards"][1]["page"] == page && it["totals"]["keys"] == 1
     });
-    call(&second.node, "CLIENT PAUSE 3600000 WRITE");
+    call(&second.node, "CLIENT PAUSE 3600000 WRITE LOCAL");
     await_summary(&first.node, "Writes are paused on node 1 in shard 2");
     await_event(&first.node, "in shard 2, node 1 paused its clients");
 }

@@ -97,7 +97,7 @@ pub(crate) enum Awaited {
     Failover(Goal, Option<NodeId>),
     /// SCRIPT KILL waits for the verdict on this script.
     Kill(PausedCommand),
-    /// PUBSUB, CLIENT LIST and CLIENT KILL wait for other nodes.
+    /// PUBSUB, and CLIENT LIST, KILL, PAUSE and UNPAUSE wait for other nodes.
     Nodes(Inquiry),
     /// INFO waits for the counts of all shards.
     Counts,
@@ -135,12 +135,27 @@ pub(crate) struct Inquiry {
     /// An answer is `None` if it was too large to send.
     pub(crate) answers: BTreeMap<Peer, Option<Bytes>>,
     pub(crate) unanswered: Round<Peer, { Inquiry::REPEAT_US }, { Inquiry::ANSWER_US_MAX }>,
+    /// The nodes that the request concerns, but that are down or too old to be asked.
+    pub(crate) unreached: BTreeSet<Peer>,
 }
 
 impl Inquiry {
     /// The interval of questions to a node of another shard, and the time after which any node is left out.
     const REPEAT_US: u64 = 300_000;
     pub(crate) const ANSWER_US_MAX: u64 = 1_000_000;
+
+    /// Returns the nodes that the request concerns, and whose answers are lacking.
+    pub(crate) fn absent(&self) -> BTreeSet<Peer> {
+        let too_large = self.answers.iter().filter(|it| it.1.is_none());
+        let silent = self.unanswered.missing().chain(too_large.map(|it| it.0));
+        silent.chain(&self.unreached).copied().collect()
+    }
+
+    /// Names those nodes, if there are any.
+    pub(crate) fn absent_in_words(&self) -> Option<String> {
+        let names = Vec::from_iter(self.absent().iter().map(Peer::to_string));
+        (!names.is_empty()).then(|| names.join(" and "))
+    }
 
     /// Returns another shard that was asked, and of which no node has answered.
     pub(crate) fn silent_shard(&self) -> Option<ShardId> {

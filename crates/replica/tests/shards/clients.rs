@@ -1,4 +1,4 @@
-//! CLIENT LIST and CLIENT KILL on the ordinary port reach the clients of all shards.
+//! CLIENT LIST, KILL and PAUSE on the ordinary port reach the clients of all shards.
 
 use std::collections::BTreeSet;
 
@@ -61,8 +61,24 @@ fn a_list_has_each_client_of_each_shard_and_no_inner_session() {
     let direct = shards.show(2, "CLIENT LIST IP w");
     let direct = BTreeSet::from_iter(fields(&direct, "name="));
     assert_eq!(direct, ["w:21", "w:23"].into());
-    let kill = "CLIENT KILL TYPE normal";
+    let kill = "CLIENT KILL LOCAL TYPE normal";
     assert_eq!(workers.map(|it| it.ask(&mut shards, kill)), ["0"; 4]);
+    assert_eq!(workers[0].ask(&mut shards, "CLIENT KILL IP w"), "3");
+    let closed = workers.map(|it| is_closed(&mut shards, it));
+    assert_eq!(closed, [false, true, true, true]);
+}
+
+#[test]
+fn a_pause_holds_the_writes_of_every_shard() {
+    let mut shards = Shards::resting(2, 1);
+    let [one, two] = [1, 2].map(|it| connect(&mut shards, it, 1, &format!("w:{it}")));
+    let key = key_of(&mut shards, 2);
+    assert_eq!(one.ask(&mut shards, "CLIENT PAUSE 60000 WRITE"), "OK");
+    two.send(&mut shards, &format!("SET {key} 1"));
+    shards.run_ms(200);
+    assert_eq!(one.ask(&mut shards, &format!("EXISTS {key}")), "0");
+    assert_eq!(one.ask(&mut shards, "CLIENT UNPAUSE"), "OK");
+    assert_eq!(two.reply(&mut shards), "OK");
 }
 
 #[test]
@@ -119,6 +135,14 @@ fn a_lost_question_is_repeated_and_a_silent_shard_is_named() {
         ("CLIENT LIST", "-CLUSTERDOWN no node of shard 2"),
         ("CLIENT KILL w:2", "-CLUSTERDOWN no node of shard 2"),
         (&format!("CLIENT KILL ID {id}"), "-UNCERTAIN"),
+        (
+            "CLIENT KILL IP w",
+            "-UNCERTAIN no answer has come from node 1 of shard 2",
+        ),
+        (
+            "CLIENT PAUSE 1",
+            "-UNCERTAIN the pause has begun at all nodes but node 1 of shard 2",
+        ),
     ] {
         let reply = one.ask(&mut shards, request);
         assert!(reply.starts_with(error), "{reply}");

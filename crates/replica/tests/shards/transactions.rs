@@ -87,9 +87,9 @@ fn session_commands_answer_as_without_shards() {
             "HELLO 4",
             "PUBSUB NUMSUB news;PUBSUB CHANNELS",
             "UNSUBSCRIBE news",
-            "CLIENT KILL TYPE pubsub",
+            "CLIENT KILL LOCAL TYPE pubsub",
             "CLIENT REPLY ON",
-            "CLIENT PAUSE 100 WRITE",
+            "CLIENT PAUSE 100 WRITE LOCAL",
         ];
         let replies = commands.map(|it| exec(shards, plain, &format!("INCR a;{it};INCR b")));
         assert!(listener.is_closed(shards));

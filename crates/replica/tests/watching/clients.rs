@@ -1,4 +1,4 @@
-//! CLIENT LIST and CLIENT KILL reach the clients of all nodes.
+//! CLIENT LIST, KILL and PAUSE reach the clients of all nodes.
 
 use std::collections::BTreeSet;
 
@@ -82,7 +82,7 @@ fn no_id_repeats_on_another_node_or_after_a_restart() {
 fn an_id_or_an_address_kills_its_client_at_any_node() {
     let mut world = World::ready(3);
     let [(one, _), (two, id_two), (three, id_three)] = workers(&mut world);
-    let other_type = format!("CLIENT KILL ID {id_two} TYPE pubsub; CLIENT KILL TYPE normal");
+    let other_type = format!("CLIENT KILL ID {id_two} TYPE pubsub; CLIENT KILL LOCAL TYPE normal");
     assert_eq!(run(&mut world, one, &other_type), "0 0");
     assert!(!is_closed(&mut world, two));
 
@@ -101,6 +101,67 @@ fn an_id_or_an_address_kills_its_client_at_any_node() {
     assert!(is_closed(&mut world, three) && !is_closed(&mut world, one));
     assert_eq!(run(&mut world, one, "CLIENT KILL w:1"), "OK");
     assert!(is_closed(&mut world, one));
+}
+
+#[test]
+fn a_filter_kills_at_every_node_or_names_the_nodes_that_it_has_missed() {
+    let mut world = World::ready(3);
+    let leader = world.leader();
+    let admin = world.client(leader);
+    run(&mut world, admin, "ACL SETUSER app on >word +ping");
+    let log_in = |world: &mut World| {
+        [1, 2, 3].map(|node| {
+            let client = world.client(node);
+            assert_eq!(run(world, client, "AUTH app word"), "OK");
+            client
+        })
+    };
+    let clients = log_in(&mut world);
+    let reply = run(&mut world, admin, "MULTI; CLIENT KILL USER app; EXEC");
+    assert!(reply.contains("only at this node"), "{reply}");
+    assert_eq!(run(&mut world, admin, "CLIENT KILL USER app"), "2");
+    assert_eq!(clients.map(|it| is_closed(&mut world, it)), [true; 3]);
+
+    let (clients, absent) = (log_in(&mut world), world.follower());
+    world.isolate(absent);
+    let reply = world.show(admin, &["CLIENT", "KILL", "USER", "app"]);
+    let missed = format!("-UNCERTAIN no answer has come from node {absent},");
+    assert!(
+        reply.starts_with(&missed) && reply.contains("disconnected 2"),
+        "{reply}"
+    );
+    world.settle();
+    let closed = clients.map(|it| is_closed(&mut world, it));
+    assert_eq!(closed, [1, 2, 3].map(|it| it != absent));
+    world.kill(absent);
+    world.run_ms(100);
+    let reply = run(&mut world, admin, "CLIENT KILL USER app");
+    assert!(reply.starts_with(&missed), "{reply}");
+}
+
+#[test]
+fn a_pause_covers_every_node_unless_it_is_local() {
+    let (mut world, admin, other) = cluster();
+    for (request, client, reply) in [
+        ("CLIENT PAUSE 60000 WRITE LOCAL", admin, "OK"),
+        ("INCR n", other, "1"),
+        ("CLIENT PAUSE 60000 WRITE", admin, "OK"),
+        ("INCR n", other, ""),
+        ("CLIENT UNPAUSE LOCAL; GET n", admin, "OK 1"),
+        ("CLIENT UNPAUSE", admin, "OK"),
+        ("GET n", other, "2 2"),
+    ] {
+        assert_eq!(run(&mut world, client, request), reply, "{request}");
+    }
+    let reply = run(&mut world, admin, "MULTI; CLIENT PAUSE 0; EXEC");
+    assert!(reply.contains("only at this node"), "{reply}");
+    world.isolate(other.node);
+    let reply = world.show(admin, &["CLIENT", "PAUSE", "0"]);
+    let missed = format!(
+        "-UNCERTAIN the pause has begun at all nodes but node {},",
+        other.node
+    );
+    assert!(reply.starts_with(&missed), "{reply}");
 }
 
 #[test]

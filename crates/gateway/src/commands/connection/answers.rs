@@ -8,14 +8,19 @@ use raft::NodeId;
 use crate::commands::prelude::*;
 use crate::session::blocked::{Awaited, Blocked, Peer};
 
-use super::{client_kill, client_list, other_nodes, subscriber_counts};
+use super::{client_kill, client_list, client_pause, other_nodes, subscriber_counts};
 
 /// Continues a client's request if all connected nodes have answered, or if it is overdue.
 pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
     let (gateway, members) = (&mut *node.gateway, node.group.members());
+    // A slow standby delays no report. But its clients must be ended or paused like all others.
+    let blocked = (gateway.sessions.find(client)).and_then(|it| it.wait.blocked.as_ref());
+    let awaits_standbys = matches!(blocked, Some(Blocked::Deferred(it, _))
+        if matches!(it.spec.name, "kill" | "pause" | "unpause"));
     let may_answer = |peer: &Peer| match peer {
         Peer::Member(id) => {
-            members.get(id).is_some_and(|it| it.connected) && node.group.is_listed(*id)
+            members.get(id).is_some_and(|it| it.connected)
+                && (awaits_standbys || node.group.is_listed(*id))
         }
         Peer::Far(..) => true,
     };
@@ -42,6 +47,7 @@ fn finish(node: &mut Node, client: ClientId) {
         match request.spec.name {
             "list" => client_list::finish(node, *request, &inquiry),
             "kill" => client_kill::finish(node, *request, &inquiry),
+            "pause" | "unpause" => client_pause::finish(node, *request, &inquiry),
             _ => subscriber_counts::finish(node, *request, &inquiry),
         }
     }
@@ -70,6 +76,7 @@ impl Node<'_> {
         let answer = match (spec.container, spec.name) {
             ("client", "list") => client_list::answer_peer(self, args),
             ("client", "kill") => client_kill::answer_peer(self, args),
+            ("client", "pause" | "unpause") => client_pause::answer_peer(self, args)?,
             ("pubsub", _) => subscriber_counts::answer_peer(self, args),
             _ => return None,
         };

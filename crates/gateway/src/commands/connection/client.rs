@@ -1,4 +1,4 @@
-//! The CLIENT command. LIST and KILL have their own modules.
+//! The CLIENT command. LIST, KILL and PAUSE have their own modules.
 
 use kv::UnblockReply;
 
@@ -6,7 +6,7 @@ use crate::commands::prelude::*;
 use crate::session::Label;
 use crate::session::blocked::{Blocked, WaitEnd};
 
-use super::{client_kill, client_list, tracking};
+use super::{client_kill, client_list, client_pause, tracking};
 
 /// Begins the row of a subcommand of CLIENT.
 const fn client_row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -66,9 +66,9 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .session(&in_place(client_list::info)),
             client_row(313, "kill", -3, "2.4.0").flags(&[ADMIN])
                 .docs(
-                    "Closes connections.",
+                    "Closes connections of all nodes, or of this one.",
                     "O(N), N being the number of connections",
-                    concat!("ip:port | ", filters!()),
+                    concat!("ip:port | [LOCAL] ", filters!()),
                 )
                 .shards(kv::ShardRule::Clients)
                 .facts(&audited(AuditKind::Clients).showing(AuditedWords::First(usize::MAX)).session(&alone(client_kill::kill).deferring(client_kill::begin))),
@@ -106,11 +106,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .session(&in_place(no_touch)),
             client_row(317, "pause", -3, "2.9.50").flags(&[ADMIN])
                 .docs(
-                    "Holds back the commands of all connections of this node for a while.",
+                    "Holds back the commands of all connections for a while, at all nodes or at this one.",
                     "O(1)",
-                    "timeout [WRITE | ALL]",
+                    "timeout [WRITE | ALL] [LOCAL]",
                 )
-                .facts(&audited(AuditKind::Clients).session(&alone(pause))),
+                .shards(kv::ShardRule::Clients)
+                .facts(&audited(AuditKind::Clients).session(&alone(client_pause::in_transaction).deferring(client_pause::begin))),
             client_row(318, "reply", 3, "3.2.0")
                 .docs("Turns replies off and on.", "O(1)", "<ON | OFF | SKIP>")
                 .session(&alone(reply)),
@@ -140,13 +141,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "client-id [TIMEOUT | ERROR]",
                 )
                 .facts(&audited(AuditKind::Clients).session(&in_place(unblock))),
-            client_row(322, "unpause", 2, "6.2.0").flags(&[ADMIN])
+            client_row(322, "unpause", -2, "6.2.0").flags(&[ADMIN])
                 .docs(
                     "Ends CLIENT PAUSE.",
                     "O(N), N being the number of held connections",
-                    "",
+                    "[LOCAL]",
                 )
-                .facts(&audited(AuditKind::Clients).session(&in_place(unpause))),
+                .shards(kv::ShardRule::Clients)
+                .facts(&audited(AuditKind::Clients).session(&alone(client_pause::in_transaction).deferring(client_pause::begin))),
         ]),
 ];
 
@@ -259,36 +261,6 @@ fn reply(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
         mode if is(mode, "skip") => session.reply_mode.skip_next(),
         _ => out.error(SYNTAX),
     }
-}
-
-/// `CLIENT PAUSE timeout [WRITE | ALL]`
-///
-/// It holds only this node's clients. A paused leader also stops active expiry. A read or write can
-/// still expire a key, because all nodes must give the same answer.
-fn pause(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if args.len() > 4 {
-        return wrong_arguments(out, args);
-    }
-    let writes_only = match args.get(3) {
-        None => false,
-        Some(mode) if is(mode, "write") => true,
-        Some(mode) if is(mode, "all") => false,
-        Some(_) => return out.error("ERR CLIENT PAUSE mode must be WRITE or ALL"),
-    };
-    let Some(timeout_ms) = integer(args[2]) else {
-        return out.error("ERR timeout is not an integer or out of range");
-    };
-    let Ok(timeout_ms) = u64::try_from(timeout_ms) else {
-        return out.error("ERR timeout is negative");
-    };
-    node.gateway.pause_clients(timeout_ms, writes_only);
-    out.ok();
-}
-
-/// `CLIENT UNPAUSE`
-fn unpause(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    node.gateway.unpause_clients();
-    out.ok();
 }
 
 /// Disconnects clients that have sent and read nothing for longer than CONFIG's `timeout`. Subscribers are

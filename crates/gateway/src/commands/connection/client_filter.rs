@@ -119,6 +119,10 @@ impl<'a> Filter<'a> {
         !self.ids.is_empty()
     }
 
+    pub(super) fn id_count(&self) -> usize {
+        BTreeSet::from_iter(&self.ids).len()
+    }
+
     pub(super) fn has_addr(&self) -> bool {
         self.tests.contains_key(&b"addr"[..])
     }

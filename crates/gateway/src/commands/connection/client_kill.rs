@@ -1,16 +1,16 @@
 //! CLIENT KILL: disconnects other clients, or this one.
 //!
-//! An id or an address comes from CLIENT LIST, so it may name a client of another node. Without
-//! either, the filters select only clients of this node.
+//! It covers all nodes, unless LOCAL precedes the filters. The other nodes first name their fitting clients, which is a
+//! question that may be repeated. They then disconnect the clients that a second request names by id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::command::Reader;
 
 use crate::client::NOBODY;
 use crate::commands::prelude::*;
 use crate::resumption::Notice;
-use crate::session::blocked::Inquiry;
+use crate::session::blocked::{Inquiry, Peer};
 use crate::session::ids::IdRange;
 
 use super::client_filter::{Filter, Purpose};
@@ -19,10 +19,7 @@ use super::other_nodes;
 const AMBIGUOUS: &str = "ERR several clients of the cluster have this address, none was disconnected; use CLIENT KILL ID";
 
 const TOO_LARGE: &str = "ERR the request does not fit into a message to the other nodes, no client was \
-    disconnected; name fewer ids";
-
-const UNANSWERED: &str =
-    "UNCERTAIN the client's node did not answer, the client may or may not be disconnected";
+    disconnected; select fewer clients";
 
 /// Returns the clients of this node that a filter selects, each once and with its id.
 fn select(node: &Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(ClientId, u64)> {
@@ -48,20 +45,30 @@ fn disconnect(node: &mut Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(Cl
     fitting
 }
 
-/// `CLIENT KILL addr`, or `CLIENT KILL <option value> …`, among the clients of this node.
+/// `CLIENT KILL addr`, or `CLIENT KILL [LOCAL] <option value> …`, in a transaction. It cannot wait for other nodes.
 pub(super) fn kill(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    match parse(node, args) {
-        Ok(filter) => reply(args, disconnect(node, &filter, client).len(), out),
-        Err(error) => out.error(error),
+    let filter = match parse(node, args) {
+        Ok(filter) => filter,
+        Err(error) => return out.error(error),
+    };
+    let count = disconnect(node, &filter, client).len();
+    let has_found_all =
+        count >= filter.id_count().max(1) && (filter.has_ids() || filter.has_addr());
+    match is_local(args) || has_found_all || !other_nodes::exist(node, client) {
+        true => reply(args, count, out),
+        false => out.error(other_nodes::ONLY_HERE),
     }
 }
 
 /// Begins CLIENT KILL outside a transaction.
 pub(super) fn begin(node: &mut Node, request: Deferred) {
     let args = request.args();
-    let filter = parse(node, &args).unwrap_or_default();
-    if !(filter.has_ids() || filter.has_addr()) {
-        return kill_here(node, request);
+    let filter = match parse(node, &args) {
+        Ok(filter) => filter,
+        Err(error) => return node.gateway.answer(request, |out| out.error(error)),
+    };
+    if is_local(&args) {
+        return end(node, request, 0, None);
     }
     if !other_nodes::fits(node, &args) {
         return node.gateway.answer(request, |out| out.error(TOO_LARGE));
@@ -69,9 +76,9 @@ pub(super) fn begin(node: &mut Node, request: Deferred) {
     let own = encode(&select(node, &filter, request.client));
     let may_hold = |range| filter.may_select_in(range);
     let inquiry = other_nodes::ask(node, &request, &args, own, may_hold);
-    match inquiry.unanswered.is_empty() {
-        true => kill_here(node, request),
-        false if filter.has_ids() => wait_for_kill(node, request, inquiry),
+    match filter.has_ids() {
+        true => wait_for_kill(node, request, inquiry),
+        false if inquiry.unanswered.is_empty() => finish(node, request, &inquiry),
         false => other_nodes::wait(node, request, inquiry),
     }
 }
@@ -94,46 +101,59 @@ pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
     let ids = answers.flat_map(|answer| answer.as_chunks::<8>().0);
     let ids: Vec<u64> = ids.map(|id| u64::from_le_bytes(*id)).collect();
     let asked = Reader::new(&inquiry.ask.command).command();
-    let filter = asked.ok().and_then(|it| parse(node, &it.args).ok());
-    if let Some(filter) = filter.filter(Filter::has_ids) {
-        let count = ids.len() + disconnect(node, &filter, request.client).len();
-        return node.gateway.answer_with_args(request, |args, out| {
-            match inquiry.unanswered.is_empty() {
-                true => reply(args, count, out),
-                false => out.error(UNANSWERED),
-            }
-        });
-    }
+    let has_killed = asked.is_ok_and(|it| parse(node, &it.args).is_ok_and(|it| it.has_ids()));
+    let has_addr = parse(node, &request.args()).is_ok_and(|it| it.has_addr());
     match (&ids[..], inquiry.silent_shard()) {
-        ([], Some(shard)) if inquiry.own.is_empty() => node.gateway.answer(request, |out| {
+        _ if has_killed => end(node, request, ids.len(), inquiry.absent_in_words()),
+        ([], _) if has_addr && !inquiry.own.is_empty() => end(node, request, 0, None),
+        ([], Some(shard)) if has_addr => node.gateway.answer(request, |out| {
             out.error(format!(
                 "CLUSTERDOWN no node of shard {shard} has answered, and no other has such a client, so none \
                  was disconnected; try again, or see \"quorate status\""
             ));
         }),
-        ([], _) => kill_here(node, request),
-        (&[id], _) if inquiry.own.is_empty() => {
-            let digits = id.to_string();
-            let args: [&[u8]; 4] = [b"CLIENT", b"KILL", b"ID", digits.as_bytes()];
-            let holds = |range: IdRange| range.contains(id);
-            let inquiry = other_nodes::ask(node, &request, &args, Vec::new(), holds);
-            wait_for_kill(node, request, inquiry);
-        }
+        ([], _) => end(node, request, 0, inquiry.absent_in_words()),
+        _ if !has_addr => kill_elsewhere(node, request, &ids, inquiry.absent()),
+        ([_], _) if inquiry.own.is_empty() => kill_elsewhere(node, request, &ids, BTreeSet::new()),
         _ => node.gateway.answer(request, |out| out.error(AMBIGUOUS)),
     }
+}
+
+/// Asks other nodes to disconnect the clients that they have named. The `absent` nodes have not said if they have any.
+fn kill_elsewhere(node: &mut Node, request: Deferred, ids: &[u64], absent: BTreeSet<Peer>) {
+    let digits = Vec::from_iter(ids.iter().map(u64::to_string));
+    let mut args: Vec<&[u8]> = vec![b"CLIENT", b"KILL", b"ID"];
+    args.extend(digits.iter().map(String::as_bytes));
+    if !other_nodes::fits(node, &args) {
+        return node.gateway.answer(request, |out| out.error(TOO_LARGE));
+    }
+    let holds = |range: IdRange| ids.iter().any(|id| range.contains(*id));
+    let mut inquiry = other_nodes::ask(node, &request, &args, Vec::new(), holds);
+    inquiry.unreached.extend(absent);
+    wait_for_kill(node, request, inquiry);
 }
 
 /// Waits for the nodes that disconnect clients. They are asked once, because a second answer would count none.
 fn wait_for_kill(node: &mut Node, request: Deferred, mut inquiry: Inquiry) {
     inquiry.unanswered.stop_asking();
-    other_nodes::wait(node, request, inquiry);
+    match inquiry.unanswered.is_empty() {
+        true => end(node, request, 0, inquiry.absent_in_words()),
+        false => other_nodes::wait(node, request, inquiry),
+    }
 }
 
-fn kill_here(node: &mut Node, request: Deferred) {
-    let mut reply = Vec::new();
-    let out = &mut Encoder::new(&mut reply, node.session(request.client).protocol);
-    kill(node, request.client, &request.args(), out);
-    node.gateway.answer(request, |out| out.raw(&reply));
+/// Disconnects this node's clients, and replies. The other nodes, apart from the `absent`, have disconnected `count`.
+fn end(node: &mut Node, request: Deferred, mut count: usize, absent: Option<String>) {
+    if let Ok(filter) = parse(node, &request.args()) {
+        count += disconnect(node, &filter, request.client).len();
+    }
+    node.gateway.answer_with_args(request, |args, out| match absent {
+        None => reply(args, count, out),
+        Some(nodes) => out.error(format!(
+            "UNCERTAIN no answer has come from {nodes}, whose clients may still be connected; the other nodes \
+             have disconnected {count}; repeat the command once all nodes answer"
+        )),
+    });
 }
 
 /// Writes the number of killed clients. The form without options replies OK instead.
@@ -154,6 +174,14 @@ fn encode(clients: &[(ClientId, u64)]) -> Vec<u8> {
 fn parse<'a>(node: &Node, args: &[&'a [u8]]) -> Result<Filter<'a>, Vec<u8>> {
     match *args {
         [_, _, addr] => Ok(Filter::of_addr(addr)),
-        _ => Filter::parse(node, &args[2..], Purpose::Kill),
+        _ => Filter::parse(
+            node,
+            &args[2 + usize::from(is_local(args))..],
+            Purpose::Kill,
+        ),
     }
+}
+
+fn is_local(args: &[&[u8]]) -> bool {
+    args.len() > 3 && is(args[2], "local")
 }

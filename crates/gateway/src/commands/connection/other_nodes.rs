@@ -1,12 +1,12 @@
-//! Passes PUBSUB, CLIENT LIST and CLIENT KILL on to the other nodes.
+//! Passes PUBSUB, and CLIENT LIST, KILL, PAUSE and UNPAUSE on to the other nodes.
 //!
 //! Connections are not in the log. The client's node sends the request as a peer message, and the
 //! command's own module makes the reply from the answers. The messages are named after PUBSUB.
 //!
-//! The two CLIENT commands also go to the nodes of [other shards](crate::all_shards). The relay cannot take
+//! The CLIENT commands also go to the nodes of [other shards](crate::all_shards). The relay cannot take
 //! them, because they depend on the calling session, and one address must be unique among all shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use group::entry::command::{encoded_length, push_command};
@@ -23,6 +23,16 @@ use crate::session::ids::IdRange;
 
 /// The largest request or answer. They share a connection with Raft's heartbeats.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
+
+/// The reply to a command for all nodes that has run in a transaction.
+pub(super) const ONLY_HERE: &str = "ERR a transaction cannot wait for the other nodes, so the command has taken \
+    effect only at this node; send it alone, or add LOCAL";
+
+/// Returns true if a client's request concerns more than this node.
+pub(super) fn exist(node: &Node, client: ClientId) -> bool {
+    let own = node.gateway.config.node;
+    node.group.members().keys().any(|it| *it != own) || answers_for_cluster(node, client)
+}
 
 /// Returns the size of the largest request or answer that this node may send.
 pub(super) fn bytes_max(node: &Node) -> usize {
@@ -47,20 +57,27 @@ pub(super) fn ask(
 ) -> Inquiry {
     let spec = request.spec;
     // Older releases would not answer.
-    let level_min = if spec.container == "pubsub" { 2 } else { 5 };
+    let level_min = match (spec.container, spec.name) {
+        ("pubsub", _) => 2,
+        (_, "pause" | "unpause") => levels::CLUSTER_PAUSE,
+        _ => 5,
+    };
     // A random id cannot match a late answer to an earlier incarnation of this node.
     let id = node.gateway.random.next_u64();
     let (command, spans_shards) = (encode(spec, args), spans_shards(node, request));
     let own_shard = node.gateway.sessions.shard();
     let may_be_old = node.group.machine().feature_level() < levels::CENSUS;
     let (mut asked, ask) = (Vec::new(), AskSubscribers { id, command });
+    let mut unreached = BTreeSet::new();
     for (&peer, member) in node.group.members() {
         let can_answer = member.connected && member.feature_level >= level_min;
         // The ids of an older release do not depend on the shard.
         let is_selected = selects(IdRange::new(own_shard, peer))
             || (may_be_old && selects(IdRange::new(None, peer)));
-        if can_answer && peer != node.gateway.config.node && is_selected {
-            asked.push(Peer::Member(peer));
+        match can_answer {
+            _ if peer == node.gateway.config.node || !is_selected => {}
+            true => asked.push(Peer::Member(peer)),
+            false => _ = unreached.insert(Peer::Member(peer)),
         }
     }
     if spans_shards {
@@ -69,6 +86,16 @@ pub(super) fn ask(
         let far = far.filter(|&(shard, peer)| selects(IdRange::new(Some(shard), peer)));
         asked.extend(far.map(|(shard, peer)| Peer::Far(shard, peer)));
         (node.gateway.all_shards).inquire(node.group, node.gateway.now, &ask, &asked);
+    }
+    if spec.shard_rule() == ShardRule::Clients && answers_for_cluster(node, request.client) {
+        let state = node.group.store().shards();
+        let others = (state.roster().shards()).filter(|it| Some(it.0) != state.number());
+        for (number, shard) in others {
+            let ids = shard.contact.members.iter().map(|it| NodeId(it.id));
+            let ids = ids.filter(|id| selects(IdRange::new(Some(number), *id)));
+            let peers = ids.map(|id| Peer::Far(number, id));
+            unreached.extend(peers.filter(|it| !asked.contains(it)));
+        }
     }
     let mut unanswered = Round::default();
     unanswered.add(asked, 0);
@@ -83,6 +110,7 @@ pub(super) fn ask(
         own: own.into(),
         answers: BTreeMap::new(),
         unanswered,
+        unreached,
     }
 }
 

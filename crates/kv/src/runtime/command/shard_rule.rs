@@ -118,7 +118,7 @@ shard_rules! {
     Counts,
     /// Reports the health of all shards.
     Health,
-    /// Lists or ends the clients of all shards.
+    /// Lists, ends or pauses the clients of all shards.
     Clients,
     /// Sends the keys of all shards. It refuses a replica.
     FullCopy,
