@@ -3,6 +3,7 @@
 //! A request's bytes stay until its whole reply has gone to the client. A link is only a means: when
 //! it ends, the connection holds all that the next link needs.
 
+mod admission;
 mod deadline;
 mod receive;
 mod recover;
@@ -12,7 +13,7 @@ mod send;
 use std::collections::VecDeque;
 
 use gateway::resumption::Position;
-use resp::{Encoder, Limits, RequestParser};
+use resp::{Encoder, RequestParser};
 use smallvec::SmallVec;
 
 use crate::buffer::Buffer;
@@ -223,10 +224,16 @@ impl Connection {
         if socket != self.client {
             return !is_output_full;
         }
+        let window_bytes = match self.state.is_admitted {
+            true => WINDOW_BYTES,
+            // A stranger must not make the sidecar store its requests, or their replies.
+            false if is_output_full => return false,
+            false => QUEUED_BYTES_MAX,
+        };
         let has_room = match (self.stage, &self.link) {
             (Stage::Opaque, Some(link)) => sockets.output(link.socket).len() < QUEUED_BYTES_MAX,
             // A request that is larger than the window must still arrive.
-            _ => self.input.len() < WINDOW_BYTES || self.requests.is_empty(),
+            _ => self.input.len() < window_bytes || self.requests.is_empty(),
         };
         // Many clients write a whole pipeline before they read. A client that waits for a key must
         // be read too, or the sidecar would not notice that it has left.
@@ -263,13 +270,16 @@ impl Connection {
             && self.parsed_bytes < self.input.len()
             && self.requests.len() < REQUESTS_MAX
         {
-            let input = &self.input[self.parsed_bytes..];
-            let request = match self.parser.parse(input, &Limits::AUTHENTICATED) {
+            let (input, limits) = (&self.input[self.parsed_bytes..], self.limits());
+            let request = match self.parser.parse(input, &limits) {
                 Ok(None) => return,
                 Ok(Some(length)) => {
                     let (source, ranges) = (self.parser.source(input), self.parser.args().iter());
                     let args: SmallVec<[_; 8]> = ranges.map(|it| &source[it.clone()]).collect();
                     self.classifier.classify(&args, length, context.now_us)
+                }
+                Err(error) if admission::needs_login(error) => {
+                    return self.check_login(error, context);
                 }
                 Err(error) => Request {
                     effect: Effect::Malformed(error),
@@ -294,6 +304,7 @@ impl Connection {
     fn answer_locally(&mut self, context: &mut Context) -> bool {
         match self.requests.front().map(|it| it.effect) {
             Some(Effect::Local(reply)) => self.end_request(reply, context),
+            Some(Effect::LoginCheck(_)) if self.state.is_admitted => self.end_login_check(context),
             Some(Effect::Malformed(error)) => {
                 if !error.is_silent() {
                     let protocol = self.state.protocol;

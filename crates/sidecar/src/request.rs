@@ -76,6 +76,8 @@ pub(crate) enum Effect {
     /// The sidecar answers by itself with these bytes.
     Local(&'static [u8]),
     Malformed(ProtocolError),
+    /// The next request exceeds the limits before a login, with this error. The node is asked if the client needs one.
+    LoginCheck(ProtocolError),
 }
 
 impl Request {
@@ -85,7 +87,12 @@ impl Request {
         self.class == Class::Once
             || matches!(
                 self.effect,
-                Effect::Login | Effect::Reset | Effect::Quit | Effect::Opaque | Effect::Wait
+                Effect::Login
+                    | Effect::LoginCheck(_)
+                    | Effect::Reset
+                    | Effect::Quit
+                    | Effect::Opaque
+                    | Effect::Wait
             )
     }
 

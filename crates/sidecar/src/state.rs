@@ -19,6 +19,8 @@ const NAME_BYTES: usize = 64;
 pub(crate) struct State {
     /// The `AUTH` that logs in; empty without one.
     pub(crate) login: Vec<u8>,
+    /// True once a reply has shown that the client has logged in, or needs no login.
+    pub(crate) is_admitted: bool,
     pub(crate) protocol: Protocol,
     pub(crate) database: u8,
     /// The last request of each kind.

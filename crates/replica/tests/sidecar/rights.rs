@@ -233,3 +233,41 @@ fn random_controls_harm_no_other_client() {
     let hashes = [1, 2, 3].map(|id| bed.world().replica(id).state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
+
+#[test]
+fn only_a_client_that_needs_no_further_login_may_send_large_requests() {
+    let bed = &mut with_users();
+    let large = format!("SET k {}", "x".repeat(20_000));
+    let many = "MSET a 1 b 2 c 3 d 4 e 5 f 6";
+    for request in [&large, many] {
+        let app = bed.connect();
+        assert_eq!(bed.ask(app, &format!("{request}; PING")), "OK; PONG");
+    }
+    assert_eq!(bed.direct("CONFIG SET requirepass word"), "OK");
+    let app = bed.connect();
+    assert_eq!(bed.ask(app, &format!("AUTH word; {large}")), "OK; OK");
+    assert_eq!(bed.ask(app, "RESET"), "RESET");
+    for (app, beginning) in [(app, "*3\r\n$50000000\r\n"), (bed.connect(), "*11\r\n")] {
+        assert!(bed.ask(app, "AUTH wrong").starts_with("-WRONGPASS"));
+        bed.send_bytes(app, beginning.as_bytes());
+        let reply = bed.take(app, 1);
+        assert!(
+            reply.starts_with("-ERR Protocol error: unauthenticated"),
+            "{reply}"
+        );
+        assert!(bed.is_closed(app));
+    }
+}
+
+#[test]
+fn a_client_without_a_login_is_held_back_while_it_reads_no_replies() {
+    let bed = &mut Bed::new();
+    assert_eq!(bed.direct("CONFIG SET requirepass word"), "OK");
+    let app = bed.connect();
+    bed.shell.apps.get_mut(&app).expect("a client").is_deaf = true;
+    let requests = encode("CLIENT CAPA redirect").repeat(1_000);
+    while bed.shell.sidecar.wants_input(app) {
+        bed.send_bytes(app, &requests);
+        assert!(bed.shell.sidecar.buffered_bytes() < 2 << 20);
+    }
+}

@@ -136,6 +136,9 @@ impl Connection {
         if is_error && self.bounces(frame, context) {
             return;
         }
+        if !self.state.is_admitted && self.take_early_reply(frame, context) {
+            return;
+        }
         let is_queued = self.state.transaction.is_some();
         let ends_queue = matches!(
             request.effect,

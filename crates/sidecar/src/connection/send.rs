@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use gateway::resumption::{DETACH, NUMBER};
 
+use super::admission::LOGIN_CHECK;
 use super::{Connection, Control, QUEUED_BYTES_MAX, Stage};
 use crate::context::Context;
 use crate::request::{Class, Effect, Request, arguments, push_control, timeout_place};
@@ -177,6 +178,7 @@ impl Connection {
             );
             match request.effect {
                 _ if request.is_local() => {}
+                Effect::LoginCheck(_) => context.sockets.send(socket, LOGIN_CHECK),
                 Effect::Forbidden => context.sockets.send(socket, UNKNOWN),
                 Effect::Exec if self.state.has_lost_watch && self.state.transaction.is_some() => {
                     context.sockets.send(socket, DISCARD);
