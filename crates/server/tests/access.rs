@@ -13,7 +13,8 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use crate::common::{Node, PATIENCE, bulk, config, ok, options};
 use crate::tls::{Pki, connect, text};
 
-/// Makes an authority in a new directory, and a certificate for localhost with each common name and its URI.
+/// Makes an authority in a new directory, and a certificate with each common name and its URI.
+/// A name with a dot is also the certificate's host. The other certificates are for localhost.
 fn issue<const COUNT: usize>(dir: &Path, names: [&str; COUNT]) -> [Pki; COUNT] {
     fs::create_dir_all(dir).expect("a directory");
     let write = |name: String, text: String| {
@@ -31,8 +32,11 @@ fn issue<const COUNT: usize>(dir: &Path, names: [&str; COUNT]) -> [Pki; COUNT] {
     );
     let issuer = Issuer::new(params, key);
     names.map(|name| {
-        let mut params =
-            CertificateParams::new(["localhost".into(), "127.0.0.1".into()]).expect("parameters");
+        let hosts = match name.contains('.') {
+            true => vec![name.into()],
+            false => vec!["localhost".into(), "127.0.0.1".into()],
+        };
+        let mut params = CertificateParams::new(hosts).expect("parameters");
         params.distinguished_name.push(DnType::CommonName, name);
         params.subject_alt_names.push(SanType::URI(
             format!("spiffe://test/{name}").try_into().expect("a URI"),
@@ -150,6 +154,56 @@ fn the_peer_port_takes_only_the_allowed_names() {
             .ok()
             .filter(|it| it.contains(r#""command":"peer""#))
     });
+}
+
+#[test]
+fn by_default_the_peer_port_refuses_other_certificates_of_the_authority() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [own, web] = issue(dir.path(), ["tls", "web.test"]);
+    let address = SocketAddr::from(([127, 0, 0, 1], harness::free_ports(1)[0]));
+    let _node = start(dir.path(), &[("peer-bind", &address.to_string())]);
+    let is_refused = |shown| {
+        exchange(
+            address,
+            own.connector(Some(shown)),
+            "this is no greeting of a peer",
+        )
+        .contains("AccessDenied")
+    };
+    assert_eq!([is_refused(&own), is_refused(&web)], [false, true]);
+}
+
+#[test]
+fn a_new_shard_learns_the_hosts_of_the_first_from_one_of_its_nodes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let hosts = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
+    let (pkis, ports) = (issue(dir.path(), hosts), harness::free_ports(3));
+    let addresses = [0, 1, 2].map(|it| format!("{}:{}", hosts[it], ports[it]));
+    let start = |index: usize, more: &[(&str, &str)]| {
+        let own = [
+            ("peer-bind", addresses[index].as_str()),
+            ("direct-bind", "127.0.0.1:0"),
+            ("peer-tls-cert", text(&pkis[index].cert)),
+            ("peer-tls-key", text(&pkis[index].key)),
+            ("peer-tls-ca", text(&pkis[index].ca)),
+        ];
+        let data_dir = dir.path().join(index.to_string());
+        Node::start(&config(&data_dir, &[&own, more].concat()), options())
+    };
+    let members = format!("1={},2={}", addresses[0], addresses[1]);
+    let first = [(0, "1"), (1, "2")]
+        .map(|(index, id)| start(index, &[("cluster", &members), ("node-id", id)]));
+    let mut client = first[0].client();
+    client.call_until(&["SET", "k", "v"], |it| *it == ok());
+    let is_leader =
+        harness::text(&client.call(&["INFO", "everything"])).contains("raft_role:leader");
+    let second = start(2, &[("shard-of", &addresses[usize::from(is_leader)])]);
+    client.call_until(&["QUORATE", "SHARD", "ADD", &addresses[2]], |it| {
+        !matches!(it, resp::Value::Error(_))
+    });
+    second
+        .client()
+        .call_until(&["GET", "k"], |it| *it == bulk("v"));
 }
 
 #[test]

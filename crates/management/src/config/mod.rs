@@ -186,7 +186,7 @@ settings! {
     "peer-tls-ca" peer_tls_ca: Option<PathBuf>, "FILE", "";
 
     /// Names of which another node's certificate must have one: its common name, a host or a URI. A star
-    /// stands for one part, as in db-*.example.com. Not set: any certificate from `peer-tls-ca`.
+    /// stands for one part, as in db-*.example.com. Not set: a name of this node's certificate, or a member's host.
     "peer-tls-allowed-names" peer_tls_allowed_names: Option<AllowedNames>, "NAME,...", "";
 
     /// Step of a running cluster's move to TLS. With allow and prefer, a node also takes connections

@@ -143,7 +143,7 @@ pub fn tls_error_in_words(error: &rustls::Error) -> String {
             expected.to_str()
         ),
         CertificateError::ApplicationVerificationFailure => {
-            "the certificate has none of the names in peer-tls-allowed-names".into()
+            "the certificate has none of the names that may act as a node: see peer-tls-allowed-names".into()
         }
         // rustls has no variant for this error of its parser.
         CertificateError::Other(other) if other.to_string() == "UnsupportedCertVersion" => {

@@ -353,6 +353,8 @@ pub(crate) struct PeerTls {
     pub(crate) server: ServerTls,
     /// For dialled connections. `None` while other nodes may have no TLS yet.
     pub(crate) client: Option<Arc<rustls::ClientConfig>>,
+    /// The nodes that `server` accepts, unless `peer-tls-allowed-names` is set.
+    pub(crate) known: Arc<crate::ports::tls::KnownNodes>,
 }
 
 /// Returns the host of `host:port`. A peer's certificate must name it.

@@ -28,6 +28,7 @@ pub mod handshake;
 pub(crate) mod question;
 pub mod transfer;
 
+mod acquaintance;
 mod burst;
 mod compression;
 mod dialler;
@@ -274,6 +275,7 @@ pub(crate) struct Peers {
     tls_failures: TlsFailures,
     /// The inbound connections that wait for a step of their TLS handshakes.
     handshakes: Handshakes,
+    questions: acquaintance::Questions,
 }
 
 impl Peers {
@@ -288,6 +290,9 @@ impl Peers {
             peer
         });
         let peers = peers.collect();
+        if let Some(tls) = &settings.tls {
+            tls.known.add(settings.members.values());
+        }
         Peers {
             hints: settings.hints,
             forks: Vec::new(),
@@ -320,12 +325,15 @@ impl Peers {
             unflushed: Vec::new(),
             tls_failures: TlsFailures::default(),
             handshakes: Handshakes::default(),
+            questions: None,
         }
     }
 
     /// Sets the certificates for new connections.
     pub(crate) fn set_tls(&mut self, tls: Option<PeerTls>) {
+        let known = self.known_nodes().map(|it| it.addresses());
         self.context.tls = tls;
+        self.know(known.unwrap_or_default());
     }
 
     /// Connects to new members and disconnects from removed ones. Keeps peers that may be members
@@ -338,6 +346,7 @@ impl Peers {
             feature_level: membership.feature_level,
         };
         self.context.addresses.clone_from(&membership.members);
+        self.know(membership.members.values());
         self.context.hello.history = membership.history;
         self.returned.clear();
         for index in 0..self.peers.len() {
@@ -509,6 +518,7 @@ impl Peers {
             }
         }
         self.forget_returned(now_us);
+        self.ask_about_strangers(now_us);
     }
 
     /// Queues a message for a peer, or drops it.
@@ -533,6 +543,10 @@ impl Peers {
 
     /// Queues a message for the node of any shard at a peer address, or drops it.
     pub(crate) fn send_on_link(&mut self, address: &str, message: Vec<u8>, now_us: u64) {
+        if !self.links.has_dialled(address) {
+            // The answer comes on a connection of that node.
+            self.know([address]);
+        }
         self.links.send(address, message, now_us);
     }
 

@@ -8,6 +8,7 @@ mod chain;
 mod client;
 mod expiry;
 mod in_use;
+mod members;
 mod metrics;
 mod names;
 mod pem_file;
@@ -33,6 +34,7 @@ use crate::net::transport::{PeerTls, ServerTls, server_name};
 pub use self::certificate::{Certificate, DROPPED_LABEL, dropped_names};
 pub use self::chain::vouches_for;
 pub use self::client::ClientTlsNames;
+pub(crate) use self::members::KnownNodes;
 pub(crate) use self::metrics::CertificateMetrics;
 pub use self::names::Names;
 pub use self::pem_file::{pem_item, pem_items};
@@ -79,7 +81,7 @@ fn with_tls_cert(
             "tls-ca",
             ca,
             auth == TlsClientAuth::Optional,
-            None,
+            (None, None),
         )?),
     };
     let server = server_config(config, chain, private, verifier)
@@ -98,12 +100,10 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
     };
     let chain = certificates("peer-tls-cert", cert)?;
     let private = private_key("peer-tls-key", key)?;
-    let verifier = verifier(
-        "peer-tls-ca",
-        ca,
-        false,
-        config.peer_tls_allowed_names.clone(),
-    )?;
+    let known = Arc::new(KnownNodes::new(config, Names::of(&chain[0])));
+    let names = config.peer_tls_allowed_names.clone();
+    let by_default = names.is_none().then(|| Arc::clone(&known));
+    let verifier = verifier("peer-tls-ca", ca, false, (names, by_default))?;
     let server = server_config(config, chain, private, Some(verifier))
         .map_err(misfit(("peer-tls-cert", cert), ("peer-tls-key", key)))?;
     let (mut client, mode) = (
@@ -127,6 +127,7 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
             allows_plain: mode != PeerTlsMode::Require,
         },
         client: (mode != PeerTlsMode::Allow).then_some(client),
+        known,
     }))
 }
 
@@ -148,7 +149,7 @@ pub(crate) fn verify_peer_certificate(config: &Config) -> Result<(), ServeError>
         "peer-tls-ca",
         ca,
         false,
-        config.peer_tls_allowed_names.clone(),
+        (config.peer_tls_allowed_names.clone(), None),
     )?
     .verify_client_cert(own, rest, now);
     let as_server =
@@ -235,7 +236,7 @@ fn verifier(
     setting: &'static str,
     path: &Path,
     is_optional: bool,
-    names: Option<AllowedNames>,
+    (names, known): (Option<AllowedNames>, Option<Arc<KnownNodes>>),
 ) -> Result<Arc<dyn ClientCertVerifier>, ServeError> {
     let roots = Arc::new(roots(setting, path)?);
     let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
@@ -246,7 +247,7 @@ fn verifier(
         .build()
         .map_err(|error| refuse(setting, path, &error))?;
     let trusted = certificates(setting, path)?;
-    Ok(pinned::client_verifier(trusted, others, names))
+    Ok(pinned::client_verifier(trusted, others, names, known))
 }
 
 fn roots(setting: &'static str, path: &Path) -> Result<RootCertStore, ServeError> {

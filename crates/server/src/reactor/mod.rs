@@ -473,6 +473,10 @@ impl Reactor {
         }
         parts.user_files.tick(&mut parts.replica);
         parts.peers.set_sharded(parts.replica.shards().is_sharded());
+        let roster = parts.replica.shards().roster();
+        let shards = roster.shards().chain(roster.removed());
+        let members = shards.flat_map(|it| &it.1.contact.members);
+        parts.peers.know(members.map(|it| &it.peer_address));
         parts.peers.set_log(parts.replica.raft());
         parts.peers.tick(now.mono_us);
         parts

@@ -70,6 +70,9 @@ pub(super) fn await_snapshot(
         .map(|(id, at)| (NodeId(*id), at.to_string()));
     let members = run.identity.members.clone().into_iter().chain(hints);
     let members = members.filter(|(id, _)| *id != ours.node).collect();
+    if let Some(tls) = &bound.tls.peers {
+        tls.known.add(run.identity.members.values());
+    }
     let repair = Repair {
         run,
         bound,

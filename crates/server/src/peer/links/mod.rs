@@ -138,6 +138,10 @@ impl ShardLinks {
         self.unflushed.push(index);
     }
 
+    pub(super) fn has_dialled(&self, address: &str) -> bool {
+        self.indexes.contains_key(address)
+    }
+
     /// Sends this turn's messages, and dials the addresses that they need.
     pub(super) fn flush(&mut self, context: &PeerContext, now_us: u64) {
         while let Some(index) = self.unflushed.pop() {

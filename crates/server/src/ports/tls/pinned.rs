@@ -20,6 +20,7 @@ use rustls::{
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
+use super::members::KnownNodes;
 use super::names::Names;
 use crate::config::AllowedNames;
 
@@ -46,6 +47,7 @@ pub(super) fn named_server_verifier(
         trusted,
         others,
         names,
+        known: None,
     }))
 }
 
@@ -54,11 +56,13 @@ pub(super) fn client_verifier(
     trusted: Vec<CertificateDer<'static>>,
     others: Arc<dyn ClientCertVerifier>,
     names: Option<AllowedNames>,
+    known: Option<Arc<KnownNodes>>,
 ) -> Arc<dyn ClientCertVerifier> {
     Arc::new(Pinned {
         trusted,
         others,
         names,
+        known,
     })
 }
 
@@ -68,6 +72,8 @@ struct Pinned<V> {
     others: V,
     /// If set, a certificate must also have one of these.
     names: Option<AllowedNames>,
+    /// If set, a client's certificate must also belong to one of these.
+    known: Option<Arc<KnownNodes>>,
 }
 
 impl<V> Pinned<V> {
@@ -190,11 +196,15 @@ impl ClientCertVerifier for Pinned<Arc<dyn ClientCertVerifier>> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.trusts(end_entity, now)? {
-            return Ok(ClientCertVerified::assertion());
+        if !self.trusts(end_entity, now)? {
+            (self.others).verify_client_cert(end_entity, intermediates, now)?;
         }
-        self.others
-            .verify_client_cert(end_entity, intermediates, now)
+        match &self.known {
+            Some(known) if !known.admits(&Names::of(end_entity)) => {
+                Err(CertificateError::ApplicationVerificationFailure.into())
+            }
+            _ => Ok(ClientCertVerified::assertion()),
+        }
     }
 
     leave_signatures_to_rustls!();
