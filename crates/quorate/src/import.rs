@@ -112,12 +112,9 @@ pub(crate) struct ImportArguments {
     /// Copy the users of --from too, except the default user.
     #[arg(long, conflicts_with = "file")]
     users: bool,
-    /// Exit with 0 even if data is skipped, such as values of modules or an unsupported search index.
+    /// Exit with 0 even if data is skipped, such as values of modules, an unsupported search index or a refused feed.
     #[arg(long)]
     allow_skipped: bool,
-    /// Exit with 1 if the cluster refuses a change feed of the source, or a feed's group.
-    #[arg(long, conflicts_with_all = ["from", "allow_skipped"])]
-    require_feeds: bool,
     /// Exit with 0 even if the source is written to meanwhile, so that the copy is not exact.
     #[arg(long)]
     allow_writes: bool,
@@ -156,7 +153,6 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
     target.selection = selection.clone();
     target.preview = arguments.dry_run.then(|| Preview::new(arguments.format));
     target.tally.is_preview = arguments.dry_run;
-    target.tally.requires_feeds = arguments.require_feeds;
     let started = match (&path, &origin) {
         (Some(path), _) => from_path(path, arguments, &selection, &mut target)?,
         (None, Some(origin)) => {

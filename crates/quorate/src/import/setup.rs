@@ -145,9 +145,7 @@ fn send_feed(
         let line = format!("{what}: {reason}");
         match (reason.starts_with("BUSYKEY"), target.existing()) {
             (true, Existing::Keep) => target.tally.leave_out(line),
-            // The name keeps a value that the import should have replaced.
-            (true, _) => target.tally.omit(line),
-            (false, _) => target.tally.refuse_feed(line),
+            _ => target.tally.omit(line),
         }
         return Ok(());
     }
@@ -158,7 +156,7 @@ fn send_feed(
                 let group = group.escape_ascii();
                 target
                     .tally
-                    .refuse_feed(format!("the group \"{group}\" of {what}: {reason}"));
+                    .omit(format!("the group \"{group}\" of {what}: {reason}"));
             }
             _ => {}
         }

@@ -38,8 +38,6 @@ pub(crate) struct Tally {
     pub(crate) is_preview: bool,
     /// True if a feed of the cluster counts as an existing key that the user keeps.
     pub(crate) keeps_feeds: bool,
-    /// True if the copy is incomplete without a feed or a group that the cluster refuses.
-    pub(crate) requires_feeds: bool,
     /// Skipped keys by unsupported type.
     by_type: BTreeMap<String, u64>,
     /// Skipped keys by other reason.
@@ -100,14 +98,6 @@ impl Tally {
     /// Names a definition that the import does not bring, and the way to get it.
     pub(crate) fn leave_out(&mut self, what: String) {
         self.left_out.push(what);
-    }
-
-    /// Names a feed or a feed's group that the cluster has refused, and the reason.
-    pub(crate) fn refuse_feed(&mut self, what: String) {
-        match self.requires_feeds {
-            true => self.omit(what),
-            false => self.leave_out(what),
-        }
     }
 
     /// Warns that the cluster may have some of those definitions.

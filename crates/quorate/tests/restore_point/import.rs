@@ -138,7 +138,7 @@ fn a_pattern_for_an_application_leaves_room_for_its_feed() {
 }
 
 #[test]
-fn a_refused_feed_or_group_fails_an_import_only_if_feeds_are_required() {
+fn a_refused_feed_or_group_fails_an_import_unless_skipping_is_allowed() {
     let live = Archived::start();
     let (node, archive) = (live.node(), live.path("archive"));
     let writes = "QUORATE FEED CREATE changes; XGROUP CREATE changes readers 0; SET k v";
@@ -151,12 +151,9 @@ fn a_refused_feed_or_group_fails_an_import_only_if_feeds_are_required() {
         ("-xgroup", "the group \"readers\""),
     ] {
         live.write(&format!("ACL SETUSER loader on >pw ~* +@all {rules}"));
-        for (flags, code, word) in [
-            (&[][..], 0, "left out "),
-            (&["--require-feeds"], 1, "skipped  "),
-        ] {
+        for (flags, code) in [(&[][..], 1), (&["--allow-skipped"], 0)] {
             let said = output(quorate().args(source).args(flags).args(["-u", &url]));
-            let has_line = said.stdout.contains(&format!("{word} {what}"));
+            let has_line = said.stdout.contains(&format!("skipped   {what}"));
             assert!(said.code == code && has_line, "{said:?}");
             assert_eq!(text(&node.ask(&["GET", "k"])), "v");
         }
