@@ -135,6 +135,8 @@ fn enter(
         }
         if let Some(charter) = &charter {
             machine.write_charter(&data_dir, charter, stage.dir())?;
+        } else if stage.config.restore_from.is_some() && stage.config.archive.is_none() {
+            machine.allow_one_restore(&data_dir)?;
         }
     }
     waiting::start_and_wait(invitation, machine)

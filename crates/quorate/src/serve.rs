@@ -113,7 +113,7 @@ fn check(arguments: &ServeArguments) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the faults of the node's files, ports and archive. A node serves while the archive's
+/// Returns the faults of the node's files, ports and archive. A node with data serves while the archive's
 /// store is away, so an outage is only a warning: scripts start the node only if the check passes.
 fn check_surroundings(arguments: &ServeArguments) -> Result<Vec<String>, Failure> {
     let config = arguments.load_for_serving()?;

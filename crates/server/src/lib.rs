@@ -81,7 +81,7 @@ pub use data_dir::rejoin::finish_rejoin;
 pub use disaster_recovery::{Kept, RecoverError, SurvivingData};
 pub use disk::{DiskError, OnFailure};
 pub use error::ServeError;
-pub use founding::{Start, StartOptions, Waiting, found, has_data, prepare};
+pub use founding::{RESTORE_ONCE, Start, StartOptions, Waiting, found, has_data, prepare};
 pub use founding::{Unanswered, ask_peer, check_lone_start, confirm_restored, foresee};
 pub use management::config::journal;
 pub use net::blocking::BlockingStream;

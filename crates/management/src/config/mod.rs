@@ -404,13 +404,13 @@ settings! {
     "archive-log-max" archive_log_max: ByteSize, "SIZE", "1GiB";
 
     /// Action of a node that would found an empty cluster, although the archive has data of a cluster
-    /// with its name and first members. `restore` brings back the latest state, in a cluster of one.
+    /// with its name and first members, or cannot be read. `restore` brings back the latest state, in a cluster of one.
     /// `allow` starts empty.
     "archive-empty-start" archive_empty_start: value::EmptyStart, "stop|restore|allow", "stop";
 
     /// Archive or backup from which a node without data restores, instead of founding an empty cluster:
     /// s3://BUCKET/PREFIX, a directory or a file. Use the same point on all first members. The setting
-    /// may stay, because `archive` shows that the restore has happened.
+    /// may stay. It needs `archive`, which shows that the restore has happened.
     "restore-from" restore_from: Option<bucket::Address>, "ADDRESS", "";
 
     /// Time of the restored state, with its date and zone, such as 2025-06-01T12:30:00Z. Not set: the

@@ -179,6 +179,13 @@ impl Machine {
         )
     }
 
+    /// Lets the node restore although it has no archive.
+    pub(super) fn allow_one_restore(&self, data_dir: &Path) -> Result<(), Failure> {
+        self.create_data_dir(data_dir)?;
+        let path = data_dir.join(server::RESTORE_ONCE);
+        private::replace(&path, Vec::new(), self.access())
+    }
+
     /// Returns the command that starts the node without systemd.
     pub(super) fn start_command(&self) -> String {
         let has_variables = !environment::parse(&self.environment()).is_empty();

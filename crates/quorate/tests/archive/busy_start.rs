@@ -10,7 +10,7 @@ use harness::Cluster;
 use super::empty_start::{archive_key, lose_volumes, plan, refusal};
 use super::files;
 
-/// A passing failure of a store.
+/// A failure of a store.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Status(u16),
@@ -56,7 +56,7 @@ fn listing(directory: &Path, request: &str) -> String {
 }
 
 #[test]
-fn an_empty_node_finds_its_data_after_a_passing_failure_of_the_store() {
+fn an_empty_node_serves_after_no_failure_of_the_store() {
     let (place, plan) = plan(1);
     let mut cluster = Cluster::start(&plan);
     archive_key(&cluster, "order");
@@ -69,6 +69,7 @@ fn an_empty_node_finds_its_data_after_a_passing_failure_of_the_store() {
         &[Fault::Status(500), Fault::Closes],
         &[Fault::Garbage],
         &[Fault::Hangs],
+        &[Fault::Status(403)],
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let endpoint = format!("http://{}", listener.local_addr().expect("bound"));
@@ -81,6 +82,10 @@ fn an_empty_node_finds_its_data_after_a_passing_failure_of_the_store() {
         ];
         node.set_variables(&variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let line = refusal(node, 2);
-        assert!(line.contains("the archive has data"), "{faults:?}: {line}");
+        let reason = match faults {
+            [Fault::Status(403)] => "before it has read the archive",
+            _ => "the archive has data",
+        };
+        assert!(line.contains(reason), "{faults:?}: {line}");
     }
 }

@@ -20,9 +20,9 @@ fn writes_go_on_while_the_store_is_slow_absent_full_and_restarted() {
     let Some(mut store) = Store::start() else {
         return;
     };
-    // The cluster even starts without its store.
+    // With this consent, the cluster even starts without its store.
     store.s3.stop();
-    let mut cluster = Cluster::start(&store.plan(3));
+    let mut cluster = Cluster::start(&store.plan(3).set("archive-empty-start", "allow"));
     let writers = Writers::start(
         "writer",
         &Vec::from_iter(cluster.nodes.iter().map(|it| it.port)),

@@ -119,9 +119,50 @@ fn founders_without_an_archive_restore_a_backup_together() {
     let backup = back_up_and_lose_all(&mut cluster);
     for node in &mut cluster.nodes {
         node.set("restore-from", &backup);
+        allow_one_restore(node);
     }
     cluster.start_all();
     assert_eq!(cluster.ask_all(&["EXISTS", "old"]).as_integer(), Some(1));
+}
+
+/// Prepares a node as `quorate join` does.
+fn allow_one_restore(node: &Node) {
+    fs::create_dir_all(node.data_dir()).expect("created");
+    fs::write(node.data_dir().join(server::RESTORE_ONCE), "").expect("written");
+}
+
+#[test]
+fn a_kept_source_does_not_restore_again_without_an_archive() {
+    let mut cluster = Cluster::start(&Plan::of(1));
+    let backup = back_up_and_lose_all(&mut cluster);
+    cluster.node_mut(1).set("restore-from", &backup);
+    allow_one_restore(cluster.node(1));
+    cluster.start_all();
+    cluster.node_mut(1).kill();
+    cluster.start_all();
+    assert!(has_key(&cluster, "old"));
+    lose_volumes(&mut cluster);
+    assert!(refusal(cluster.node_mut(1), 2).contains("without an archive"));
+}
+
+#[test]
+fn neither_an_empty_nor_a_restored_node_starts_while_its_archive_is_absent() {
+    let (place, plan) = plan(1);
+    let mut cluster = Cluster::start(&plan.set("retry-exit-code", "75"));
+    let backup = back_up_and_lose_all(&mut cluster);
+    let (link, target) = (place.path().join("link"), place.path().join("share"));
+    std::os::unix::fs::symlink(&target, &link).expect("a link");
+    let node = cluster.node_mut(1);
+    node.set("archive", &link.join("orders").to_string_lossy());
+    assert!(refusal(node, 75).contains("leads nowhere"));
+
+    restore_all(&cluster, &backup);
+    let node = cluster.node_mut(1);
+    node.start();
+    assert_eq!(poll("the node stops", || node.exit()).code, Some(75));
+    fs::create_dir(target).expect("created");
+    cluster.start_all();
+    assert!(has_key(&cluster, "old"));
 }
 
 #[test]
@@ -178,6 +219,7 @@ fn a_killed_restore_is_repeated_and_never_becomes_an_empty_cluster() {
             restore_all(&cluster, &backup);
         } else {
             cluster.node_mut(1).set("restore-from", &backup);
+            allow_one_restore(cluster.node(1));
         }
         cluster.start_all();
         assert!(has_key(&cluster, "old"));

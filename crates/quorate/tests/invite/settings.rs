@@ -66,8 +66,8 @@ fn a_new_shard_does_not_restore_the_data_of_the_whole_cluster() {
     let site = Site::new("@1");
     let _first = first_node(&site);
     site.ok("backup ../saved -h @1");
-    let flags =
-        "--direct-bind @2:9379 --cluster-name second --shard-of @1:7379 --restore-from ../saved";
+    let flags = "--direct-bind @2:9379 --cluster-name second --shard-of @1:7379 --restore-from ../saved \
+         --archive ../archive";
     let mut shard = Running::start(&mut serve(&site, 2, flags));
     assert_eq!(shard.wait(), 2);
     assert!(shard.wait_for("makes a new shard").contains("restore-from"));

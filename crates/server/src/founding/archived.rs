@@ -6,6 +6,7 @@
 //!
 //! With `restore-from`, the restore takes the place of the empty cluster, and only restored clusters count.
 //! So the source may be the node's own archive, and the setting does nothing once a restore has happened.
+//! Without an archive, nothing could show that. The node then needs the file [`RESTORE_ONCE`], which is lost with its disk.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use archive::{Kind, Object, Origin};
 use bucket::{Bucket, ErrorKind};
 use tracing::{info, warn};
 
-use super::Start;
+use super::{Start, mounts};
 use crate::admin::Admin;
 use crate::archive::{objects_of, restored_clusters};
 use crate::config::Config;
@@ -30,7 +31,10 @@ use crate::ports::tls::CertificateMetrics;
 use crate::server::{bind_admin, start_admin};
 use crate::status::Published;
 
-/// The longest time by which a store that hangs or fails delays a first start.
+/// A file in the data directory that allows one restore without an archive.
+pub const RESTORE_ONCE: &str = "RESTORE-ONCE";
+
+/// The time for which a first start waits for a store that hangs or fails.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The time between two attempts to read the store.
@@ -103,20 +107,14 @@ impl Archived {
                 "{dir} holds no data, and the node does not restore before its own archive has shown that no \
                  restore has happened yet: {reason}; to restore anyway, set archive to a new address"
             ))),
-            Archived::Unknown(reason) if action == EmptyStart::Restore => {
-                Err(ServeError::ArchiveUnread(format!(
-                    "{dir} holds no data, and the node does not start before it has read the archive: \
-                     {reason}; to start empty, set archive-empty-start = allow"
-                )))
-            }
-            Archived::Unknown(reason) => {
-                warn!(
-                    reason,
-                    "this node starts empty, and could not check if the archive has data of its cluster: if \
-                     this is not its first start, stop it and restore"
-                );
-                Ok(Start::Serve)
-            }
+            Archived::Unknown(reason) => Err(ServeError::ArchiveUnread(format!(
+                "{dir} holds no data, and the node does not start before it has read the archive: \
+                 {reason}; to start empty, set archive-empty-start = allow"
+            ))),
+            _ if restores && could_repeat_restore(config) => Err(ServeError::NotFounded(format!(
+                "{dir} holds no data, and without an archive the node cannot tell if restore-from was used \
+                 before, so nothing was restored: set archive, or run `quorate restore` with this node's settings"
+            ))),
             _ if restores => Ok(Start::RestorePoint),
             _ => Ok(Start::Serve),
         }
@@ -131,7 +129,13 @@ impl Archived {
         let Some(bucket) = bucket else {
             return Ok(Archived::Ignored);
         };
-        let search = Arc::new(move || search(&bucket));
+        let search =
+            Arc::new(
+                move || match bucket.address().directory().and_then(mounts::absence) {
+                    Some(reason) => Ok(Archived::Unknown(reason)),
+                    None => search(&bucket),
+                },
+            );
         let (sender, answers) = channel();
         let deadline = Instant::now() + PATIENCE;
         let time_left = || deadline.saturating_duration_since(Instant::now());
@@ -231,6 +235,22 @@ fn may_pass(error: &bucket::Error) -> bool {
         error.kind(),
         ErrorKind::Unreachable | ErrorKind::NoCredentials | ErrorKind::Other
     )
+}
+
+/// Returns true if nothing would keep `restore-from` from bringing an old state back after each loss of the disks.
+fn could_repeat_restore(config: &Config) -> bool {
+    config.archive.is_none()
+        && config.archive_empty_start != EmptyStart::Allow
+        && !config.data_dir.join(RESTORE_ONCE).exists()
+}
+
+/// Returns the refusal of a restored directory whose archive cannot be read.
+pub(super) fn unchecked_restore(config: &Config, reason: &str) -> ServeError {
+    ServeError::ArchiveUnread(format!(
+        "{} is a new restore, and the node does not start before the archive has shown that this cluster has no \
+         later writes: {reason}; to start anyway, set archive-empty-start = allow",
+        config.data_dir.display()
+    ))
 }
 
 /// Returns the refusal of a restored directory whose cluster has already run elsewhere.

@@ -12,6 +12,7 @@
 mod alone;
 mod archived;
 mod inquiry;
+mod mounts;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -28,7 +29,7 @@ use wal::{Charter, DataDirError};
 
 pub use self::alone::check_lone_start;
 use self::archived::Archived;
-pub use self::archived::Waiting;
+pub use self::archived::{RESTORE_ONCE, Waiting};
 pub use self::inquiry::{Unanswered, ask_peer};
 use crate::config::value::EmptyStart;
 use crate::config::{Config, logging};
@@ -158,21 +159,14 @@ pub fn confirm_restored(config: &Config) -> Result<Start, ServeError> {
         let _waiting = Waiting::begin(config, LOOKING)?;
         Archived::of_cluster(cluster, bucket)?
     };
-    let origin = match archived {
-        Archived::Data(origin) => origin,
-        Archived::Unknown(reason) => {
-            warn!(
-                reason,
-                "this restored node starts, and could not check if the archive has later writes of its cluster: \
-                 if this state was restored before, stop it"
-            );
-            return Ok(Start::Serve);
-        }
+    let refusal = match archived {
+        Archived::Data(origin) => archived::repeated_restore(config, origin),
+        Archived::Unknown(reason) => archived::unchecked_restore(config, &reason),
         _ => return Ok(Start::Serve),
     };
     if config.serves_peers() {
         info!(
-            "the archive has later writes of this restored cluster, so this node starts only beside a member that runs"
+            "the archive may have later writes of this restored cluster, so this node starts only beside a member that runs"
         );
         match ask_others(config, &StartOptions::default(), Founding::knows_cluster)? {
             (Outcome::Stopped, _) => return Ok(Start::Stop),
@@ -186,7 +180,7 @@ pub fn confirm_restored(config: &Config) -> Result<Start, ServeError> {
             (_, false) => {}
         }
     }
-    Err(archived::repeated_restore(config, origin))
+    Err(refusal)
 }
 
 /// Returns the start that the archive would allow if no other node had data. Asks no node, and changes nothing.
@@ -201,6 +195,7 @@ pub fn foresee(config: &Config) -> Result<Start, ServeError> {
     let archived = unstarted_restore(config)?.map(|it| Archived::of_cluster(it, bucket));
     match archived.transpose()? {
         Some(Archived::Data(origin)) => Err(archived::repeated_restore(config, origin)),
+        Some(Archived::Unknown(reason)) => Err(archived::unchecked_restore(config, &reason)),
         _ => Ok(Start::Serve),
     }
 }

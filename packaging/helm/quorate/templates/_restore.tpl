@@ -74,6 +74,10 @@ remembers the number. The chart of 0.6.0 had a ConfigMap that ended all restorin
 {{- define "quorate.restoreFlags" -}}
 {{- with include "quorate.restoreSource" . }}
 - {{ print "--restore-from=" . | quote }}
+{{- if not (or ($.Values.archive).address (include "quorate.emptyStart" $)) }}
+{{- /* Without an archive, a node restores only with this consent. */}}
+- --archive-empty-start=allow
+{{- end }}
 {{- range $key, $value := pick $.Values.restore "time" "before" "timeline" }}
 {{- if and $value (ne (toString $value) "latest") }}
 - {{ printf "--restore-%s=%s" $key (include "quorate.text" $value) | quote }}
