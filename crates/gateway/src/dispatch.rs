@@ -376,6 +376,10 @@ impl Node<'_> {
             Some((spec, args)) => (*spec, &args[..]),
             None => (spec, args),
         };
+        let hidden = (spec.id == QUORATE_SET).then(|| self.without_password(args));
+        let (words, password) = hidden.flatten().unzip();
+        let words = (words.as_ref()).map(|it| Vec::from_iter(it.iter().map(Vec::as_slice)));
+        let args = words.as_deref().unwrap_or(args);
         let refusal = match self.refusal(client, spec, args) {
             Some(refusal) => Some(refusal),
             // With shards, this node's part of the index stands for the others.
@@ -406,6 +410,9 @@ impl Node<'_> {
         }
         if self.is_paused(client, spec, args) {
             return Taken::No;
+        }
+        if let Some(password) = password.flatten() {
+            self.share_password(password);
         }
         self.session(client).last_command = Some(spec);
         if let Some(taken) = self.start_common(client, run, spec, args) {

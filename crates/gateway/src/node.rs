@@ -78,6 +78,7 @@ pub struct Gateway {
     /// The values that this node's configuration gives for settings of the cluster.
     pub(crate) cluster_settings: Vec<ClusterSetting>,
     pub(crate) share_history: ShareHistory,
+    pub(crate) source_passwords: crate::source_password::SourcePasswords,
     /// The connections to peers, for CLUSTER LINKS.
     links: BTreeMap<NodeId, Link>,
 
@@ -219,6 +220,7 @@ impl Gateway {
             all_shards: AllShards::default(),
             cluster_settings: Vec::new(),
             share_history: ShareHistory::default(),
+            source_passwords: Default::default(),
             links: BTreeMap::new(),
             outbox: Outbox::new(config.node, config.incarnation, patience_us),
             reply_bytes_max: OutputRoom::default().one_reply_bytes_max(0),

@@ -214,6 +214,7 @@ impl Node<'_> {
         commands::note_master(self);
         self.write_configured_settings();
         self.write_memory_orders(room);
+        self.tick_source_password(may_write);
         self.recover_lanes();
         self.gateway.end_overdue_pause();
         self.tick_dismissal();

@@ -496,6 +496,8 @@ impl Group {
             Notice::Lineage(lineage) => self.on_lineage(from, lineage),
             Notice::Snapshotting => self.compaction.turns.note_other(self.now.mono_us),
             Notice::FreeDisk(bytes) => self.on_free_disk(from, bytes),
+            // The gateway takes this one.
+            Notice::SourcePassword(_) => {}
             Notice::Demand(_)
             | Notice::MemorySize(_)
             | Notice::Capacity(_)

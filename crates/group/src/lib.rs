@@ -70,7 +70,7 @@ pub use message::{
     Stopping, Subscribers,
 };
 pub use notice::{Capacity, Demand, Lineage, Received};
-pub use notice::{Notice, Placement};
+pub use notice::{Notice, Placement, SourcePassword};
 pub use peer_clock::PeerClock;
 pub use replay::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use state::restore::{HeadSummary, adopt, summary};

@@ -26,6 +26,7 @@ const OVERFULL: u8 = 7;
 const FITS: u8 = 8;
 const VIEW_PACE: u8 = 9;
 const FREE_DISK: u8 = 10;
+const SOURCE_PASSWORD: u8 = 20;
 
 /// The first three bits of the numbers in a [`PeerMessage::MemoryRoom`] that are no room.
 const DEMAND: u64 = 0b100;
@@ -86,6 +87,22 @@ pub enum Notice {
     ViewPace(u64),
     /// A member with a nearly full data disk repeats its free bytes, as a little-endian `u64`.
     FreeDisk(u64),
+    /// A member repeats the password for which a token in the log stands. The bytes are Borsh.
+    SourcePassword(SourcePassword),
+}
+
+/// The password of the servers that the cluster follows.
+#[derive(Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct SourcePassword {
+    /// The value of `masterauth` in the log.
+    pub token: Vec<u8>,
+    pub password: Vec<u8>,
+}
+
+impl std::fmt::Debug for SourcePassword {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}", self.token.escape_ascii())
+    }
 }
 
 /// The data that a member's disks can still take, and its need for a pause.
@@ -187,6 +204,9 @@ impl Notice {
             [TAG, OVERFULL, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::Overfull),
             [TAG, VIEW_PACE, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::ViewPace),
             [TAG, FREE_DISK, rest @ ..] => borsh::from_slice(rest).ok().map(Notice::FreeDisk),
+            [TAG, SOURCE_PASSWORD, rest @ ..] => {
+                borsh::from_slice(rest).ok().map(Notice::SourcePassword)
+            }
             [TAG, FITS, rest @ ..] => Some(Notice::Fits(LogIndex(borsh::from_slice(rest).ok()?))),
             [TAG, LINEAGE, rest @ ..] => {
                 let lineage: Lineage = borsh::from_slice(rest).ok()?;
@@ -262,6 +282,10 @@ impl From<Notice> for PeerMessage {
             Notice::FreeDisk(bytes) => {
                 out.extend([TAG, FREE_DISK]);
                 out.extend(bytes.to_le_bytes());
+            }
+            Notice::SourcePassword(held) => {
+                out.extend([TAG, SOURCE_PASSWORD]);
+                held.serialize(&mut out).expect("a vector takes all bytes");
             }
             Notice::Overfull(bytes) => {
                 out.extend([TAG, OVERFULL]);

@@ -326,3 +326,8 @@ pub const LOAD_BARRIER: u32 = 11;
 
 /// A node takes CLIENT PAUSE and CLIENT UNPAUSE from other nodes.
 pub const CLUSTER_PAUSE: u32 = 11;
+/// A restore appends the event `lost` to each feed, and leads the readers with later ids there.
+pub const RESTORED_FEEDS: u32 = 11;
+
+/// The log has a token in the place of `masterauth`, and the nodes tell each other the password.
+pub const HELD_PASSWORDS: u32 = 11;

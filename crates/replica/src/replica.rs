@@ -135,6 +135,9 @@ impl Replica {
         self.set_now(now);
         let message = match Received::from(message) {
             Received::Plain(message) => message,
+            Received::Notice(group::Notice::SourcePassword(it)) => {
+                return self.gateway.hold_password(it);
+            }
             Received::Notice(notice) => return self.group.on_notice(from, notice),
             Received::Unknown => return,
         };

@@ -260,7 +260,7 @@ fn clients_read_and_administer_but_change_no_data() {
 }
 
 #[test]
-fn a_snapshot_keeps_the_position_and_the_login() {
+fn a_snapshot_keeps_the_position_and_only_running_nodes_keep_the_password() {
     let mut it = Following::streaming();
     assert_eq!(it.run("CONFIG SET slowlog-log-slower-than 0"), "OK");
     assert_eq!(it.run("CONFIG SET masteruser ann masterauth hush"), "OK");
@@ -271,15 +271,20 @@ fn a_snapshot_keeps_the_position_and_the_login() {
         let client = it.world.client(node);
         assert_eq!(it.world.show(client, &["SAVE"]), "OK");
     }
+    for node in 1..=3 {
+        it.world.kill(node);
+        it.world.start(node);
+        it.world.run_ms(2_000);
+        let password = it.world.replica(node).source_login("masterauth");
+        assert_eq!(password, Some(b"hush".into()));
+    }
     (1..=3).for_each(|node| it.world.kill(node));
     (1..=3).for_each(|node| it.world.start(node));
     it.world.await_ready();
     it.client = it.world.client(1);
     assert_eq!(it.progress(0), before);
-    assert_eq!(
-        it.world.replica(2).source_login("masterauth"),
-        Some(b"hush".into())
-    );
+    let login = ["masteruser", "masterauth"].map(|name| it.world.replica(2).source_login(name));
+    assert_eq!(login, [Some(b"ann".into()), None]);
     assert_eq!(it.run("SET a 1"), READ_ONLY);
     it.apply(0, at(43), &["PERSIST n"]);
     assert_eq!(it.run("GET n"), "5");
@@ -342,4 +347,23 @@ fn a_feed_reports_the_copy_and_the_writes_of_a_source_and_keeps_its_stream() {
     assert_eq!(Vec::from_iter(events), ["flushall", "set", "incrby"]);
     assert_eq!(entries.matches("end 1").count(), 2);
     it.assert_equal_states();
+}
+
+#[test]
+fn a_stored_password_leaves_the_state_when_the_level_rises() {
+    let mut world = World::ready_with(3, |config| config.feature_level_max = 10);
+    let client = world.client(1);
+    for line in [
+        "CONFIG SET masterauth hush",
+        "CONFIG SET feature-level-max 0",
+    ] {
+        assert_eq!(world.show(client, &Vec::from_iter(line.split(' '))), "OK");
+    }
+    let password = Some(b"hush".to_vec());
+    world.run_until("a token stands for it", |world| {
+        (1..=3).all(|id| world.replica(id).store().source_login("masterauth") != password)
+    });
+    for id in 1..=3 {
+        assert_eq!(world.replica(id).source_login("masterauth"), password);
+    }
 }

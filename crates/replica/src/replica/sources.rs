@@ -13,9 +13,13 @@ impl Replica {
         self.group.store().sources()
     }
 
-    /// Returns one of the [`LOGIN_SETTINGS`](kv::following::LOGIN_SETTINGS), if it is set.
+    /// Returns one of the [`LOGIN_SETTINGS`](kv::following::LOGIN_SETTINGS), if it is set. A node may not know the password.
     pub fn source_login(&self, name: &str) -> Option<Vec<u8>> {
-        self.group.store().source_login(name)
+        let value = self.group.store().source_login(name)?;
+        match name {
+            "masterauth" => self.gateway.password_for(value),
+            _ => Some(value),
+        }
     }
 
     /// Returns true if a full copy may go on without the data of modules. A cluster that cannot have

@@ -1,4 +1,4 @@
-//! A password in a refused command reaches no log.
+//! A password of another server, or in a refused command, reaches no log.
 
 use super::subjects::{Node, Subject, Who};
 
@@ -46,15 +46,27 @@ const REFUSED: &[&str] = &[
     "SENTINEL SET mymaster auth-pass hunter2",
 ];
 
+const ACCEPTED: &[&str] = &[
+    "CONFIG SET masterauth hunter2",
+    "CONFIG SET masteruser ann MasterAuth hunter2 masterauth hunter23",
+    "QUORATE SET masterauth hunter2",
+    "MIGRATE 127.0.0.1 1 absent 0 100 AUTH hunter2",
+    "MIGRATE 127.0.0.1 1 absent 0 100 AUTH2 ann hunter2",
+];
+
 fn assert_no_log_has_the_secret(mut node: Node) {
     let group = node.group;
     let monitor = node.shards.group(group).client(1);
     node.shards.call(group, monitor, &["MONITOR"]);
     let logs_all = "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 1000";
     assert_eq!(node.ask(Who::Admin, logs_all), "OK");
-    for request in REFUSED {
+    for request in REFUSED.iter().chain(ACCEPTED) {
         let reply = node.ask(Who::Admin, request);
-        assert!(reply.starts_with('-'), "{request}: {reply}");
+        assert_eq!(
+            reply.starts_with('-'),
+            REFUSED.contains(request),
+            "{request}: {reply}"
+        );
         // The write takes the transaction into the log.
         node.ask(
             Who::Admin,
@@ -84,11 +96,11 @@ fn assert_no_log_has_the_secret(mut node: Node) {
 }
 
 #[test]
-fn a_refused_secret_reaches_no_log() {
+fn a_secret_reaches_no_log() {
     assert_no_log_has_the_secret(Node::unsharded());
 }
 
 #[test]
-fn a_refused_secret_reaches_no_log_of_any_shard() {
+fn a_secret_reaches_no_log_of_any_shard() {
     assert_no_log_has_the_secret(Node::relaying());
 }

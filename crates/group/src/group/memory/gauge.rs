@@ -27,6 +27,13 @@ impl MemorySample {
         self.is_in_force() && self.free_bytes < SPILL_RESERVES * self.reserve_bytes()
     }
 
+    /// Returns the most data that a cache could keep in this memory, or `None` if the memory makes it evict nothing.
+    pub fn cache_bytes_max(self) -> Option<u64> {
+        // Eviction keeps this much free.
+        let free_bytes = self.reserve_bytes() / 4 * 7;
+        (self.is_in_force()).then(|| self.total_bytes.saturating_sub(free_bytes))
+    }
+
     /// Returns the sample as it would be after the process had filled this many more bytes.
     pub(super) fn with_promised(self, bytes: u64) -> MemorySample {
         MemorySample {
