@@ -1,12 +1,15 @@
 //! Reads an archive for the tools: lists it, fetches its objects, and rebuilds the state at a point.
 
 mod arguments;
+mod ending;
 mod fetch;
 mod rebuild;
 
-use archive::{Catalog, Name, Object, Plan, PlanError, Point, Position, Span, Timeline};
+use std::collections::BTreeMap;
+
+use archive::{Catalog, Name, Object, Origin, Plan, PlanError, Point, Position, Span, Timeline};
 use bucket::{Address, Bucket};
-use server::inspect::time_text;
+use server::{Clocks, inspect::time_text};
 use shards::ShardId;
 
 use crate::{
@@ -28,6 +31,8 @@ const SPANS_SHOWN_MAX: usize = 3;
 pub(crate) struct Archive {
     bucket: Bucket,
     catalog: Catalog,
+    /// The clocks of each origin, if they were ever set.
+    clocks: BTreeMap<Origin, Clocks>,
 }
 
 impl Archive {
@@ -41,16 +46,41 @@ impl Archive {
             objects.extend(Name::parse(&object.path).map(|name| Object { name, bytes }));
             progress.show(|| format!("listing: {} objects", grouped(objects.len() as u64)));
         }
-        let catalog = objects.into_iter().collect();
-        Ok(Archive { bucket, catalog })
+        Archive::of(bucket, objects.into_iter().collect())
     }
 
     /// Lists only the objects of the clusters that have a node's name and first members.
     pub(crate) fn of_node(address: &Address, config: &server::Config) -> Result<Archive, Failure> {
         let bucket = local::open_bucket(address)?;
         let catalog = server::own_objects(&bucket, config).and_then(Iterator::collect);
-        let catalog = catalog.map_err(Failure::running)?;
-        Ok(Archive { bucket, catalog })
+        Archive::of(bucket, catalog.map_err(Failure::running)?)
+    }
+
+    /// A marker precedes its segment, so this lists the markers after the catalog.
+    fn of(bucket: Bucket, catalog: Catalog) -> Result<Archive, Failure> {
+        let mut clocks = Clocks::list(&bucket).map_err(Failure::running)?;
+        let spans = catalog.spans();
+        let (first, others): (Vec<&Span>, Vec<&Span>) =
+            spans.iter().partition(|it| it.timeline.origin.shard == 1);
+        // A further shard belongs to the first shard beside which it ran longest.
+        for span in others {
+            let overlap_ms = |it: &&&Span| {
+                (it.to.time_ms.min(span.to.time_ms))
+                    .checked_sub(it.from.time_ms.max(span.from.time_ms))
+            };
+            let beside = first.iter().max_by_key(overlap_ms);
+            if let Some(own) = beside
+                .and_then(|it| clocks.get(&it.timeline.origin))
+                .cloned()
+            {
+                clocks.insert(span.timeline.origin, own);
+            }
+        }
+        Ok(Archive {
+            bucket,
+            catalog,
+            clocks,
+        })
     }
 
     /// Leaves out the objects of all other shards.
@@ -58,8 +88,12 @@ impl Archive {
         let timelines = self.catalog.timelines();
         let own = timelines.filter(|it| it.id().origin.shard == u64::from(number.0));
         let catalog = own.flat_map(Timeline::objects).copied().collect();
-        let bucket = self.bucket.clone();
-        Archive { bucket, catalog }
+        let (bucket, clocks) = (self.bucket.clone(), self.clocks.clone());
+        Archive {
+            bucket,
+            catalog,
+            clocks,
+        }
     }
 
     /// Returns true if any object belongs to a shard beside the first.
@@ -79,6 +113,41 @@ impl Archive {
 
     pub(crate) fn catalog(&self) -> &Catalog {
         &self.catalog
+    }
+
+    pub(crate) fn clocks(&self, origin: Origin) -> Clocks {
+        self.clocks.get(&origin).cloned().unwrap_or_default()
+    }
+
+    /// Gives an entry the time that the clocks showed. People see only such times, because `--time` takes them.
+    pub(crate) fn shown(&self, origin: Origin, position: Position) -> Position {
+        let clocks = self.clocks.get(&origin);
+        let time_ms = clocks.map_or(position.time_ms, |it| it.to_wall(position.time_ms));
+        Position {
+            time_ms,
+            ..position
+        }
+    }
+
+    /// Does that for both ends of a span.
+    pub(crate) fn shown_span(&self, span: &Span) -> Span {
+        let [from, to] = [span.from, span.to].map(|it| self.shown(span.timeline.origin, it));
+        Span { from, to, ..*span }
+    }
+
+    /// Converts a point that a user has given to the log's time.
+    pub(crate) fn in_log(&self, point: Point, timeline: Option<u64>) -> Point {
+        match point {
+            Point::TimeMs(wall_ms) => Point::TimeMs(self.clocks_in(timeline).to_log(wall_ms)),
+            other => other,
+        }
+    }
+
+    /// Returns the clocks of a timeline, or else of the newest.
+    fn clocks_in(&self, number: Option<u64>) -> Clocks {
+        let mut timelines = self.catalog.spans().into_iter().map(|it| it.timeline);
+        let chosen = timelines.rfind(|it| number.is_none_or(|number| it.number == number));
+        chosen.map(|it| self.clocks(it.origin)).unwrap_or_default()
     }
 
     /// Returns true if a failover has begun a later timeline, which may lack the last writes of this one.
@@ -118,7 +187,7 @@ impl Archive {
             ),
             (Err(PlanError::Outside(spans)), _) => format!(
                 "{address} does not have {}; choose a point within {}{}",
-                point_text(point),
+                point_text(point, &self.clocks_in(timeline)),
                 self.spans_text(&spans),
                 if spans.iter().any(|it| self.is_abandoned(it.timeline)) {
                     "; a timeline from before a failover may need --timeline"
@@ -133,7 +202,9 @@ impl Archive {
     /// Describes the newest of these spans.
     pub(crate) fn spans_text(&self, spans: &[Span]) -> String {
         let (older, newest) = spans.split_at(spans.len().saturating_sub(SPANS_SHOWN_MAX));
-        let mut texts: Vec<String> = newest.iter().rev().map(span_text).collect();
+        let mut texts: Vec<String> = (newest.iter().rev())
+            .map(|it| span_text(&self.shown_span(it)))
+            .collect();
         if !older.is_empty() {
             let (count, address) = (older.len(), self.address());
             texts.push(format!("{count} more in `quorate archive list {address}`"));
@@ -163,10 +234,10 @@ pub(crate) fn position_text(position: Position) -> String {
     format!("{time} (entry {index})")
 }
 
-fn point_text(point: Point) -> String {
+fn point_text(point: Point, clocks: &Clocks) -> String {
     match point {
         Point::Latest => "the latest state".to_owned(),
         Point::Before(index) => format!("the state before entry {index}"),
-        Point::TimeMs(time_ms) => format!("the state at {}", time_text(time_ms)),
+        Point::TimeMs(time_ms) => format!("the state at {}", time_text(clocks.to_wall(time_ms))),
     }
 }

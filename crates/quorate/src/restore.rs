@@ -24,7 +24,7 @@ use server::{
 use snapshot::Meta;
 
 use self::directory::Unfinished;
-use self::state::{FromArchive, State};
+use self::state::{FromArchive, State, Target};
 use crate::{
     archived::PointArguments,
     backup::about,
@@ -78,7 +78,11 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         _ => return Err(Failure::usage("name a backup, or give --from ADDRESS")),
     };
     directory::check(&config)?;
-    let state = State::read(&place, &point, arguments.without_users)?;
+    let target = Target {
+        config: &config,
+        without_users: arguments.without_users,
+    };
+    let state = State::read(&place, &point, target)?;
     let mut meta = adopted(&config, &state).map_err(|error| about(&place, error))?;
     // Nodes with and without the users differ in their state, and must refuse each other.
     meta.cluster ^= u64::from(arguments.without_users);
@@ -92,6 +96,7 @@ pub(crate) fn run(arguments: &RestoreArguments) -> Result<ExitCode, Failure> {
         &config,
         &meta,
         (state.from_archive, &state.shard, state.shard_keys),
+        state.wall_ms,
         arguments,
     )
 }
@@ -137,6 +142,7 @@ fn describe(
     config: &Config,
     meta: &Meta,
     (from_archive, shard, shard_keys): (Option<FromArchive>, &shards::State, Option<u64>),
+    wall_ms: u64,
     arguments: &RestoreArguments,
 ) -> Result<ExitCode, Failure> {
     let summary = replica::summary(&meta.head).map_err(Failure::running)?;
@@ -156,7 +162,7 @@ fn describe(
         "node": config.node_id,
         "keys": keys,
         "index": meta.index,
-        "time_ms": meta.time_ms,
+        "time_ms": wall_ms,
         "written": is_written,
     });
     let mut same = match shard.number() {
@@ -166,7 +172,7 @@ fn describe(
     if let Some(FromArchive { timeline, checks }) = from_archive {
         let before = meta.index + 1;
         same = format!("with --before {before} --timeline {timeline}");
-        text.push_str(&format!("; the state is of {}", time_text(meta.time_ms)));
+        text.push_str(&format!("; the state is of {}", time_text(wall_ms)));
         text.push_str(&checks_text(checks));
         json["before"] = before.into();
         json["timeline"] = timeline.to_string().into();

@@ -15,7 +15,7 @@ use snapshot::{Meta, Reader};
 use vfs::StdVfs;
 
 use crate::{
-    archived::{Archive, PointArguments, position_text},
+    archived::{Archive, PointArguments},
     backup::{
         address_in,
         set::{Part, Set},
@@ -63,9 +63,6 @@ impl Saved {
                 }
                 if !archive.catalog().spans().is_empty() {
                     point.announce();
-                    if !point.is_given() {
-                        mention_newer_backup(&archive);
-                    }
                     return Ok(Some(Saved::Archive(archive)));
                 }
                 let (found, saved) = match stored::open(&address)? {
@@ -97,25 +94,6 @@ impl Saved {
         Failure::usage(format!(
             "{place} holds no archived snapshot and no backup; check the address"
         ))
-    }
-}
-
-/// Warns if backups have continued after the archive's end. The archive is usable without them, so their
-/// errors are ignored.
-fn mention_newer_backup(archive: &Archive) {
-    let newest = stored::list(archive.address())
-        .ok()
-        .and_then(|mut it| it.pop());
-    if let Some(backup) = newest.map(|it| Backup::Object(it.address))
-        && let Some(span) = archive.catalog().spans().pop()
-        && let Ok((meta, _)) = backup.open()
-        && meta.time_ms > span.to.time_ms
-    {
-        eprintln!(
-            "quorate: warning: the archive ends at {}, and the backup {backup} is newer; name that \
-             backup to use it instead",
-            position_text(span.to)
-        );
     }
 }
 

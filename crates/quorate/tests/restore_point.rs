@@ -1,6 +1,7 @@
 //! Restores new clusters to points in an archive, also a damaged one.
 
 mod import;
+mod right_state;
 
 use std::{
     fs,
@@ -252,12 +253,13 @@ fn each_point_has_its_own_cluster_id_and_a_point_outside_is_refused() {
         assert_refused(&old.restore("node-1", &arguments), 2, &[reason]);
     }
 
-    let said = good(old.restore("node-1", &["--time", &end_time, "--without-users"]));
-    assert!(
-        said.stderr.contains("the archive ends at"),
-        "{}",
-        said.stderr
+    let early = old.restore("node-1", &["--time", &end_time]);
+    assert_refused(
+        &early,
+        2,
+        &["before the requested time", &format!("--before {end}")],
     );
+    good(old.restore("node-1", &["--before", &end, "--without-users"]));
     let node = old.start_restored();
     assert_eq!(text(&node.ask(&["GET", "k"])), "last");
     assert!(node.ask(&["ACL", "GETUSER", "anna"]).is_null());
@@ -389,7 +391,7 @@ fn an_address_without_an_archive_gives_its_newest_backup() {
 }
 
 #[test]
-fn a_backup_that_is_newer_than_the_archive_is_mentioned() {
+fn an_archive_beside_a_newer_backup_has_no_latest_state() {
     let mut old = Archived::start();
     let archived = old.write("SET k archived");
     let node = old.cluster.node_mut(1);
@@ -400,8 +402,8 @@ fn a_backup_that_is_newer_than_the_archive_is_mentioned() {
     old.cluster.await_ready(&[1]);
     old.node().ask(&["SET", "k", "backed up"]);
     old.backup(Path::new(&format!("file://{}", path(&old.path("archive")))));
-    let said = good(old.restore("node-1", &[]));
     let end = format!("(entry {}), and the backup ", archived.index());
-    assert!(said.stderr.contains(&end), "{}", said.stderr);
+    assert_refused(&old.restore("node-1", &[]), 2, &[&end]);
+    good(old.restore("node-1", &["--before", &just_after(archived).0]));
     assert_eq!(text(&old.start_restored().ask(&["GET", "k"])), "archived");
 }

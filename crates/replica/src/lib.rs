@@ -87,13 +87,13 @@ pub use failover::{
     Failover, FailoverError, Region, check_switchover, fail_over, parse_report, rehearse_failover,
     take_back,
 };
-pub use gateway::follows_other_slots;
 pub use gateway::{
     AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
     SpillReport, StandbyReport,
 };
+pub use gateway::{follows_other_slots, kept_bytes_max};
 pub use group::{ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests};
-pub use kv::StoppedScript;
+pub use kv::{Skew, StoppedScript};
 pub use output::Output;
 pub use reopening::{Enrolment, ShardReport};
 pub use replica::Replica;

@@ -271,3 +271,13 @@ fn an_older_release_gets_no_report() {
     });
     assert_eq!(Site::new(world).catalog().spans().len(), 1);
 }
+
+#[test]
+fn an_idle_cluster_archives_its_time_once_a_minute() {
+    let mut site = Site::new(World::ready_with(3, archived));
+    let before = site.catch_up()[0].to;
+    site.world.run_ms(61_000);
+    let after = site.catch_up()[0].to;
+    assert_eq!(after.index(), before.index().next());
+    assert!(after.time_ms >= before.time_ms + 60_000, "{after:?}");
+}

@@ -14,6 +14,9 @@ use super::Group;
 /// The longest interval between two entries of a shard that archives.
 const SHARD_TIME_MS: u64 = 1_000;
 
+/// The same for a cluster without shards. Each entry of an idle cluster costs an upload.
+const IDLE_TIME_MS: u64 = 60_000;
+
 /// The state of a node that has an archive.
 #[derive(Debug)]
 pub(super) struct Archiving {
@@ -157,13 +160,15 @@ impl Group {
         held_to.min(cut_to)
     }
 
-    /// Returns true if an idle shard must log the time. A restore cuts all shards' logs at one time, so
-    /// each archive must show that it is complete up to there.
+    /// Returns true if an idle group must log the time. A restore takes only a time up to which the archive
+    /// shows that it is complete.
     pub(super) fn archive_needs_time(&self, time_ms: u64) -> bool {
         let store = &self.machine.store;
-        self.archiving.is_some()
-            && store.shards().cluster() != 0
-            && time_ms >= store.time_ms() + SHARD_TIME_MS
+        let interval_ms = || match store.shards().cluster() {
+            0 => IDLE_TIME_MS,
+            _ => SHARD_TIME_MS,
+        };
+        self.archiving.is_some() && time_ms >= store.time_ms() + interval_ms()
     }
 
     /// Returns the number under which this group archives. An unsharded cluster is shard 1. An empty new

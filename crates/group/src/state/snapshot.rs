@@ -152,6 +152,11 @@ impl LoadedSnapshot {
         }
     }
 
+    /// See [`kv::Store::note_restore`].
+    pub fn note_restore(&mut self) {
+        self.machine.store.note_restore();
+    }
+
     /// See [`kv::Store::add_lent_values`].
     pub fn add_lent_values(&mut self, values: LentValues) -> Result<usize, CutError> {
         self.machine.store.add_lent_values(values)

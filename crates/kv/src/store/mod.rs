@@ -214,7 +214,9 @@ impl Store {
 
     /// Sets the time of the last entry that the last failover has kept. Snapshots of the store do not have it.
     pub fn set_fork_time(&mut self, time_ms: Option<u64>) {
-        self.state.fork_ms = time_ms;
+        // A restore abandons the later entries too.
+        let restored_ms = crate::system::tables::RESTORED_MS.get(self.state.system(), &());
+        self.state.fork_ms = time_ms.max(restored_ms);
     }
 
     /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000

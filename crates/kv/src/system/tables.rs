@@ -33,6 +33,9 @@ pub(crate) const LINES: Table<Gateway, (), [u8]> = Table::new("lines");
 /// The difference between the wall clocks and the log's time. It exists while there is one.
 pub(crate) const SKEW: Table<Slot, (), Skew> = Table::new("skew");
 
+/// The log time of the state that was last restored, if that had feeds.
+pub(crate) const RESTORED_MS: Table<Slot, (), u64> = Table::new("restored-ms");
+
 /// The prefix of all tables of the memory limit. No count includes their records.
 pub(super) const MEMORY_PREFIX: &str = "memory:";
 /// The last measurement of the members' free memory.

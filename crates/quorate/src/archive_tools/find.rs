@@ -7,6 +7,7 @@ use archive::{Object, Origin, Point, Position, Timeline, TimelineId};
 use raft::{LogIndex, Term};
 use replica::inspect::{DecodedBatch, LogDecoder, Remark};
 use serde_json::json;
+use server::Clocks;
 use server::inspect::{Place, time_text};
 use shards::ShardId;
 
@@ -23,6 +24,7 @@ struct Search<'a> {
     archive: &'a Archive,
     /// The number of the shard, if the archive has several.
     shard: Option<ShardId>,
+    clocks: Clocks,
     filter: &'a Filter,
     findings: &'a mut Findings,
     /// The first entry that a later timeline holds too. Timelines seldom overlap.
@@ -40,7 +42,7 @@ pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<
     let last_index = segments.map(|it| it.name.last.index().0).max();
     let filter = &filter.for_log(last_index.unwrap_or(0));
     let mut findings = Findings::new(format);
-    let mut first_ms = None;
+    let mut first = None;
     for origin in ranges::origins(archive.catalog()) {
         let shard = u32::try_from(origin.shard).ok().map(ShardId);
         let shard = shard.filter(|_| archive.has_shards());
@@ -48,6 +50,7 @@ pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<
         let search = Search {
             archive: own.as_ref().unwrap_or(archive),
             shard,
+            clocks: archive.clocks(origin),
             filter,
             findings: &mut findings,
             overlap: None,
@@ -55,15 +58,18 @@ pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<
             found: None,
             skipped_count: 0,
         };
-        first_ms = search.cluster(origin)?.into_iter().chain(first_ms).min();
+        let found = search.cluster(origin)?.map(|time_ms| (time_ms, origin));
+        first = found.into_iter().chain(first).min();
     }
     let address = archive.address();
-    if let Some(time_ms) = first_ms.filter(|_| archive.has_several_shards()) {
+    if let Some((log_ms, origin)) = first.filter(|_| archive.has_several_shards())
+        && let Some(time_ms) = archive.clocks(origin).time_for(log_ms.saturating_sub(1))
+    {
         findings.remark(format!(
             "To bring keys of all shards back from before the first of these writes: \
              quorate import {} --time {} --match PATTERN --keep",
             shell_word(&address.to_string()),
-            time_text(time_ms.saturating_sub(1))
+            time_text(time_ms)
         ));
     }
     findings.finish(&format!(
@@ -77,8 +83,9 @@ impl Search<'_> {
         let gaps = ranges::spans_and_gaps(self.archive.catalog(), origin).into_iter();
         let gaps: Vec<Gap> = gaps.filter_map(|(gap, _)| gap).collect();
         for gap in &gaps {
-            if !self.filter.begins_after(gap.to.into()) && !ends_by(self.filter, gap.from) {
-                let range = range_text(gap.from, gap.to);
+            if !self.begins_after(gap.to) && !self.ends_by(gap.from) {
+                let [from, to] = [gap.from, gap.to].map(|it| self.archive.shown(origin, it));
+                let range = range_text(from, to);
                 self.warn(&format!("the archive has a gap from {range}"));
             }
         }
@@ -99,7 +106,7 @@ impl Search<'_> {
     }
 
     fn timeline(&mut self, timeline: &Timeline, gaps: &[Gap]) -> Result<(), Failure> {
-        let objects = needed_segments(timeline, self.filter);
+        let objects = needed_segments(timeline, self);
         for hole in ranges::holes(timeline) {
             let is_after = |segment: &Object| segment.name.first() == hole.last.next();
             let is_known = gaps.iter().any(|gap| gap.from == hole.previous);
@@ -120,7 +127,7 @@ impl Search<'_> {
             // Segments may overlap.
             for entry in &entries[entries.partition_point(|it| it.id.index <= reached)..] {
                 reached = entry.id.index;
-                self.findings.reach(Position::of(entry).into());
+                self.findings.reach(self.place(Position::of(entry)));
                 if let Some(batch) = decoder.decode(entry) {
                     self.batch(timeline.id(), Position::of(entry), batch, &mut users)?;
                 }
@@ -136,7 +143,7 @@ impl Search<'_> {
         mut batch: DecodedBatch<'_>,
         users: &mut Users<'_>,
     ) -> Result<(), Failure> {
-        let (index, place) = (entry.index(), entry.into());
+        let (index, place) = (entry.index(), self.place(entry));
         let identity = (index, entry.id.term, entry.time_ms);
         if self.shown.contains(&identity) {
             return Ok(());
@@ -197,6 +204,30 @@ impl Search<'_> {
         }
     }
 
+    /// Returns an entry's place, with the time that the clocks showed.
+    fn place(&self, entry: Position) -> Place {
+        Place {
+            index: entry.index().0,
+            time_ms: self.clocks.to_wall(entry.time_ms),
+        }
+    }
+
+    /// Returns true if the filter excludes this entry and all earlier ones.
+    fn begins_after(&self, entry: Position) -> bool {
+        self.filter.begins_after(Place {
+            index: entry.index().0,
+            time_ms: self.clocks.latest_by(entry.time_ms),
+        })
+    }
+
+    /// Returns true if the filter excludes all entries after this one.
+    fn ends_by(&self, entry: Position) -> bool {
+        self.filter.ends_before(Place {
+            index: entry.index().next().0,
+            time_ms: self.clocks.earliest_from(entry.time_ms),
+        })
+    }
+
     /// Returns the words that name the shard at the beginning of a line.
     fn prefix(&self) -> String {
         (self.shard).map_or_else(String::new, |number| format!("shard {number}: "))
@@ -213,17 +244,17 @@ fn damage(unreadable: Unreadable) -> Result<String, Failure> {
 
 /// Returns the segments that may hold entries in the filter's range, and one segment before them.
 /// The earlier segment shows whether the first batches in the range repeat earlier ones.
-fn needed_segments(timeline: &Timeline, filter: &Filter) -> Vec<Object> {
+fn needed_segments(timeline: &Timeline, search: &Search<'_>) -> Vec<Object> {
     let (mut lead_in, mut needed) = (None, Vec::new());
     let snapshot = timeline.snapshots().first().map(|it| it.name.last);
     let mut reached: Option<Position> = None;
     for segment in timeline.segments() {
         let (first, last) = (segment.name.first(), segment.name.last);
         let previous = reached.or(snapshot.filter(|it| it.index() < first));
-        if previous.is_some_and(|it| it.index() < first && ends_by(filter, it)) {
+        if previous.is_some_and(|it| it.index() < first && search.ends_by(it)) {
             break;
         }
-        match filter.begins_after(last.into()) {
+        match search.begins_after(last) {
             true => lead_in = Some(*segment),
             false => needed.push(*segment),
         }
@@ -236,14 +267,6 @@ fn needed_segments(timeline: &Timeline, filter: &Filter) -> Vec<Object> {
         next.is_some_and(|next| it.name.first() < next.name.first())
     });
     lead_in.into_iter().chain(needed).collect()
-}
-
-/// Returns true if the filter excludes all entries after this one.
-fn ends_by(filter: &Filter, entry: Position) -> bool {
-    filter.ends_before(Place {
-        index: entry.index().next().0,
-        time_ms: entry.time_ms,
-    })
 }
 
 fn restore_advice(

@@ -26,7 +26,7 @@ pub(super) fn run(archive: &Archive, format: Format) -> Result<ExitCode, Failure
         let size = bytes_text(backup.bytes);
         lines.push(format!("backup {}: {size}", backup.address));
     }
-    let clusters = origins.iter().map(|it| cluster_json(catalog, *it));
+    let clusters = origins.iter().map(|it| cluster_json(archive, *it));
     let backups = backups.iter();
     let backups = backups.map(|it| json!({"address": it.address.to_string(), "bytes": it.bytes}));
     let json = json!({
@@ -61,12 +61,13 @@ fn cluster_lines(archive: &Archive, origin: Origin) -> Vec<String> {
         sizes(Timeline::snapshots, "snapshot", "snapshots"),
         sizes(Timeline::segments, "log segment", "log segments"),
     )];
+    let shown = |position| archive.shown(origin, position);
     for (gap, span) in ranges::spans_and_gaps(catalog, origin) {
         if let Some(gap) = gap {
-            let range = range_text(gap.from, gap.to);
+            let range = range_text(shown(gap.from), shown(gap.to));
             lines.push(format!("  {:26} {range}", "gap:"));
         }
-        let range = range_text(span.from, span.to);
+        let range = range_text(shown(span.from), shown(span.to));
         lines.push(format!("  timeline {}: {range}", span.timeline));
     }
     for timeline in timelines {
@@ -79,7 +80,9 @@ fn cluster_lines(archive: &Archive, origin: Origin) -> Vec<String> {
     lines
 }
 
-fn cluster_json(catalog: &Catalog, origin: Origin) -> Value {
+fn cluster_json(archive: &Archive, origin: Origin) -> Value {
+    let catalog = archive.catalog();
+    let range_json = |from, to| range_json(archive.shown(origin, from), archive.shown(origin, to));
     let timelines = timelines(catalog, origin).into_iter().map(|timeline| {
         let spans = timeline.spans().into_iter();
         json!({

@@ -58,7 +58,7 @@ pub(super) fn run(archive: &Archive, format: Format) -> Result<ExitCode, Failure
     }
     let is_intact = report.problems.is_empty() && !archive.catalog().spans().is_empty();
     let text = report.text(archive, is_intact);
-    match format.print(text, report.json(is_intact)) {
+    match format.print(text, report.json(archive, is_intact)) {
         Ok(_) | Err(Failure::OutputClosed) if !is_intact => Ok(ExitCode::FAILURE),
         outcome => outcome,
     }
@@ -215,7 +215,9 @@ impl Report {
         let problems = self.problems.iter().map(|problem| problem.text.clone());
         let mut lines: Vec<String> = problems.chain(self.remarks.iter().cloned()).collect();
         let spans = self.spans.iter();
-        lines.extend(spans.map(|span| format!("can restore {}", span_text(span))));
+        lines.extend(
+            spans.map(|span| format!("can restore {}", span_text(&archive.shown_span(span)))),
+        );
         let verdict = match (is_intact, self.spans.is_empty()) {
             (true, _) => "good",
             (false, true) => "nothing can be restored",
@@ -237,7 +239,7 @@ impl Report {
         lines.join("\n")
     }
 
-    fn json(&self, is_intact: bool) -> Value {
+    fn json(&self, archive: &Archive, is_intact: bool) -> Value {
         let problems = self.problems.iter().map(|problem| {
             json!({
                 "timeline": problem.timeline.to_string(),
@@ -246,7 +248,8 @@ impl Report {
             })
         });
         let ranges = self.spans.iter().map(|span| {
-            let mut range = range_json(span.from, span.to);
+            let shown = archive.shown_span(span);
+            let mut range = range_json(shown.from, shown.to);
             range["cluster"] = json!(cluster_id(span.timeline.origin.cluster));
             range["timeline"] = json!(span.timeline.to_string());
             range

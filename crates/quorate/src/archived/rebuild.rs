@@ -45,15 +45,16 @@ impl fmt::Display for Stopped {
 }
 
 impl Archive {
-    /// Returns the state that the flags choose. Warns if that is older than they ask for.
+    /// Returns the state that the flags choose, if the archive reaches it.
     pub(crate) fn state_at(
         &self,
         arguments: &PointArguments,
     ) -> Result<(TimelineId, Replayed), Failure> {
-        self.state_in(arguments.timeline(), arguments.point())
+        self.state_in(arguments.timeline(), self.reached(arguments)?)
     }
 
     /// Returns the state at a point of a timeline. `None` stands for the only timeline with that point.
+    /// A time after the archive's end gives the state at that end.
     pub(crate) fn state_in(
         &self,
         timeline: Option<u64>,
@@ -62,7 +63,7 @@ impl Archive {
         let mut plan = self.plan(point, timeline)?;
         let timeline = plan.span.timeline;
         if plan.ends_early || point == Point::Latest {
-            self.warn_of_end(&plan);
+            self.warn_of_hole(&plan);
         }
         loop {
             let (snapshot, segments) = self.load_newest_intact(&plan)?;
@@ -181,23 +182,17 @@ impl Archive {
         }
     }
 
-    /// Warns if the state at the end of a plan may lack writes that the user expects.
-    fn warn_of_end(&self, plan: &Plan) {
+    /// Warns if segments follow the end of a plan.
+    fn warn_of_hole(&self, plan: &Plan) {
         let (timeline, end) = (self.catalog.timeline(plan.span.timeline), plan.span.to);
         let mut objects = timeline.into_iter().flat_map(Timeline::segments);
-        let shown = position_text(end);
+        let shown = position_text(self.shown_span(&plan.span).to);
         if let Some(later) = objects.find(|it| it.name.last.index() > end.index()) {
             eprintln!(
                 "quorate: warning: the archive lacks the entries {} to {}, so its later log is of \
                  no use; using the state of {shown}",
                 end.index().next(),
                 later.name.first().previous()
-            );
-        } else if plan.ends_early {
-            eprintln!(
-                "quorate: warning: the archive ends at {shown}, before the requested time: the \
-                 cluster was idle since, or its later writes were not archived; using the state at \
-                 that end"
             );
         }
     }

@@ -19,7 +19,6 @@ use rdb::{
     Element,
     reader::{Item, Reader},
 };
-use server::inspect::time_text;
 use shards::{ShardId, State};
 
 use super::{
@@ -84,6 +83,7 @@ fn survey_shards(
             "each shard has its own positions, so add --shard to --before, or use --time",
         ));
     }
+    point = archive.of_shard(ShardId::FIRST).in_log(point, None);
     loop {
         let (parts, mut survey, states) = replay_shards(&archive, point, selection)?;
         let reason = match join(&mut survey, &states) {
@@ -99,8 +99,7 @@ fn survey_shards(
             )));
         };
         eprintln!(
-            "note: in these states, {reason}; using {}, the latest time that all shards have reached",
-            time_text(time_ms)
+            "note: in these states, {reason}; using the latest time that all shards have reached"
         );
         point = Point::TimeMs(time_ms);
     }
@@ -115,7 +114,8 @@ fn replay_shards(
     let (mut parts, mut states, mut joined) = (Vec::new(), Vec::<State>::new(), None);
     let mut next = Some(ShardId::FIRST);
     while let Some(number) = next {
-        let replayed = archive.of_shard(number).state_in(None, point);
+        let own = archive.of_shard(number);
+        let replayed = (own.check_end(point, None)).and_then(|()| own.state_in(None, point));
         let (timeline, replayed) = replayed.map_err(|failure| {
             let line = failure.into_line();
             Failure::usage(format!("shard {number}: {line}; --shard imports one shard"))
@@ -123,7 +123,7 @@ fn replay_shards(
         let (position, frozen) = (replayed.position, replayed.state.freeze().frozen);
         eprintln!(
             "note: the state of shard {number} is of {}",
-            position_text(position)
+            position_text(own.shown(timeline.origin, position))
         );
         let survey = joined.get_or_insert_with(|| begin_survey(frozen.time_ms(), selection));
         let counts = survey.key_counts();
@@ -161,8 +161,9 @@ fn survey(
             return survey_shards(archive, point.point(), selection);
         }
         Saved::Archive(archive) => {
-            let (_, replayed) = archive.state_at(point)?;
-            eprintln!("note: the state is of {}", position_text(replayed.position));
+            let (timeline, replayed) = archive.state_at(point)?;
+            let shown = archive.shown(timeline.origin, replayed.position);
+            eprintln!("note: the state is of {}", position_text(shown));
             let frozen = replayed.state.freeze().frozen;
             let mut survey = begin_survey(frozen.time_ms(), selection);
             survey.begin_part(None);

@@ -2,11 +2,11 @@
 //!
 //! `restore-from` names a state, as the arguments of `quorate restore` do. `archive-empty-start = restore` takes the
 //! latest state of a cluster of one. Nobody has chosen that state, so the node makes no choice that a person could
-//! dispute. It refuses shards, clusters that ran side by side, and a log with a hole.
+//! dispute. It refuses shards, clusters that ran side by side, a log with a hole, and an archive beside a newer backup.
 
 use std::path::PathBuf;
 
-use archive::{PlanError, Point, SEGMENTS_IN_FLIGHT_MAX, Span};
+use archive::{PlanError, Point, Span};
 use server::{
     ServeError, SpillDirectory, Waiting,
     config::{Config, value::EmptyStart},
@@ -15,10 +15,10 @@ use server::{
 use super::{
     adopted,
     directory::{self, Unfinished},
-    state::State,
+    state::{State, Target},
 };
 use crate::{
-    archived::{Archive, PointArguments, position_text},
+    archived::{Archive, PointArguments},
     backup::about_usage,
     enrolment,
     failure::Failure,
@@ -40,7 +40,7 @@ pub(crate) fn restore_point(config: &Config) -> Result<(), Failure> {
     let place = source(config).expect("only a node with restore-from restores a point");
     let point = PointArguments::of_settings(config)?;
     restore(config, &place.to_string_lossy(), || {
-        let state = State::read(&place, &point, false).map_err(in_settings);
+        let state = State::read(&place, &point, Target::of(config)).map_err(in_settings);
         let is_shard = state.as_ref().map(|it| it.shard.is_sharded());
         // A new shard has no reason to read the source, so a fault of the source would mislead.
         match config.shard_of.is_some() && !is_shard.unwrap_or(config.restore_shard.is_some()) {
@@ -52,7 +52,10 @@ pub(crate) fn restore_point(config: &Config) -> Result<(), Failure> {
             ))),
             false => state,
         }
-    })
+    })?;
+    // A directory with data ignores the file, so a failure does no harm.
+    let _ = std::fs::remove_file(config.data_dir.join(server::RESTORE_ONCE));
+    Ok(())
 }
 
 /// Finds the state that `restore-from` names, and reads no more than a listing or a head.
@@ -60,7 +63,7 @@ pub(crate) fn check_source(config: &Config) -> Result<(), Failure> {
     let place = source(config).expect("only a node with restore-from restores a point");
     let point = PointArguments::of_settings(config)?;
     let find = || match Saved::find(&place, &point)? {
-        Some(Saved::Archive(archive)) => archive.plan(point.point(), point.timeline()).map(drop),
+        Some(Saved::Archive(archive)) => archive.reached(&point).map(drop),
         Some(Saved::Backup(backup)) => backup.open().map(drop),
         Some(Saved::Set(set)) => set.part(point.shard()).map(drop),
         None => Err(Saved::absent(&place)),
@@ -81,7 +84,9 @@ pub(crate) fn restore_latest(config: &Config) -> Result<(), Failure> {
     restore(config, &address.to_string(), || {
         let archive = Archive::of_node(address, config)?;
         let span = choose(&archive).map_err(|reason| refuse(&reason))?;
-        let state = State::of_archive(&archive, Some(span.timeline.number), Point::Latest, false)?;
+        let timeline = Some(span.timeline.number);
+        (archive.check_end(Point::Latest, timeline)).map_err(|it| refuse(&it.into_line()))?;
+        let state = State::of_archive(&archive, timeline, Point::Latest, Target::of(config))?;
         match state.shard.is_sharded() {
             true => Err(refuse(IS_SHARD)),
             false => Ok(state),
@@ -135,7 +140,7 @@ fn restore(
         eprintln!(
             "quorate: restored {} keys as of {} (entry {}) from cluster {:016x}; later writes are lost",
             grouped(state.shard_keys.unwrap_or(summary.keys)),
-            server::inspect::time_text(meta.time_ms),
+            server::inspect::time_text(state.wall_ms),
             meta.index,
             state.meta.cluster
         );
@@ -170,7 +175,7 @@ fn choose(archive: &Archive) -> Result<Span, String> {
     if archive.has_shards() {
         return Err(IS_SHARD.to_owned());
     }
-    let span = archive
+    archive
         .catalog()
         .last_successor()
         .map_err(|error| match error {
@@ -179,18 +184,5 @@ fn choose(archive: &Archive) -> Result<Span, String> {
                 archive.spans_text(&spans)
             ),
             _ => "its snapshots are gone".to_owned(),
-        })?;
-    let timeline = archive.catalog().timeline(span.timeline);
-    let segments = timeline.into_iter().flat_map(|it| it.segments());
-    // A killed leader leaves fewer segments after a hole.
-    match segments
-        .filter(|it| it.name.last.index() > span.to.index())
-        .count()
-    {
-        ..SEGMENTS_IN_FLIGHT_MAX => Ok(span),
-        _ => Err(format!(
-            "its log has a hole after {}",
-            position_text(span.to)
-        )),
-    }
+        })
 }

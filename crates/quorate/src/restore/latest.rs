@@ -49,10 +49,15 @@ pub(super) fn check(
     }
     let before = end.index().next();
     if let Err(reason) = InFlight::among(&records) {
+        let clocks = archive.clocks(timeline.origin);
         return Err(Failure::usage(format!(
             "the shards' archives end at different moments, at which {reason}; nothing was written: restore every \
              shard with --time {}, or, if the others still run, this one with --before {before}",
-            time_text(common_ms)
+            time_text(
+                clocks
+                    .time_for(common_ms)
+                    .unwrap_or_else(|| clocks.to_wall(common_ms))
+            )
         )));
     }
     let (_, replayed) = archive.state_in(Some(timeline.number), Point::Before(before))?;

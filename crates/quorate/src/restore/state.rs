@@ -1,12 +1,17 @@
 //! Reads the state that a restore writes, from a backup or an archive.
 //!
 //! The state of a shard is closed, because it may own slots that the shard has given away since.
+//! Each change feed gets the event `lost`, because its readers may have seen later changes.
 
 use std::path::Path;
 
 use archive::{Point, TimelineId};
 use kv::Frozen;
-use replica::{CheckCounts, LoadedSnapshot, inspect::DecoderLoader};
+use replica::{
+    CheckCounts, LoadedSnapshot,
+    inspect::{DecoderLoader, LogDecoder},
+};
+use server::Config;
 use snapshot::{Meta, Report, Writer};
 
 use super::{latest, lent};
@@ -21,6 +26,8 @@ use crate::{
 /// The state of the old cluster.
 pub(super) struct State {
     pub(super) meta: Meta,
+    /// The time that the clocks showed at this state.
+    pub(super) wall_ms: u64,
     /// Numbers that differ for any two states. Those of a backup must stay as earlier releases have them.
     pub(super) identity: Vec<u64>,
     pub(super) blocks: Blocks,
@@ -28,6 +35,13 @@ pub(super) struct State {
     /// The number of a shard's keys. That of the head would include the records of its loans.
     pub(super) shard_keys: Option<u64>,
     pub(super) from_archive: Option<FromArchive>,
+}
+
+/// The node that gets a state.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a> {
+    pub(super) config: &'a Config,
+    pub(super) without_users: bool,
 }
 
 /// The keys of a state.
@@ -48,16 +62,18 @@ impl State {
     pub(super) fn read(
         place: &Path,
         point: &PointArguments,
-        without_users: bool,
+        target: Target<'_>,
     ) -> Result<State, Failure> {
         let state = match Saved::find(place, point)? {
             Some(Saved::Archive(archive)) => {
-                State::of_archive(&archive, point.timeline(), point.point(), without_users)
+                State::of_archive(&archive, point.timeline(), archive.reached(point)?, target)
             }
-            Some(Saved::Backup(backup)) => State::of_backup(backup, None, without_users),
+            Some(Saved::Backup(backup)) => State::of_backup(backup, None, target),
             Some(Saved::Set(set)) => Backup::of_part(&set, set.part(point.shard())?)
-                .and_then(|backup| State::of_backup(backup, Some(&set), without_users)),
-            None if is_of_redis(place) => State::of_backup(Backup::File(place.into()), None, false),
+                .and_then(|backup| State::of_backup(backup, Some(&set), target)),
+            None if is_of_redis(place) => {
+                State::of_backup(Backup::File(place.into()), None, target)
+            }
             None => Err(Saved::absent(place)),
         }?;
         point.check_shard(state.shard.number())?;
@@ -70,7 +86,7 @@ impl State {
         archive: &Archive,
         timeline: Option<u64>,
         point: Point,
-        without_users: bool,
+        target: Target<'_>,
     ) -> Result<State, Failure> {
         let (timeline, mut replayed) = archive.state_in(timeline, point)?;
         if point == Point::Latest {
@@ -82,8 +98,9 @@ impl State {
         let hash = replayed.state.rolling_hash();
         let shard = replayed.state.store().shards().clone();
         let shard_keys = shard_keys(&replayed.state);
-        let snapshot = freeze(replayed.state, without_users);
+        let snapshot = target.freeze(replayed.state)?;
         Ok(State {
+            wall_ms: archive.shown(origin, last).time_ms,
             meta: Meta {
                 cluster: origin.cluster,
                 group: server::GROUP.0,
@@ -101,12 +118,14 @@ impl State {
     }
 
     /// `set` is the backup of all shards of which this one is a part, if the user has named that.
-    fn of_backup(backup: Backup, set: Option<&Set>, without_users: bool) -> Result<State, Failure> {
-        let (shard, report) = verify(&backup)?;
+    fn of_backup(backup: Backup, set: Option<&Set>, target: Target<'_>) -> Result<State, Failure> {
+        let (decoder, report) = verify(&backup)?;
+        let (system, shard) = (decoder.system(), decoder.shards().clone());
         let (mut meta, checksum) = (report.meta, report.checksum);
         let mut identity = vec![meta.cluster, meta.term, meta.index, checksum.into()];
         let mut keys = None;
-        let blocks = match without_users || shard.is_sharded() {
+        let is_changed = target.without_users || shard.is_sharded() || system.has_feeds();
+        let blocks = match is_changed || target.kept_bytes_max(system).is_some() {
             false => Blocks::Unread(backup),
             true => {
                 let (found, reader) = backup.open()?;
@@ -117,12 +136,13 @@ impl State {
                     identity.push(state.rolling_hash());
                 }
                 keys = shard_keys(&state);
-                let snapshot = freeze(state, without_users);
+                let snapshot = target.freeze(state)?;
                 meta.head = snapshot.head;
                 Blocks::InMemory(snapshot.frozen)
             }
         };
         Ok(State {
+            wall_ms: system.skew().to_wall(meta.time_ms),
             meta,
             identity,
             blocks,
@@ -143,16 +163,48 @@ fn shard_keys(state: &LoadedSnapshot) -> Option<u64> {
     (store.shards().is_sharded()).then(|| store.client_data().0 + departed_count)
 }
 
-fn freeze(mut state: LoadedSnapshot, without_users: bool) -> replica::Snapshot {
-    state.close_shard();
-    match without_users {
-        true => state.without_users(),
-        false => state.freeze(),
+impl<'a> Target<'a> {
+    pub(super) fn of(config: &'a Config) -> Target<'a> {
+        let without_users = false;
+        Target {
+            config,
+            without_users,
+        }
+    }
+
+    /// Returns the state with which the node begins. Fails if the node would evict some of it.
+    fn freeze(self, mut state: LoadedSnapshot) -> Result<replica::Snapshot, Failure> {
+        let store = state.store();
+        let bytes = store.data_bytes() - store.exempt_bytes();
+        if let Some(bytes_max) = self.kept_bytes_max(store).filter(|it| bytes > *it) {
+            return Err(Failure::usage(format!(
+                "the data has {}, but this node would evict all above {}, so nothing was restored: add memory, \
+                 raise maxmemory, or set spill = yes or maxmemory-policy = noeviction",
+                bytes_text(bytes),
+                bytes_text(bytes_max)
+            )));
+        }
+        state.note_restore();
+        state.close_shard();
+        Ok(match self.without_users {
+            true => state.without_users(),
+            false => state.freeze(),
+        })
+    }
+
+    /// Returns the size above which this node would evict keys of a state with these settings.
+    fn kept_bytes_max(self, settings: &kv::Store) -> Option<u64> {
+        let memory = replica::MemorySample {
+            total_bytes: platform::usable_bytes(),
+            reserve_bytes: self.config.memory_reserve.map(|size| size.0),
+            ..Default::default()
+        };
+        replica::kept_bytes_max(settings, &self.config.cluster_settings(), memory)
     }
 }
 
-/// Checks every byte, and returns the state that the backup has as a shard.
-fn verify(backup: &Backup) -> Result<(shards::State, Report), Failure> {
+/// Checks every byte, and returns all of the backup that is no key of a client.
+fn verify(backup: &Backup) -> Result<(LogDecoder, Report), Failure> {
     if let Backup::File(file) = backup
         && is_of_redis(file)
     {
@@ -160,8 +212,7 @@ fn verify(backup: &Backup) -> Result<(shards::State, Report), Failure> {
     }
     let (meta, reader) = backup.open()?;
     let loaded = reader.load::<DecoderLoader>(meta, &mut reading("checking"));
-    let (decoder, report) = loaded.map_err(Failure::running)?;
-    Ok((decoder.shards().clone(), report))
+    loaded.map_err(Failure::running)
 }
 
 impl Blocks {

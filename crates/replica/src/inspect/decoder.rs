@@ -106,6 +106,11 @@ impl LogDecoder {
         decoder
     }
 
+    /// Returns a store that has only the system database, such as the settings and the feeds' definitions.
+    pub fn system(&self) -> &Store {
+        &self.system
+    }
+
     /// Returns the state of the shard in the snapshot with which the decoder began.
     pub fn shards(&self) -> &shards::State {
         self.system.shards()

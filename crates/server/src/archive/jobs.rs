@@ -20,6 +20,9 @@ pub(super) enum JobError {
 }
 
 pub(super) fn put_segment(bucket: &Bucket, segment: Segment) -> Outcome {
+    for marker in super::clocks::markers_in(&segment) {
+        bucket.put(&marker, "")?;
+    }
     let (name, object) = segment.encode();
     // A slow store then holds only the compressed entries in memory.
     drop(segment);

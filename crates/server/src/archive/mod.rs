@@ -6,6 +6,7 @@
 //! Nobody ever waits for these threads: a store can hang without limit, and the node must still stop.
 //! An abandoned upload does no harm, because an object appears whole or not at all.
 
+mod clocks;
 mod jobs;
 mod rehearsal;
 
@@ -18,9 +19,10 @@ use std::thread;
 use archive::{Done, Job, Object, Origin, Request, RequestId};
 use bucket::{Bucket, Retries};
 use mio::Waker;
-use replica::{Now, Replica};
+use replica::{Now, Replica, Skew};
 use tracing::warn;
 
+pub use self::clocks::Clocks;
 use self::jobs::Outcome;
 pub(crate) use self::rehearsal::{Rehearsal, try_store};
 use crate::config::Config;
@@ -122,12 +124,16 @@ impl Archive {
         }
     }
 
-    pub(crate) fn start(&self, Request { id, job }: Request, snapshots: &Snapshots) {
+    /// `skew` is that of the node's state.
+    pub(crate) fn start(&self, Request { id, job }: Request, snapshots: &Snapshots, skew: Skew) {
         match job {
             Job::PutSegment(segment) => self.spawn(id, |it| jobs::put_segment(it, segment)),
             Job::PutSnapshot { timeline, last } => {
                 let (file, former) = (snapshots.file(last.id), self.former_cluster);
                 self.spawn(id, move |it| {
+                    if let Some(marker) = clocks::marker_of(timeline.origin, skew) {
+                        it.put(&marker, "")?;
+                    }
                     jobs::put_snapshot(it, former, file, timeline, last)
                 });
             }

@@ -577,7 +577,11 @@ impl Reactor {
     fn carry_out_archive(&mut self) {
         if let Some(archive) = &self.parts.archive {
             for request in self.output.archive.drain(..) {
-                archive.start(request, &self.parts.snapshots);
+                archive.start(
+                    request,
+                    &self.parts.snapshots,
+                    self.parts.replica.store().skew(),
+                );
             }
         }
     }

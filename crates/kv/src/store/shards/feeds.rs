@@ -9,9 +9,9 @@ use shards::SlotRange;
 use shards::feeds::Stored;
 
 use crate::commands::adopt_feeds;
-use crate::runtime::{Effects, Propagation, WriteContext, feeds};
+use crate::runtime::{Effects, Propagation, VERSION_OPERATION_BITS, WriteContext, feeds};
 use crate::store::Store;
-use crate::system::{SourceFeed, TRANSIT_DATABASE};
+use crate::system::{SourceFeed, TRANSIT_DATABASE, tables};
 use crate::work::meter;
 
 impl Store {
@@ -31,6 +31,23 @@ impl Store {
         let feeds = self.state.feeds.merged_feeds().iter();
         let numbers = feeds.map(|feed| self.state.numbers(feed.id));
         numbers.map(|it| it.end - it.start).sum()
+    }
+
+    /// Returns true if there is a feed of any kind.
+    pub fn has_feeds(&self) -> bool {
+        !self.state.feeds.is_empty()
+    }
+
+    /// Tells the readers of all feeds that a restore has brought this state back.
+    pub fn note_restore(&mut self) {
+        if self.has_feeds() && self.feature_level() >= levels::RESTORED_FEEDS {
+            // A replay and a snapshot have counted the entry's writes differently.
+            self.state.count_operations(1 << VERSION_OPERATION_BITS);
+            let time_ms = self.time_ms();
+            (self.state).set_record(&tables::RESTORED_MS, &(), Some(&time_ms));
+            self.set_fork_time(None);
+            self.feed_gap();
+        }
     }
 
     pub fn has_merged_feed(&self, name: &[u8]) -> bool {
