@@ -115,7 +115,6 @@ pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use node::{Gateway, GroupRequest, Node, TurnOutput};
 pub use outbox::plan::Plan;
 pub use region_step::{RegionStep, Rejoin};
-pub use relay::follows_other_slots;
 pub use reply::{Answerer, Keeper};
 pub use reply::{PausedPlan, Reporter, Runner};
 pub use restored::kept_bytes_max;

@@ -188,10 +188,10 @@ fn the_check_tells_who_would_cross_shards_and_still_succeeds() {
 fn the_check_names_the_pipelines_that_would_borrow() {
     let cluster = Cluster::start(&Plan::of(1));
     let mut client = cluster.node(1).connect();
-    for (order, expected) in [("wakes", &["pipeline with ZADD"][..]), ("slots", &[])] {
+    for (order, expected) in [("full", &["pipeline with SET"][..]), ("slots", &[])] {
         send(&mut client, &format!("CONFIG SET pipeline-order {order}"));
         let mut check = start(&cluster, &["--json"]);
-        for template in ["ZADD feed:# 1 post", "SET page:# x", "LPUSH {queue}# job"] {
+        for template in ["GET feed:#", "SET page:# x", "LPUSH {queue}# job"] {
             let lines = (0..100).map(|at| template.replace('#', &at.to_string()) + "\r\n");
             let text = String::from_iter(lines);
             client.send(text.as_bytes()).expect("a connection");

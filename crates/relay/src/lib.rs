@@ -13,6 +13,7 @@
 //! - **Order.** Replies keep the order of the requests, and effects keep it as the [`PipelineOrder`] says. A command
 //!   without keys, a transaction and a blocking command keep their place among all others. A long pipeline borrows
 //!   its keys to one shard if that order would take many rounds. They are at home again before the replies leave.
+//!   Adjacent reads borrow nothing, and share two rounds instead.
 //! - **Any keys.** An operation whose keys are in several shards [borrows](shards::loans) them, and runs on one of them.
 //!   A read that treats each key separately asks their shards instead, and then has them confirm their replies.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
@@ -65,7 +66,6 @@ mod wire;
 
 pub use channel::{Context, Packet, Place};
 pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note, listing_note};
-pub use job::follows_other_slots;
 pub use job::{Operation, PipelineOrder, is_split, migrates_keys, spans_shards};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay};

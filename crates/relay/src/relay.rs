@@ -285,6 +285,7 @@ impl<K: Copy + Ord> Relay<K> {
             order,
             runs_alone: request.runs_alone(),
             may_move: false,
+            is_followed: false,
         };
         self.start_in_pipeline(place, key, request, pipelining)
     }

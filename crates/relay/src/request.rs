@@ -35,6 +35,8 @@ pub struct Pipelining {
     pub runs_alone: bool,
     /// True if its keys may be lent only to save rounds.
     pub may_move: bool,
+    /// True if more of the client's input has arrived.
+    pub is_followed: bool,
 }
 
 impl Request<'_> {

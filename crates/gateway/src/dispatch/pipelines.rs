@@ -107,7 +107,7 @@ pub(super) fn pipelining(
     session: &Session,
     request: &Request<'_>,
     store: &Store,
-    chains_transactions: bool,
+    (chains_transactions, is_followed): (bool, bool),
 ) -> Pipelining {
     let is_plain = is_plain(session);
     // No loan covers a channel, or the keys that the patterns of SORT name.
@@ -147,6 +147,7 @@ pub(super) fn pipelining(
         },
         runs_alone: !(is_plain && has_company) && request.runs_alone(),
         may_move: is_plain && may_move,
+        is_followed,
     }
 }
 

@@ -152,7 +152,7 @@ impl Node<'_> {
             _ if matches!(form, Form::Whole(Need::Flush)) => {
                 self.start_deletion(client, run, spec, args)
             }
-            _ => Break(self.start_relayed(client, spec, args, form)),
+            _ => Break(self.start_relayed((client, run), spec, args, form)),
         }
     }
 
@@ -195,7 +195,7 @@ impl Node<'_> {
         if let Some(name) = &name {
             args[1] = name;
         }
-        Break(self.start_relayed(client, spec, &args, Form::Whole(Need::Flush)))
+        Break(self.start_relayed((client, run), spec, &args, Form::Whole(Need::Flush)))
     }
 
     /// Returns true if a request may need keys of several shards, and all shards can lend them.
@@ -245,7 +245,7 @@ impl Node<'_> {
 
     fn start_relayed(
         &mut self,
-        client: ClientId,
+        (client, run): (ClientId, &Run),
         spec: &CommandSpec,
         args: &[&[u8]],
         form: Form,
@@ -322,7 +322,8 @@ impl Node<'_> {
                 .relay
                 .follow_script_flushes(store.script_flush_count());
         }
-        let pipelining = pipelining(session, &request, store, relaying.chains_transactions);
+        let company = (relaying.chains_transactions, !run.is_last);
+        let pipelining = pipelining(session, &request, store, company);
         let (runs_alone, need) = (pipelining.runs_alone, request.need);
         if !(relaying.relay).start_in_pipeline(&place, client, request, pipelining) {
             return Taken::No;

@@ -5,7 +5,6 @@
 
 use kv::routing::Need;
 use kv::{CommandSpec, ShardRule};
-use replica::follows_other_slots;
 
 /// With this many changes of slot, a pipeline borrows its keys even among two shards.
 const CHANGES_MIN: u32 = 40;
@@ -15,7 +14,7 @@ const CHANGES_MIN: u32 = 40;
 pub(super) struct Burst {
     /// The start of those lines, with their time, database and client.
     head: Vec<u8>,
-    /// The slot of the last write, and the number of commands that had to follow a write to another.
+    /// The slot of the last command since the first write, and the number of commands that had to follow another slot's.
     slot: Option<u16>,
     change_count: u32,
 }
@@ -32,8 +31,9 @@ impl Burst {
             _ if spec.shard_rule() == ShardRule::Broadcast => None,
             _ => return false,
         };
-        let waits = follows_other_slots(spec) && self.slot.is_some() && self.slot != slot;
-        if spec.is_write() {
+        // Reads before the first write share their rounds, and borrow nothing.
+        let waits = self.slot.is_some() && self.slot != slot;
+        if spec.is_write() || self.slot.is_some() {
             self.slot = slot;
         }
         self.change_count += u32::from(waits);

@@ -16,7 +16,7 @@ use super::loans::{HURRIED_MISSES_MAX, follow_owners};
 use super::{Client, PARTS_MAX, REQUEST_BYTES_MAX, Shared};
 
 /// The size at which the replies to several reads are dropped, because none can be delivered before all have come.
-const SHARED_REPLY_BYTES_MAX: usize = 2 << 20;
+pub(super) const SHARED_REPLY_BYTES_MAX: usize = 2 << 20;
 
 impl<K: Copy + Ord> Client<K> {
     /// Takes a joint read whose parts are done. Keeps the job until it has delivered all its replies.

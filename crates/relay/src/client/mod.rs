@@ -10,6 +10,7 @@
 //! | `outcomes`, `detour` | take replies and failures; decode "moved" and "key missing" |
 //! | `loans`, `listing` | gather the keys of a [span](crate::job::Span); find those that match a pattern |
 //! | `stretch` | borrows the keys of a long pipeline, so that its jobs share a path |
+//! | `sweep` | lets adjacent reads of several shards share their rounds |
 //! | `returns` | holds replies back until those keys are at home |
 //! | `turns` | claims a turn with a key that other shards keep taking |
 //! | `joint`, `caching` | the steps of a joint read; invalidations |
@@ -28,6 +29,7 @@ mod returns;
 mod rounds;
 mod route;
 mod stretch;
+mod sweep;
 mod turns;
 mod written;
 
@@ -62,6 +64,7 @@ use self::pipeline::Pipeline;
 use self::returns::Returns;
 use self::rounds::Pace;
 use self::stretch::Stretch;
+use self::sweep::{Sweeps, hash_of_only_key};
 use self::written::LastWrites;
 
 /// A client starts nothing while it has this many parts, or bytes of requests, that are not answered.
@@ -121,6 +124,7 @@ pub(crate) struct Client<K> {
     order: Order,
     pace: Pace,
     stretch: Stretch,
+    sweeps: Sweeps,
     returns: Option<Box<Returns>>,
     /// The place of its last pipeline among those of all clients.
     pub(crate) turn: u64,
@@ -161,6 +165,7 @@ impl<K: Copy + Ord> Client<K> {
             order: Order::default(),
             pace: Pace::new(),
             stretch: Stretch::default(),
+            sweeps: Sweeps::new(),
             returns: None,
             turn: 0,
             connections: Vec::new(),
@@ -199,6 +204,7 @@ impl<K: Copy + Ord> Client<K> {
             _ => 0,
         };
         let held = self.returns.as_ref().map_or(0, |it| it.held_bytes());
+        let held = held + self.sweeps.held_bytes();
         self.jobs.counts().reply_bytes + partial.sum::<usize>() + listed + held
     }
 
@@ -314,6 +320,7 @@ impl<K: Copy + Ord> Client<K> {
             order,
             runs_alone,
             may_move,
+            is_followed,
         }: Pipelining,
     ) {
         if request.is_joint_read {
@@ -353,6 +360,10 @@ impl<K: Copy + Ord> Client<K> {
             if request.crosses && job.rank != Rank::Barrier {
                 job.slots = slots_of(spec, args);
             }
+            if job.is_ranked_by_setting && job.is_plain_read() && shared.may_any_borrow {
+                job.read_hash = hash_of_only_key(spec, args);
+                self.sweeps.is_collecting |= is_followed && self.is_idle();
+            }
         }
         job.may_move = may_move && has_slots;
         match request.operation {
@@ -373,7 +384,8 @@ impl<K: Copy + Ord> Client<K> {
         crosses: bool,
     ) {
         (job.is_reversed, job.started_us) = (std::mem::take(&mut self.is_reversed), place.now_us);
-        let (must_wait, job) = (self.jobs.has_unsent(), self.jobs.push(job));
+        let must_wait = self.jobs.has_unsent() || self.sweeps.is_collecting;
+        let job = self.jobs.push(job);
         if crosses {
             let is_open = place.state.standing() == Standing::Open;
             let own = place.state.number().filter(|_| is_open);
@@ -394,7 +406,12 @@ impl<K: Copy + Ord> Client<K> {
         deliver: &mut impl FnMut(&[u8]),
     ) {
         self.limit_joint_read(shared);
-        while let Some(mut job) = self.jobs.pop_finished() {
+        if self.sweeps.is_running() {
+            self.continue_sweep((shared, place));
+        }
+        while !self.sweeps.is_running()
+            && let Some(mut job) = self.jobs.pop_finished()
+        {
             self.count_recent(&job);
             let reply = match (&job.join, job.parts.first_mut().map(|it| &mut it.stage)) {
                 (Join::Only, Some(Stage::Done(reply))) => std::mem::take(reply),
@@ -489,6 +506,7 @@ impl<K: Copy + Ord> Client<K> {
         for part in &job.parts {
             if let Stage::Done(reply) = &part.stage {
                 self.recent_bytes += reply.len();
+                self.sweeps.reply_bytes = reply.len();
             }
         }
     }

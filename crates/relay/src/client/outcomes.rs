@@ -138,6 +138,10 @@ impl<K: Copy + Ord> Client<K> {
         at: At,
         (reply, is_of_script): (Bytes, bool),
     ) {
+        if self.sweeps.is_running() {
+            // Only its parts are in flight, and it finds their detours itself.
+            return self.jobs.finish(at, reply);
+        }
         let (whole, sent) = (&self.jobs[at.0], self.jobs.part(at));
         let (kind, is_write) = (whole.kind, whole.is_write);
         let target = sent.target;

@@ -74,6 +74,19 @@ impl Pipeline {
         self.first_number -= 1;
     }
 
+    /// Gives the oldest job other parts, and returns those that it had. No connection may wait for one of those.
+    pub(super) fn replace_first_parts(
+        &mut self,
+        parts: SmallVec<[Part; 1]>,
+    ) -> SmallVec<[Part; 1]> {
+        let mut job = self.jobs.pop_front().expect("the client has a job");
+        self.counts.add_job(&job, -1);
+        let old = std::mem::replace(&mut job.parts, parts);
+        self.admit(&mut job);
+        self.jobs.push_front(job);
+        old
+    }
+
     /// Counts a question that a part puts to a shard.
     pub(super) fn ask(&mut self, at: At) {
         let count = match self.part(at).stage {

@@ -161,6 +161,11 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Sends the unsent parts, or gives those of the oldest job up.
     pub(crate) fn run_round(&mut self, shared: &mut Shared<K>, place: &Place<'_>) {
+        self.sweeps.is_collecting = false;
+        let is_first_attempt = self.pace.failing_since_us.is_none() && !self.is_doomed;
+        if self.sweeps.is_running() || (is_first_attempt && self.begin_sweep(shared, place)) {
+            return;
+        }
         let waited_us = self.pace.note_attempt(place.now_us);
         if self.is_doomed || waited_us >= place.timeout_us + self.gathering_us() {
             return self.give_up((shared, place), waited_us);

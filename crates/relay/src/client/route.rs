@@ -70,7 +70,7 @@ impl<K: Copy + Ord> Client<K> {
             let has_logged = || self.jobs.has_sent(|path| matches!(path, Path::Lane(_)));
             return self.tracking.is_none() || !(self.jobs.has_unsent() || has_logged());
         }
-        if self.tracking.is_some() && self.jobs.has_unsent() {
+        if self.sweeps.is_collecting || (self.tracking.is_some() && self.jobs.has_unsent()) {
             return false;
         }
         let (lanes, far) = (&mut shared.lanes, &mut shared.gateways);

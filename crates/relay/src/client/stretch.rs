@@ -134,6 +134,7 @@ impl<K: Copy + Ord> Client<K> {
             && self.jobs.has_unsent()
             && self.jobs.counts().open_writes > 0
             && !self.pace.is_struggling()
+            && !self.sweeps.is_running()
             && self.may_stretch(shared, place.now_us)
             && self.plan_stretch(shared, place)
         {

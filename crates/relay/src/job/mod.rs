@@ -38,7 +38,7 @@ pub(crate) use self::gather::Gather;
 pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
 pub use self::migrate::migrates_keys;
-pub use self::rank::{PipelineOrder, follows_other_slots};
+pub use self::rank::PipelineOrder;
 pub(crate) use self::rank::{Rank, slots_of};
 pub(crate) use self::span::{FIRST_ANCHOR, Span};
 
@@ -159,7 +159,7 @@ impl Part {
     }
 
     #[inline]
-    fn of_request(target: Target, request: Vec<u8>) -> Part {
+    pub(crate) fn of_request(target: Target, request: Vec<u8>) -> Part {
         Part {
             target,
             request,
@@ -173,7 +173,7 @@ impl Part {
     }
 
     /// Returns the reply of a part that is done.
-    fn reply(&self) -> &[u8] {
+    pub(crate) fn reply(&self) -> &[u8] {
         match &self.stage {
             Stage::Done(reply) => reply,
             _ => &[],
@@ -244,6 +244,8 @@ pub(crate) struct Job {
     pub(crate) is_ranked_by_setting: bool,
     /// True if its keys may be lent only to save rounds.
     pub(crate) may_move: bool,
+    /// The hash of the only key of a read that may join a sweep.
+    pub(crate) read_hash: Option<u32>,
     /// True for a transaction that does not run alone.
     pub(crate) is_chained: bool,
     /// The replies to the MULTI and the queued commands that came after it.
@@ -372,6 +374,15 @@ impl Job {
         Job::of_parts(Join::Reached, parts.collect())
     }
 
+    /// Returns true for a command that only reads keys of one slot, and is no script.
+    #[inline]
+    pub(crate) fn is_plain_read(&self) -> bool {
+        let is_in_slot =
+            matches!(&self.parts[..], [part] if matches!(part.target, Target::Slot(_)));
+        let is_plain = self.kind == Kind::Plain && matches!(self.join, Join::Only);
+        is_plain && is_in_slot && self.is_data && !self.is_write && !self.is_unfenced
+    }
+
     /// Returns the slots in which a part keeps its order.
     pub(crate) fn slots_of<'a>(&'a self, part: &'a Part) -> &'a [u16] {
         match &part.target {
@@ -392,6 +403,7 @@ impl Job {
             rank: Rank::Barrier,
             is_ranked_by_setting: false,
             may_move: false,
+            read_hash: None,
             is_chained: false,
             later_replies: Vec::new(),
             slots: Box::default(),

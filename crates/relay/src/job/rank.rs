@@ -10,10 +10,11 @@ pub enum PipelineOrder {
     /// Requests keep their order if their declared keys share a slot.
     Slots,
     /// Commands over several slots, and scripts that may write, also keep their place among all. Other
-    /// scripts, and writes that can wake another client, follow all earlier writes.
-    #[default]
+    /// scripts, and writes that can wake another client, follow all earlier writes. Only a cluster below
+    /// [`levels::FULL_ORDER`] has this order.
     Wakes,
     /// All requests.
+    #[default]
     Full,
 }
 
@@ -42,11 +43,6 @@ impl Rank {
             PipelineOrder::Wakes | PipelineOrder::Slots => Rank::InSlots,
         }
     }
-}
-
-/// Returns true if a command on one slot follows the writes to other slots by default, and not with [`PipelineOrder::Slots`].
-pub fn follows_other_slots(spec: &CommandSpec) -> bool {
-    Rank::of(spec, false, PipelineOrder::Wakes) != Rank::InSlots
 }
 
 /// Returns true if a command publishes, or may bring elements to a key for which clients wait.
