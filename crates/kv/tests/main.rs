@@ -52,5 +52,6 @@ mod tree_memory;
 mod usage;
 mod versions;
 mod waits;
+mod watches;
 
 use kv_testing::support;

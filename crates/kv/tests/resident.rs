@@ -172,6 +172,8 @@ fn keys_that_were_many() {
         "SET $# v EX 9#",
     ] {
         let mut store = Measured::new(1, 1_020);
+        // The record of deletions has a bound of its own, and is in no count.
+        store.replica.store.set_feature_level(levels::DELETIONS - 1);
         store.run(name, 0..8_000);
         for count in [4_000, 1_100, 130] {
             let keys = store.replica.scan_all(1_000);

@@ -147,10 +147,9 @@ fn blocks_are_of_the_target_size_and_depend_on_the_data_alone() {
         }
     }
     let blocks: Vec<Vec<u8>> = replica.store.freeze().blocks().collect();
-    assert_eq!(
-        blocks,
-        backwards.store.freeze().blocks().collect::<Vec<_>>()
-    );
+    // The record of deletions follows the keys.
+    let of_keys = backwards.store.freeze().blocks().filter(|it| it[0] < 4);
+    assert_eq!(blocks, of_keys.collect::<Vec<_>>());
     let (last, full) = blocks.split_last().expect("there are blocks");
     assert!(full.iter().all(|block| block.len() >= BLOCK_BYTES_TARGET));
     assert!(
@@ -326,9 +325,9 @@ fn what_cannot_be_is_refused() {
     never[10..18].fill(0);
     assert_eq!(refused(&never), LoadError::Version { version: 0 });
     let mut newer = good.clone();
-    newer[0] = 4;
+    newer[0] = 5;
     let error = refused(&newer);
-    let (version, known) = (4, 3);
+    let (version, known) = (5, 4);
     assert_eq!(error, LoadError::NewerVersion { version, known });
     assert!(error.is_newer() && !out_of_order.is_newer());
     let compressed = LoadError::UnknownCompression { compression: 9 };

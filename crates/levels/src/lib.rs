@@ -331,3 +331,5 @@ pub const RESTORED_FEEDS: u32 = 11;
 
 /// The log has a token in the place of `masterauth`, and the nodes tell each other the password.
 pub const HELD_PASSWORDS: u32 = 11;
+/// The store records its deletions, so WATCH sees a key that is created and deleted. Snapshots have encoding 4 for them.
+pub const DELETIONS: u32 = 11;

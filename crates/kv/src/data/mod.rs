@@ -10,6 +10,7 @@ pub mod compression;
 mod count;
 mod database;
 mod defrag;
+mod deletions;
 mod digest;
 mod events;
 mod expiries;
@@ -31,6 +32,7 @@ pub(crate) use self::count::{
 pub(crate) use self::database::{Database, Expiry, Updated};
 pub(crate) use self::defrag::Mover;
 pub use self::defrag::{Allocator, DefragPass};
+pub(crate) use self::deletions::{Deletions, Marks, TRACES_MAX, Trace};
 pub(crate) use self::digest::{Digest, state_hash};
 pub use self::events::KeyEvent;
 pub(crate) use self::expiries::{Due, Expiries, ExpiriesBuilder};

@@ -486,6 +486,9 @@ impl<'a> WriteContext<'a> {
             is_removed,
         } = updated?;
         self.note_use(key, is_created);
+        if is_removed {
+            self.state.note_deletion(self.database, key, version);
+        }
         if let Some(event) = event {
             if is_created {
                 self.notify(KeyEvent::New, key);
@@ -571,6 +574,7 @@ impl<'a> WriteContext<'a> {
         self.note_use(key, false);
         self.changed(key, taken.is_some().then_some(Change::Value));
         let entry = taken?.into_open();
+        self.state.note_deletion(self.database, key, entry.version);
         self.notify(event, key);
         Some(entry)
     }
@@ -705,6 +709,7 @@ impl<'a> WriteContext<'a> {
 
     /// Raises the event of a removed entry, and discards its value.
     fn notify_removal(&mut self, event: KeyEvent, entry: Entry) {
+        (self.state).note_deletion(self.database, &entry.key, entry.version);
         if event != KeyEvent::Hidden {
             self.state.waits.note_change(self.database, &entry.key);
             if !self.state.feeds.is_empty() {

@@ -8,6 +8,7 @@
 //! | `views`, `allowance` | the frozen views of the keys, which the store can revoke; the limit on copies for them |
 //! | `local` | this node's search workers and statistics, which no write can read |
 //! | `unit`, `budget`, `journal` | the limits of a command, transaction or script, and its undo |
+//! | `absence` | the record of deletions, by which WATCH judges absent keys |
 //! | `memory` | the memory limit, eviction, and the use of keys |
 //! | `gate` | the bales that a command will open |
 //! | `following` | the sources of a cluster that follows other servers |
@@ -27,6 +28,7 @@
 //! These parts form one layer because they name each other. A row holds a handler, a handler gets
 //! the state, and the state's scripts and users look up rows.
 
+mod absence;
 mod allowance;
 mod budget;
 mod changes;

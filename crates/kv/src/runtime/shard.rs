@@ -18,7 +18,13 @@ impl State {
 
     /// Changes the shard's state, and stores it. No journal undoes this.
     pub(crate) fn change_shards<R>(&mut self, change: impl FnOnce(&mut shards::State) -> R) -> R {
+        let stay = |it: &shards::State| (it.identity(), it.epoch());
+        let before = stay(&self.shards);
         let result = change(&mut self.shards);
+        if stay(&self.shards) != before {
+            // Slots arrive without the traces of their deleted keys.
+            self.note_unknown_deletions(0);
+        }
         for (record, bytes) in self.shards.take_changes() {
             self.set_record(&tables::SHARD, record.name().as_bytes(), Some(&bytes));
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use siphasher::sip::SipHasher13;
 
+use super::absence::Absence;
 use super::allowance::Allowance;
 use super::changes::Changes;
 use super::command::CommandTable;
@@ -69,13 +70,14 @@ pub struct Flush {
 
 /// The part of a [`Store`](crate::Store) that handlers reach through their contexts.
 ///
-/// The databases, the time and the index are replicated. All other fields are caches of the system
+/// The databases, the deletions, the time and the index are replicated. All other fields are caches of the system
 /// tables, describe the current command, or belong to this node alone. Put new data of the last kind
 /// into [`Local`](super::Local), where no write can read it.
 #[derive(Debug)]
 pub(crate) struct State {
     /// The numbered databases, followed by the system database and the transit database.
     pub(super) databases: Vec<Database>,
+    pub(crate) absence: Absence,
     secret: [u8; 16],
     /// The log time: the largest time of an applied entry.
     time_ms: u64,
@@ -155,6 +157,7 @@ impl State {
             loans: Loans::of(system, (applied, time_ms)),
             skew: tables::SKEW.get(system, &()).unwrap_or_default(),
             databases,
+            absence: Absence::default(),
             secret,
             time_ms,
             expired_by_ms: time_ms,
@@ -254,6 +257,9 @@ impl State {
                 return;
             };
             self.waits.note_change(number, &first.key);
+            if let Some(entry) = &first.removed {
+                self.note_deletion(number, &entry.key, entry.version);
+            }
             let feed_cost =
                 feeds::stage_removal(self, first.events, number, &first.key, first.removed);
             left = left.saturating_sub(first.count + feed_cost);
@@ -350,6 +356,7 @@ impl State {
         };
         for (place, number) in databases.into_iter().enumerate() {
             self.waits.note_changes(number);
+            self.note_flush(number);
             let (streams, borrowed) = (
                 feeds::streams(self, number),
                 loans::borrowed_entries(self, number),
@@ -386,6 +393,7 @@ impl State {
         if let Some(journal) = self.unit.journal() {
             journal.swapped(first, second);
         }
+        self.note_swap(first, second);
         self.databases.swap(usize::from(first), usize::from(second));
         self.database(first).noted().note_all();
         self.database(second).noted().note_all();

@@ -89,6 +89,7 @@ impl State {
                 return false;
             }
             (self.unit.budget, self.unit.journal) = (None, None);
+            self.absence.commit();
             self.release_changes();
         }
         feeds::append(self, effects, may_pause)
@@ -112,6 +113,7 @@ impl State {
             self.waits.forget_command(self.unit.changed_count);
         }
         self.unit.journal = None;
+        self.absence.undo();
         self.changes.undo();
         self.feeds.forget_staged();
         true

@@ -31,6 +31,7 @@ mod unit;
 mod users;
 mod views;
 mod waits;
+mod watches;
 
 use std::cell::{Cell, RefCell};
 use std::hash::Hasher;
@@ -220,7 +221,7 @@ impl Store {
     }
 
     /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
-    /// keys.
+    /// keys, and a copy of the record of deletions.
     pub fn freeze(&self) -> Frozen {
         let databases = self.databases().iter();
         let frozen = databases.map(|database| database.keys().freeze());
@@ -230,6 +231,7 @@ impl Store {
             self.time_ms(),
             (level, self.setting(&SPILL) != 0, self.baled_bytes() > 0),
             self.state.views.open(frozen.collect()),
+            self.state.absence.deletions.encode().into(),
         )
     }
 
@@ -366,8 +368,8 @@ impl Store {
         self.state.applied()
     }
 
-    /// Hashes all replicated state, independently of the secret. Visits every key, so use it only
-    /// in tests and checks.
+    /// Hashes all replicated state except the record of deletions, independently of the secret. Visits every key,
+    /// so use it only in tests and checks.
     pub fn state_hash(&self) -> u64 {
         let databases = (0..).zip(self.databases());
         let entries = databases.flat_map(|(number, database)| {

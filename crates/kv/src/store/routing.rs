@@ -12,9 +12,6 @@ use crate::runtime::routing::{
 };
 use crate::runtime::{CommandSpec, loans};
 
-/// Marks the watched version of an absent key. No log position reaches this bit.
-const ABSENT: u64 = 1 << 62;
-
 /// The reply to a change of the common state that was sent before the first `add-shard`. Its node would not
 /// wait for the other shards.
 const SHARDED_MEANWHILE: &str =
@@ -124,42 +121,6 @@ impl Store {
         if self.route_error_for(true, spec, database, args).is_some() {
             loans::fence(&mut self.state);
         }
-    }
-
-    /// Returns the number that WATCH compares: [`Store::version`], unless the cluster is sharded.
-    ///
-    /// A key that arrives with its slot gets a new version. An absent key has none, so it takes the shard's
-    /// epoch, which rises with each arrival. A watch therefore fails if its slot has left and returned.
-    /// A borrowed key keeps the number of its home until it changes.
-    pub fn watched_version(&self, database: u8, key: &[u8]) -> u64 {
-        let version = self.version(database, key);
-        if !self.shards().is_sharded() {
-            return version;
-        }
-        let loan = self.state.loans.borrowed.get(key);
-        match (loan.filter(|_| database == 0), version) {
-            (Some(loan), 0) => loan.absent,
-            (Some(loan), _) if version == loan.version => loan.watched,
-            (None, 0) if database == 0 => self.absent_version(),
-            _ => self.qualified(version),
-        }
-    }
-
-    /// Returns true if a key has not changed since WATCH has seen this number.
-    pub fn holds_watch(&self, database: u8, key: &[u8], seen: u64) -> bool {
-        let watched = self.watched_version(database, key);
-        // A session's watch may be older than the feature level of loans.
-        watched == seen || (self.shards().is_sharded() && watched == self.qualified(seen))
-    }
-
-    pub(super) fn absent_version(&self) -> u64 {
-        self.qualified(ABSENT | self.shards().epoch())
-    }
-
-    /// Makes a version differ from those of all other logs. A transaction may run far from its WATCH.
-    fn qualified(&self, version: u64) -> u64 {
-        let scattered = self.shards().identity().wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        version ^ (scattered * u64::from(self.allows_crossing()))
     }
 
     #[inline(never)]

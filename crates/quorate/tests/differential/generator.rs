@@ -234,8 +234,6 @@ impl Generator {
         }
     }
 
-    /// A key that is created and changed, and never removed: see the entry about WATCH in
-    /// `differences.toml`.
     fn watched_key(&mut self) -> Vec<u8> {
         format!("watched:{}", self.random.below(4)).into()
     }
@@ -574,6 +572,7 @@ impl Generator {
             }
             17 => self.scan_error(),
             18 => command!["INCR", self.watched_key()],
+            19 if self.random.below(3) == 0 => command!["DEL", self.watched_key()],
             19 => command!["SET", self.watched_key(), self.value()],
             _ => command!["GET", self.watched_key()],
         }

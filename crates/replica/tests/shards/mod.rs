@@ -51,6 +51,7 @@ mod topology;
 mod transactions;
 mod unnoticed;
 mod waits;
+mod watches;
 mod whole;
 mod zones;
 

@@ -294,12 +294,18 @@ impl<'a> Author<'a> {
     fn compare_and_set(&mut self, requests: &mut Requests<'_>) -> Option<Optimistic> {
         let key = self.key(b'w');
         match self.dice.below(16) {
-            0..4 => {
+            0..2 => {
                 requests.command(command(&[b"GET", &key]));
                 return None;
             }
+            2..4 => {
+                requests.command(command(&[b"SET", &key, &self.token()]));
+                return None;
+            }
+            // A watch of the absent key must notice this.
             4..7 => {
                 requests.command(command(&[b"SET", &key, &self.token()]));
+                requests.command(command(&[b"DEL", &key]));
                 return None;
             }
             _ => {}

@@ -18,7 +18,8 @@ pub(crate) struct Loan {
     pub(crate) number: u64,
     /// The version with which the key has left or reached this shard, or 0 if it was absent.
     pub(crate) version: u64,
-    /// The numbers that WATCH gets at the home: for the key as it was lent, and for an absent key.
+    /// The numbers that WATCH gets at the home: for the key as it was lent, and for an absent key. If the key was
+    /// absent, they are the first and the last number of its absence.
     pub(crate) watched: u64,
     pub(crate) absent: u64,
     /// The size with which the key was lent.
@@ -41,6 +42,7 @@ pub(crate) struct Terms {
     /// The expiry with which the key was lent.
     pub(crate) expire_at: Option<NonZeroU64>,
     /// The rolling hash with which the key has arrived. It also shows the changes that keep the version.
+    /// For an absent key, it is the position of the arrival in the log, from [`levels::DELETIONS`].
     pub(crate) hash: u64,
 }
 
@@ -85,6 +87,11 @@ impl Loan {
             Some(terms) => super::encode(&(self, terms)),
             None => super::encode(self),
         }
+    }
+
+    /// Returns the position at which a borrowed key has arrived, if it was absent. It is 0 if that is unknown.
+    pub(crate) fn absent_arrival(&self) -> Option<u64> {
+        (self.version == 0).then(|| self.terms.map_or(0, |it| it.hash))
     }
 
     pub(crate) fn borrower(&self) -> ShardId {

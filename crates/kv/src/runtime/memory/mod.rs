@@ -360,6 +360,9 @@ impl State {
         }
         let (number, key) = self.choose_victim()?;
         let entry = self.database_mut(number).take(&key, 0);
+        if let Some(entry) = &entry {
+            self.note_deletion(number, &key, entry.version);
+        }
         self.record_removal(number, &key);
         self.forget_use(number, &key);
         self.waits.note_change(number, &key);

@@ -8,6 +8,7 @@ use crate::data::{
     Compressor, Entry, EntryRef, INPUT_BYTES_MAX, Key, MalformedPiece, Pool, Value, ValueDecoder,
     decompress,
 };
+use crate::system::TRANSIT_DATABASE;
 
 /// A block is closed once it reaches this size. It can exceed it by one piece, or in encoding 1 by
 /// one entry.
@@ -41,11 +42,13 @@ pub(crate) enum Encoding {
     Two = 2,
     /// The data may exceed the memory.
     Three = 3,
+    /// The block has a part of the record of deletions, instead of entries.
+    Four = 4,
 }
 
 impl Encoding {
     /// The newest encoding that this release reads.
-    pub(super) const NEWEST: Encoding = Encoding::Three;
+    pub(super) const NEWEST: Encoding = Encoding::Four;
 
     /// The encoding that all members of a cluster at this feature level can read.
     pub(crate) fn of_level(feature_level: u32, spills: bool) -> Self {
@@ -160,6 +163,16 @@ impl BlockWriter {
     }
 }
 
+/// Makes the block for a part of the record of deletions.
+pub(super) fn block_of_deletions(part: &[u8]) -> Vec<u8> {
+    [&header_of_deletions(COMPRESSION_NONE), part].concat()
+}
+
+fn header_of_deletions(compression: u8) -> [u8; HEADER_BYTES] {
+    let version = Encoding::Four as u8;
+    [version, TRANSIT_DATABASE, compression, 0, 0, 0, 0, 0]
+}
+
 /// Compresses the entries of a finished block, if they shrink.
 pub(super) fn compress(block: &mut Vec<u8>, compressor: &mut Compressor) {
     if let Some(compressed) = compressor.compress(&block[HEADER_BYTES..]) {
@@ -181,6 +194,8 @@ pub struct DecodedBlock {
     pub(super) entries: Vec<Entry>,
     /// The entry that begins in this block and continues in the next.
     pub(super) open: Option<OpenEntry>,
+    /// An encoded part of the record of deletions. The block then has nothing else.
+    pub(super) deletions: Option<Vec<u8>>,
     uncompressed_bytes: usize,
 }
 
@@ -206,9 +221,13 @@ impl DecodedBlock {
                 .into(),
             _ => return Err(LoadError::UnknownCompression { compression }),
         };
+        let has_deletions = version == Encoding::Four as u8;
+        if has_deletions && *header != header_of_deletions(compression) {
+            return Err(LoadError::Malformed);
+        }
         let mut reader = BlockReader {
             is_first_encoding,
-            rest: &body,
+            rest: if has_deletions { &[] } else { &body },
             entries_left: u32::from_le_bytes(count),
             open: None,
         };
@@ -232,6 +251,7 @@ impl DecodedBlock {
             continuation,
             entries,
             open: reader.open,
+            deletions: has_deletions.then(|| body.to_vec()),
             uncompressed_bytes: HEADER_BYTES + body.len(),
         })
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::block::{BlockWriter, Encoding, compress};
+use super::block::{BlockWriter, Encoding, block_of_deletions, compress};
 use crate::data::tree::AHEAD_BYTES;
 use crate::data::{
     Compressor, Entry, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, state_hash,
@@ -36,6 +36,8 @@ pub struct Frozen {
     has_bales: bool,
     key_count: usize,
     view: View,
+    /// The encoded record of deletions.
+    deletions: Arc<[Vec<u8>]>,
 }
 
 impl Frozen {
@@ -44,6 +46,7 @@ impl Frozen {
         time_ms: u64,
         (feature_level, spills, has_bales): (u32, bool, bool),
         view: View,
+        deletions: Arc<[Vec<u8>]>,
     ) -> Self {
         let key_count = view.with(|it| it.databases.iter().map(FrozenKeyspace::key_count).sum());
         Frozen {
@@ -54,6 +57,7 @@ impl Frozen {
             has_bales,
             key_count: key_count.unwrap_or(0),
             view,
+            deletions,
         }
     }
 
@@ -129,8 +133,15 @@ impl Frozen {
             window: Window::default(),
             backlog_ahead: Fetch::default(),
         };
-        let view = self.view;
-        Blocks { view, encoder }
+        let deletions = match self.feature_level >= levels::DELETIONS {
+            true => self.deletions.to_vec().into(),
+            false => VecDeque::new(),
+        };
+        Blocks {
+            view: self.view,
+            encoder,
+            deletions,
+        }
     }
 
     /// Like [`Frozen::blocks`], but compresses the blocks that shrink, if the feature level allows it.
@@ -172,6 +183,8 @@ impl Portion {
 pub struct Blocks {
     view: View,
     encoder: BlockEncoder,
+    /// The contents of the blocks that follow the keys.
+    deletions: VecDeque<Vec<u8>>,
 }
 
 impl Blocks {
@@ -192,7 +205,7 @@ impl Blocks {
 
     /// Returns true after the last block. The blocks of a revoked view end before that.
     pub fn is_complete(&self) -> bool {
-        self.encoder.block.is_none()
+        self.encoder.block.is_none() && self.deletions.is_empty()
     }
 }
 
@@ -306,7 +319,10 @@ impl Iterator for Blocks {
 
     fn next(&mut self) -> Option<Vec<u8>> {
         let encoder = &mut self.encoder;
-        let mut block = self.view.with(|rest| encoder.encode_next(rest))??;
+        let mut block = match encoder.block {
+            Some(_) => self.view.with(|rest| encoder.encode_next(rest))??,
+            None => block_of_deletions(&self.deletions.pop_front()?),
+        };
         self.view.lease().note_passed(block.len());
         if let Some(compressor) = &mut encoder.compressor {
             let before = block.len();

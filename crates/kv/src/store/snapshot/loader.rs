@@ -8,7 +8,8 @@ use super::block::{DecodedBlock, OpenEntry};
 use super::gauge::{Gauge, MEASURED_BYTES};
 use super::section::{Keys, Section, SectionBuilder};
 use crate::data::keyspace::Sweep;
-use crate::data::{Database, Placement, Pool, Position};
+use crate::data::{Database, Deletions, Placement, Pool, Position};
+use crate::runtime::VERSION_OPERATION_BITS;
 use crate::spill::Spill;
 use crate::store::Store;
 use crate::system::{SYSTEM_DATABASE, TRANSIT_DATABASE};
@@ -86,6 +87,7 @@ pub struct SnapshotLoader {
     keys: Keys,
     /// An entry that continues in the next block.
     open: Option<OpenEntry>,
+    deletions: Deletions,
     pool: Pool,
     spill: Arc<Spill>,
     gauge: Gauge,
@@ -110,6 +112,7 @@ impl SnapshotLoader {
             key_count: 0,
             keys: Keys::new(0, Placement::new(secret), applied),
             open: None,
+            deletions: Deletions::default(),
             pool: Pool::open(secret),
             spill,
             gauge: Gauge::default(),
@@ -141,6 +144,11 @@ impl SnapshotLoader {
         let (database, continues) = (section.keys.database, section.continuation.is_some());
         if continues != self.open.is_some() {
             return Err(LoadError::Malformed);
+        }
+        if let Some(part) = section.deletions {
+            let version_max =
+                self.applied << VERSION_OPERATION_BITS | ((1 << VERSION_OPERATION_BITS) - 1);
+            return (self.deletions.decode(&part, version_max)).ok_or(LoadError::Malformed);
         }
         if database < self.keys.database {
             return Err(LoadError::OutOfOrder { database });
@@ -191,6 +199,7 @@ impl SnapshotLoader {
             (self.applied, self.time_ms),
             self.spill,
         );
+        store.state.absence.deletions = self.deletions;
         store.set_overflow(self.gauge.overflows);
         store
     }

@@ -9,12 +9,12 @@
 //!
 //! # Block encoding
 //! Numbers are little-endian. A block holds entries of one database, sorted by slot, keyed hash and
-//! key. Blocks are sorted by database, then position. Replicas with equal data produce identical
+//! key. Blocks are sorted by database, then position. Replicas of one log produce identical
 //! blocks.
 //!
 //! | bytes | field |
 //! | ---: | --- |
-//! | 1 | version of the encoding, 1 to 3 |
+//! | 1 | version of the encoding, 1 to 4 |
 //! | 1 | number of the database |
 //! | 1 | compression of the entries: 0 none, 1 [LZ4](crate::data::compression) |
 //! | 1 | flags: 1 when the block begins with the rest of the last entry of the block before |
@@ -42,6 +42,11 @@
 //!
 //! Encoding 3 is encoding 2 of a state with `spill yes`. It tells a loader to make bales, long before that reaches the
 //! settings in the system database.
+//!
+//! From feature level 11, blocks of encoding 4 follow the keys, with the [record of deletions](crate::data::Deletions)
+//! unless that is empty. Their headers name the transit database and no entries. Each has two 8-byte versions for each
+//! database: first those of the last loss of traces, and then those of the last swap. Traces follow, each with a
+//! 4-byte hash and an 8-byte version.
 //!
 //! Encoding 1 is used below feature level 2. It has only strings, each in one piece, and no
 //! compression or block flags. An integer's piece has no length. Blocks are compressed only from

@@ -34,6 +34,8 @@ pub struct Section {
     pub(super) keys: Keys,
     /// The entry that continues in the next section.
     pub(super) open: Option<OpenEntry>,
+    /// An encoded part of the record of deletions. The section then has nothing else.
+    pub(super) deletions: Option<Vec<u8>>,
 }
 
 /// Some neighbouring keys of one database.
@@ -83,6 +85,7 @@ impl SectionBuilder {
             continuation: block.continuation.take(),
             keys: Keys::new(database, self.placement.clone(), self.applied),
             open: None,
+            deletions: block.deletions.take(),
         };
         section.push(block)?;
         Ok(section)
@@ -111,7 +114,8 @@ impl Section {
             (Some(_), Some(rest)) => rest.is_last,
             _ => false,
         };
-        fits && (block.database, block.spills) == (self.keys.database, self.spills)
+        let has_keys = self.deletions.is_none() && block.deletions.is_none();
+        fits && has_keys && (block.database, block.spills) == (self.keys.database, self.spills)
     }
 
     fn push(&mut self, block: DecodedBlock) -> Result<(), LoadError> {

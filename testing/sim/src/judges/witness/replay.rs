@@ -448,7 +448,7 @@ impl<'a, 'b> Replay<'a, 'b> {
     /// Returns true if the watched keys of a record have the versions that WATCH saw.
     fn holds(&self, record: &Record<'_>) -> bool {
         let mut watches = record.watches.iter().flatten();
-        watches.all(|(db, key, version)| self.model.version(*db, key) == *version)
+        watches.all(|(db, key, version)| self.model.holds_watch(*db, key, *version))
     }
 
     fn compare(

@@ -142,7 +142,11 @@ impl Store {
         };
         let entry = entry.map(|entry| Entry { version, ..entry });
         loan.version = entry.as_ref().map_or(0, |it| it.version);
-        (loan.terms.iter_mut()).for_each(|it| it.hash = hash_of(entry.as_ref()));
+        let hash = match entry {
+            None if self.feature_level() >= levels::DELETIONS => self.state.current_version(),
+            _ => hash_of(entry.as_ref()),
+        };
+        (loan.terms.iter_mut()).for_each(|it| it.hash = hash);
         self.state.database_mut(0).restore(key, entry);
         self.state.note_write(0, key, loan.version != 0);
         self.state.record_loan(key);
@@ -213,7 +217,10 @@ impl Store {
         self.drop_waits_for(&keys, effects);
         for key in &keys {
             if let Some(loan) = loans::set_loan(&mut self.state, key, None) {
-                let is_unchanged = self.version(0, key) == loan.version;
+                let has_visited = loan.version == 0
+                    && self.feature_level() >= levels::DELETIONS
+                    && !self.has_stayed_absent(key, &loan);
+                let is_unchanged = self.version(0, key) == loan.version && !has_visited;
                 let mut entry = self.take_away(key, effects);
                 let passage = self.passage_home(&loan, entry.as_ref());
                 if passage == Passage::Kept {

@@ -27,12 +27,13 @@ impl Store {
             terms.map_or(ShardId::FIRST, |it| it.0.shard),
             self.time_ms(),
         );
+        let (watched, absent) = self.lent_versions(key);
         let loan = Loan {
             home: shards.number().unwrap_or(ShardId::FIRST),
             number: (self.pair(borrower).unwrap_or(&Pair::default())).next_number(shards),
             version: entry.map_or(0, |it| it.version),
-            watched: self.watched_version(0, key),
-            absent: self.absent_version(),
+            watched,
+            absent,
             bytes: loans::loan_bytes(self.feature_level(), key, entry),
             needed_count: u32::try_from(needed_count).unwrap_or(u32::MAX),
             terms: terms.map(|(anchor, access)| Terms {
@@ -113,6 +114,9 @@ impl Store {
             loans::change_pair(&mut self.state, ShardId::FIRST, |pair, _| {
                 pair.recall.since_ms = time_ms
             });
+        }
+        if entry.is_none() && !head.is_unchanged {
+            (self.state).note_deletion(0, key, self.state.current_version());
         }
         let unchanged = loan.filter(|it| head.is_unchanged && it.version != 0);
         self.serve_again(key, entry, unchanged.map(|it| it.version));

@@ -23,6 +23,9 @@ pub(super) use crate::judges::witness::keyspace::changes::{Flush, Image, Name, U
 /// the model has to make the same numbers.
 const VERSION_OPERATION_BITS: u32 = 20;
 
+/// Marks what WATCH remembers of an absent key from feature level 11. The other bits are its position in the log.
+const ABSENT: u64 = 1 << 62;
+
 /// The number of databases.
 const DATABASES: usize = 16;
 
@@ -98,6 +101,9 @@ pub(super) enum Clock {
 #[derive(Debug, Default)]
 pub(super) struct Keyspace {
     databases: [BTreeMap<Vec<u8>, Item>; DATABASES],
+    /// The version of the last write that has left each key present. It outlives the key. No client watches a key in
+    /// a database that is swapped.
+    written: [BTreeMap<Vec<u8>, u64>; DATABASES],
     /// The latest time of any entry so far: the only time that writes know.
     time_ms: u64,
     index: u64,
@@ -127,6 +133,16 @@ impl Keyspace {
     /// The log position of the last change of a key, 0 if there is no such key.
     pub(super) fn version(&self, db: u8, key: &[u8]) -> u64 {
         self.get(db, key).map_or(0, |item| item.version)
+    }
+
+    /// Returns true if a key has not changed since WATCH has seen this number. A run deletes too few keys for a
+    /// needless abort.
+    pub(super) fn holds_watch(&self, db: u8, key: &[u8], seen: u64) -> bool {
+        let written = self.written[usize::from(db)].get(key);
+        match self.version(db, key) {
+            0 if seen & ABSENT != 0 => written.is_none_or(|it| *it <= seen & !ABSENT),
+            version => version == seen,
+        }
     }
 
     /// Begins a write, a script or a note: each has a version of its own.
@@ -345,6 +361,9 @@ impl Keyspace {
             item.version = version;
             let expires_ms = lifetime_ms.map(|ms| time_ms + ms).or(item.expires_ms);
             item.expires_ms = expires_ms.filter(|_| item.contents.may_expire);
+            if item.contents.is_present() {
+                self.written[usize::from(db)].insert(key.to_vec(), version);
+            }
         }
         if let Some(before) = before {
             self.note_write(db, key, before);

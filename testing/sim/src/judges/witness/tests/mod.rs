@@ -436,6 +436,27 @@ fn watched(story: &mut Story, version: u64, outcome: &str) {
 }
 
 #[test]
+fn a_watch_of_an_absent_key_must_see_the_key_come_and_go() {
+    let decide = |is_watched_early: bool, outcome: &str| {
+        let mut story = good();
+        let created = story.put(1, "SET w1 a", "OK");
+        let deleted = story.put(1, "DEL w1", "1");
+        let index = if is_watched_early {
+            created - 1
+        } else {
+            deleted
+        };
+        let op = story.ask(2, "WATCH w1;SET w1 b");
+        let line = format!("WATCH w1 {};SET w1 b", 1 << 62 | index << 20 | 1);
+        let index = story.log(2, &[&line]);
+        story.answer(op, outcome, (index, 0));
+        story
+    };
+    decide(true, "OK;OK").breaks("wrong watch", "answered although");
+    decide(false, "nil").breaks("wrong watch", "given up although");
+}
+
+#[test]
 fn a_watch_decides_as_the_versions_in_the_log_say() {
     let now = 5 << 20 | 1;
     let mut story = good();
