@@ -35,7 +35,7 @@ class Work:
     is_direct: bool = False
     # The values of Quorate's settings.
     split_commands: str = "no"
-    pipeline_order: str = "wakes"
+    pipeline_order: str = "full"
 
 
 @dataclasses.dataclass(frozen=True)

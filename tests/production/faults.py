@@ -20,7 +20,7 @@ LARGE_BYTES = 4_000_000
 SPILL_PATIENCE_SECONDS = 3 * REQUEST_TIMEOUT_SECONDS
 # The settings that an operator changes by a command, and by a restart.
 LIVE_SETTINGS = {
-    "notify-keyspace-events": ["KEA", ""], "lfu-log-factor": ["1", "10"], "pipeline-order": ["full", "wakes"],
+    "notify-keyspace-events": ["KEA", ""], "lfu-log-factor": ["1", "10"],
     "read-lease": ["100ms", "400ms", "off"], "maxmemory-policy": ["volatile-lru", "volatile-lfu", "volatile-lrm", "volatile-ttl"],
 }  # fmt: skip
 START_SETTINGS = {

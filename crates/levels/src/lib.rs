@@ -333,3 +333,6 @@ pub const RESTORED_FEEDS: u32 = 11;
 pub const HELD_PASSWORDS: u32 = 11;
 /// The store records its deletions, so WATCH sees a key that is created and deleted. Snapshots have encoding 4 for them.
 pub const DELETIONS: u32 = 11;
+
+/// The default of `pipeline-order` is `full`, and so is the meaning of `wakes`.
+pub const FULL_ORDER: u32 = 11;

@@ -477,7 +477,7 @@ impl State {
     pub(crate) fn setting(&self, setting: &Setting) -> u64 {
         match setting.is_retired(self.feature_level) {
             true => setting.default,
-            false => self.settings.get(setting),
+            false => setting.in_force(self.settings.get(setting), self.feature_level),
         }
     }
 

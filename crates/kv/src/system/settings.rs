@@ -209,6 +209,7 @@ pub const SPLIT_COMMANDS: Setting = Setting {
 const SPLIT_OUTSIDE_MULTI: u64 = 2;
 
 /// The requests of a pipeline whose effects relays keep in order. The value 0 names the fewest, and 2 names all.
+/// From [`levels::FULL_ORDER`], the value 1 counts as 2.
 pub const PIPELINE_ORDER: Setting = Setting {
     name: "pipeline-order",
     default: 1,
@@ -353,6 +354,15 @@ impl Setting {
             }
             None if (self.index, value) == (REDIS_MODE.index, PLAIN_MODE) => levels::PLAIN_MODE,
             None => self.feature_level,
+        }
+    }
+
+    /// Returns the value that a stored or default one stands for at a feature level.
+    #[inline]
+    pub(crate) fn in_force(&self, value: u64, level: u32) -> u64 {
+        match value {
+            1 if self.index == PIPELINE_ORDER.index && level >= levels::FULL_ORDER => 2,
+            _ => value,
         }
     }
 

@@ -285,8 +285,8 @@ settings! {
     /// but are not atomic.
     "split-commands" split_commands: Option<Splitting>, "yes|no|outside-multi", "";
 
-    /// With shards, the commands of a pipeline whose effects keep their order (wakes unless set).
-    "pipeline-order" pipeline_order: Option<PipelineOrder>, "slots|wakes|full", "";
+    /// With shards, the commands of a pipeline whose effects keep their order (full unless set).
+    "pipeline-order" pipeline_order: Option<PipelineOrder>, "full|slots", "";
 
     /// Lets every node answer reads without a round trip, for this time after it has asked the leader
     /// (off unless set). 200ms suits most clusters. Writes then wait for all nodes that hold a lease.

@@ -8,7 +8,9 @@ fn a_relayed_burst_evicts_no_key_that_is_read_through_the_relay() {
     for policy in ["allkeys-lru", "allkeys-lfu"] {
         let mut shards = Shards::resting(2, 3);
         let (reader, writer) = (Plain::new(&mut shards, 1), Plain::new(&mut shards, 2));
-        let settings = format!("CONFIG SET maxmemory 50000 maxmemory-policy {policy}");
+        // An ordered pipeline would be no burst.
+        let settings =
+            format!("CONFIG SET pipeline-order slots maxmemory 50000 maxmemory-policy {policy}");
         assert_eq!(writer.ask(&mut shards, &settings), "OK");
         writer.ask(&mut shards, &lines(40, |at| format!("SET hot{at} v")));
         shards.run_ms(500);

@@ -157,7 +157,7 @@ impl Race {
 fn reads_of_any_keys_begin_no_loan() {
     let mut shards = Shards::resting(3, 1);
     let plain = Plain::new(&mut shards, 2);
-    plain.ask(&mut shards, &lines(30, |at| format!("SET k{at} {at}")));
+    (0..30).for_each(|at| _ = plain.ask(&mut shards, &format!("SET k{at} {at}")));
     let keys = lines(32, |at| format!("k{}", 31 - at)).replace(';', " ");
     let values = lines(30, |at| (29 - at).to_string()).replace(';', " ");
     let text = format!("MGET {keys} k7;EXISTS {keys} k7;TOUCH {keys}");

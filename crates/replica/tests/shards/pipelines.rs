@@ -7,6 +7,7 @@ use raft::Random;
 use super::Shards;
 use super::loans::{await_returns, keys, store};
 use super::plain::{Plain, lines};
+use super::stretches::{loan_count, numbered};
 use crate::common::{TICK_MS, show};
 
 /// Returns the entries that a pipeline adds to the logs of all shards.
@@ -26,12 +27,12 @@ fn a_pipeline_shares_entries_wherever_its_keys_are() {
     let mut shards = Shards::resting(3, 1);
     let ([_, hot, other], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 3));
     for (order, template) in [
-        ("wakes", "SET page# 1;INCR HOT"),
-        ("wakes", "DEL user# cart#"),
-        ("wakes", "MSET a# 1 b# 1 c# 1 d# 1"),
-        ("wakes", "SUNION i# j#"),
-        ("wakes", "INCR HOT;MSETNX HOT 1 h# 1"),
-        ("wakes", "SET job# 1;LPUSH {HOT}queue #"),
+        ("full", "SET page# 1;INCR HOT"),
+        ("full", "DEL user# cart#"),
+        ("full", "MSET a# 1 b# 1 c# 1 d# 1"),
+        ("full", "SUNION i# j#"),
+        ("full", "INCR HOT;MSETNX HOT 1 h# 1"),
+        ("full", "SET job# 1;LPUSH {HOT}queue #"),
         ("slots", "MSET e# 1 f# 1;EXPIRE e# 100;SET g# 1;GET f#"),
         ("slots", "ZADD z# 1 a"),
     ] {
@@ -48,6 +49,7 @@ fn a_pipeline_shares_entries_wherever_its_keys_are() {
 fn one_round_corrects_all_wrong_guesses_of_a_pipeline() {
     let mut shards = Shards::resting(3, 1);
     let [lender, plain] = [2, 3].map(|group| Plain::new(&mut shards, group));
+    plain.ask(&mut shards, "CONFIG SET pipeline-order slots");
     let pairs = lines(200, |at| format!("k{at} 1")).replace(';', " ");
     for unnoticed in [&format!("MSET {pairs}"), "FLUSHALL"] {
         assert_eq!(lender.ask(&mut shards, unnoticed), "OK");
@@ -152,10 +154,11 @@ fn the_setting_chooses_the_writes_that_may_pass() {
     let mut shards = Shards::resting(3, 1);
     let plain = Plain::new(&mut shards, 1);
     let default = plain.ask(&mut shards, "CONFIG GET pipeline-order");
-    assert_eq!(default, "[pipeline-order wakes]");
+    assert_eq!(default, "[pipeline-order full]");
+    assert!(!passes(&mut shards, plain, "SET KEY 1"));
     for (order, expected) in [
         ("slots", [true, true, true]),
-        ("wakes", [true, false, false]),
+        ("wakes", [false, false, false]),
         ("full", [false, false, false]),
     ] {
         let line = format!("CONFIG SET pipeline-order {order}");
@@ -207,6 +210,58 @@ fn a_silent_shard_fails_only_its_own_requests_and_those_together() {
     }
 }
 
+#[test]
+fn adjacent_reads_share_their_rounds_and_borrow_nothing() {
+    let mut shards = Shards::resting(3, 1);
+    let plain = Plain::new(&mut shards, 1);
+    plain.ask(&mut shards, &numbered(200, "SET k# #"));
+    let (reads, expected) = (numbered(200, "GET k#"), numbered(200, "#"));
+    let rounds = |shards: &mut Shards| shards.group(2).replica(1).metrics().read_rounds;
+    let (rounds_before, loans_before) = (rounds(&mut shards), loan_count(&mut shards));
+    assert_eq!(plain.ask(&mut shards, &reads), expected);
+    assert!(rounds(&mut shards) < rounds_before + 10);
+    assert_eq!(loan_count(&mut shards), loans_before);
+    // Errors keep their places, and so do the keys that another node has borrowed.
+    Plain::new(&mut shards, 2).ask(&mut shards, "MSET k7 7 k8 8 k9 9 k10 10 k150 150");
+    let error = plain.ask(&mut shards, "LLEN k1");
+    let replies = plain.ask(&mut shards, &format!("{reads};LLEN k1;{reads}"));
+    assert_eq!(replies, format!("{expected};{error};{expected}"));
+}
+
+#[test]
+fn adjacent_reads_of_large_values_get_all_their_replies() {
+    let mut shards = Shards::resting(2, 1);
+    let ([a, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    let text = format!("SETRANGE {a} 299999 a;SETRANGE {b} 299999 b");
+    plain.ask(&mut shards, &text);
+    plain.send(&mut shards, &lines(10, |_| format!("GET {a};GET {b}")));
+    let ends = String::from_iter((0..20).filter_map(|_| plain.reply(&mut shards).pop()));
+    assert_eq!(ends, "ab".repeat(10));
+}
+
+#[test]
+fn a_later_read_never_sees_an_earlier_state() {
+    let mut shards = Shards::resting(3, 1);
+    let [_, near, far] = keys(&mut shards, "k");
+    let [reader, writer] = [1, 2].map(|group| Plain::new(&mut shards, group));
+    writer.ask(&mut shards, &format!("SET {near} 0;SET {far} 0"));
+    let text = lines(10, |_| format!("GET {far};GET {near}"));
+    reader.ask(&mut shards, &text);
+    for (number, slow) in [(1, 3), (2, 2)] {
+        // One shard answers before the writes, and the other after them.
+        shards.cut.insert((1, slow));
+        reader.send(&mut shards, &text);
+        shards.run_ms(100);
+        writer.ask(
+            &mut shards,
+            &format!("SET {near} {number};SET {far} {number}"),
+        );
+        shards.cut.clear();
+        let replies = Vec::from_iter((0..20).map(|_| reader.reply(&mut shards)));
+        assert!(replies.is_sorted(), "{replies:?}");
+    }
+}
+
 /// Each `?` stands for a random key, and `#` for a random number.
 const COMMANDS: &[&str] = &[
     "APPEND ? #",
@@ -228,6 +283,7 @@ const BARRIERS: &[&str] = &[
     "EVAL return(redis.call('append',ARGV[1],#)) 1 ? ?",
     "EVAL_RO return(redis.call('get',ARGV[1])) 1 ? ?",
     "MGET ? ? ?",
+    "GET ?;STRLEN ?;GET ?;LLEN list?;GET ?;GET ?",
     "MULTI;APPEND ? #;GET ?;EXEC",
 ];
 
@@ -271,7 +327,7 @@ fn compare_with_model(seed: u64) {
     let (mut whole, random) = (Shards::new(1, |_| {}), &mut Random::new(seed));
     let model = Plain::new(&mut whole, 1);
     let [plain, other] = [seed, seed + 1].map(|it| Plain::new(&mut shards, 1 + it as usize % 2));
-    let order = ["wakes", "slots", "full"][seed as usize % 3];
+    let order = ["full", "slots", "full"][seed as usize % 3];
     assert_eq!(
         plain.ask(&mut shards, &format!("CONFIG SET pipeline-order {order}")),
         "OK"

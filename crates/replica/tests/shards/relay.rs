@@ -103,6 +103,8 @@ fn pipelines_and_whole_keyspace_commands_do_not_notice_moves() {
     let mut shards = Shards::new(1, |config| config.shard_limits.range_keys = 4);
     let plain = Plain::new(&mut shards, 1);
     let keys: BTreeSet<String> = (0..100).map(|at| format!("key{at}")).collect();
+    // Quick pipelines meet more moves.
+    plain.ask(&mut shards, "CONFIG SET pipeline-order slots");
     let increments = lines(200, |at| format!("INCR key{}", at / 2));
     plain.ask(&mut shards, &increments);
     shards.add();

@@ -95,7 +95,7 @@ fn nothing_is_lent_unless_it_saves_many_rounds() {
     let plain = Plain::new(&mut shards, 1);
     for text in [
         numbered(16, "ZADD z# 1 a"),
-        numbered(200, "SET job# 1;LPUSH queue #"),
+        numbered(200, "GET job#"),
         numbered(200, "ZADD {tag}# 1 a"),
         numbered(100, "MGET a# b# c#"),
     ] {
@@ -384,6 +384,7 @@ fn one_huge_write_in_a_stretch_travels_nowhere() {
 fn a_pipeline_borrows_neither_keys_of_some_kilobytes_nor_the_tagged_keys_of_scripts() {
     let mut shards = Shards::resting(3, 1);
     let plain = Plain::new(&mut shards, 3);
+    (0..60).for_each(|at| _ = plain.ask(&mut shards, &format!("SETRANGE a{at} 9000 x")));
     for template in [
         "SETRANGE a# 9000 x",
         "MULTI;APPEND a# x;EXEC",

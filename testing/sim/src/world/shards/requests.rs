@@ -80,7 +80,7 @@ pub(super) const CROSSING: &[&str] = &[
     "HSET @H f# %; HSET &H f# %", "HGET @H f#; HDEL &H f#; HLEN ^H", "LLEN @L; LLEN &L",
 ];
 
-/// Pipelines over several slots whose order `pipeline-order wakes` promises. `|` parts their requests.
+/// Pipelines over several slots whose order every feature level promises. `|` parts their requests.
 #[rustfmt::skip]
 pub(super) const PIPELINES: &[&str] = &[
     "SUNION @S &S | SADD &S &m# | SREM @S @m# | SUNION &S @S", "SUNION @S &S ^S | DEL ^S &S | SMEMBERS &S",
@@ -96,6 +96,7 @@ pub(super) const LONG_PIPELINES: &[&str] = &[
     "RPUSH @L % | RPUSH &L % | LPOP @L; LLEN @L | LPOP &L; LLEN &L",
     "INCR @n; GET @r | INCR &n; SET &r % | INCR ^n; GET ^n | SET &r % GET; GET &n",
     "MGET @r &r ^r | MGET @n &n",
+    "GET @n | GET &n | GET ^r | GET &r",
 ];
 
 /// Others. Those on accounts keep the bank's total.
