@@ -306,18 +306,23 @@ pub const FILE_EDITS: u32 = 10;
 /// Client sessions, with which a sidecar repeats writes at another node.
 pub const SESSIONS: u32 = 10;
 
+// Level 11, of release 0.9.0
+
 /// Nodes report the lines of their configurations, so a removed line stops working, and no share undoes a command.
 pub const LINES: u32 = 11;
 
 /// A cluster that is founded at this level has `redis-mode plain`.
 pub const FOUNDED_PLAIN: u32 = 11;
+
 /// Every blocking pop waits for its client's node to confirm it, whatever `confirm-blocking-pops` has been set to.
 pub const CONFIRMED_POPS: u32 = 11;
+
 /// After a failover or a replacement, two shards reconcile their loans without waiting for the later one's time.
 pub const TIMELESS_RECONCILING: u32 = 11;
 
 /// After a failover, the log runs no request of an earlier session.
 pub const SESSION_FORKS: u32 = 11;
+
 /// The log records each node's `requirepass`, and a new one replaces the password of a changed default user.
 pub const PASSWORD_SETTINGS: u32 = 11;
 
@@ -326,11 +331,13 @@ pub const LOAD_BARRIER: u32 = 11;
 
 /// A node takes CLIENT PAUSE and CLIENT UNPAUSE from other nodes.
 pub const CLUSTER_PAUSE: u32 = 11;
+
 /// A restore appends the event `lost` to each feed, and leads the readers with later ids there.
 pub const RESTORED_FEEDS: u32 = 11;
 
 /// The log has a token in the place of `masterauth`, and the nodes tell each other the password.
 pub const HELD_PASSWORDS: u32 = 11;
+
 /// The store records its deletions, so WATCH sees a key that is created and deleted. Snapshots have encoding 4 for them.
 pub const DELETIONS: u32 = 11;
 
