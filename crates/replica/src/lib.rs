@@ -91,7 +91,7 @@ pub use gateway::{
     AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
     SpillReport, StandbyReport,
 };
-pub use gateway::{follows_other_slots, kept_bytes_max};
+pub use gateway::kept_bytes_max;
 pub use group::{ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests};
 pub use kv::{Skew, StoppedScript};
 pub use output::Output;
