@@ -21,8 +21,9 @@ pub fn kept_bytes_max(
     if value(&MAXMEMORY_POLICY) == 0 || value(&SPILL) != 0 {
         return None;
     }
+    // Other machines do not bring back a share that CONFIG SET has replaced.
     let is_commanded =
-        store.configured_setting(&MAXMEMORY).unwrap_or(0) != store.setting(&MAXMEMORY);
+        store.configured_setting(&MAXMEMORY).is_some() && store.is_commanded(&MAXMEMORY);
     let limit = changed(&MAXMEMORY).filter(|it| it.value > 0 && !(it.is_share() && is_commanded));
     let limits = [limit.map(|it| it.value), memory.cache_bytes_max()];
     limits.into_iter().flatten().min()

@@ -87,11 +87,11 @@ pub use failover::{
     Failover, FailoverError, Region, check_switchover, fail_over, parse_report, rehearse_failover,
     take_back,
 };
+pub use gateway::kept_bytes_max;
 pub use gateway::{
     AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
     SpillReport, StandbyReport,
 };
-pub use gateway::kept_bytes_max;
 pub use group::{ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests};
 pub use kv::{Skew, StoppedScript};
 pub use output::Output;
