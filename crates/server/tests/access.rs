@@ -195,9 +195,8 @@ fn a_new_shard_learns_the_hosts_of_the_first_from_one_of_its_nodes() {
         .map(|(index, id)| start(index, &[("cluster", &members), ("node-id", id)]));
     let mut client = first[0].client();
     client.call_until(&["SET", "k", "v"], |it| *it == ok());
-    let is_leader =
-        harness::text(&client.call(&["INFO", "everything"])).contains("raft_role:leader");
-    let second = start(2, &[("shard-of", &addresses[usize::from(is_leader)])]);
+    // The new shard knows node 2, and node 1 adds it.
+    let second = start(2, &[("shard-of", &addresses[1])]);
     client.call_until(&["QUORATE", "SHARD", "ADD", &addresses[2]], |it| {
         !matches!(it, resp::Value::Error(_))
     });

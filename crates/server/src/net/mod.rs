@@ -2,6 +2,7 @@
 
 pub(crate) mod blocking;
 pub(crate) mod handshakes;
+pub(crate) mod known_nodes;
 pub(crate) mod resolver;
 pub(crate) mod tls_failures;
 pub(crate) mod tokens;

@@ -354,7 +354,7 @@ pub(crate) struct PeerTls {
     /// For dialled connections. `None` while other nodes may have no TLS yet.
     pub(crate) client: Option<Arc<rustls::ClientConfig>>,
     /// The nodes that `server` accepts, unless `peer-tls-allowed-names` is set.
-    pub(crate) known: Arc<crate::ports::tls::KnownNodes>,
+    pub(crate) known: Arc<super::known_nodes::KnownNodes>,
 }
 
 /// Returns the host of `host:port`. A peer's certificate must name it.

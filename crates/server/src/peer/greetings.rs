@@ -18,6 +18,9 @@ impl Peers {
         if let Some(inbound) = self.inbound[index].take_if(|_| hello.purpose == Purpose::Link) {
             return (self.links).accept(&self.context, inbound.into_link(), &hello, now_us);
         }
+        if hello.purpose == Purpose::Question {
+            self.know([&hello.peer_addr]);
+        }
         let Some(inbound) = &mut self.inbound[index] else {
             return;
         };

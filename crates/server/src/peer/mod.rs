@@ -276,6 +276,8 @@ pub(crate) struct Peers {
     /// The inbound connections that wait for a step of their TLS handshakes.
     handshakes: Handshakes,
     questions: acquaintance::Questions,
+    /// The peer address that the next of those questions introduces.
+    newcomer: Option<String>,
 }
 
 impl Peers {
@@ -326,6 +328,7 @@ impl Peers {
             tls_failures: TlsFailures::default(),
             handshakes: Handshakes::default(),
             questions: None,
+            newcomer: None,
         }
     }
 
@@ -544,8 +547,7 @@ impl Peers {
     /// Queues a message for the node of any shard at a peer address, or drops it.
     pub(crate) fn send_on_link(&mut self, address: &str, message: Vec<u8>, now_us: u64) {
         if !self.links.has_dialled(address) {
-            // The answer comes on a connection of that node.
-            self.know([address]);
+            self.introduce(address);
         }
         self.links.send(address, message, now_us);
     }

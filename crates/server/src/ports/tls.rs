@@ -31,10 +31,11 @@ use crate::error::ServeError;
 use crate::net::tls_failures::tls_error_in_words;
 use crate::net::transport::{PeerTls, ServerTls, server_name};
 
+use self::members::MemberNames;
+
 pub use self::certificate::{Certificate, DROPPED_LABEL, dropped_names};
 pub use self::chain::vouches_for;
 pub use self::client::ClientTlsNames;
-pub(crate) use self::members::KnownNodes;
 pub(crate) use self::metrics::CertificateMetrics;
 pub use self::names::Names;
 pub use self::pem_file::{pem_item, pem_items};
@@ -100,9 +101,10 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
     };
     let chain = certificates("peer-tls-cert", cert)?;
     let private = private_key("peer-tls-key", key)?;
-    let known = Arc::new(KnownNodes::new(config, Names::of(&chain[0])));
+    let members = MemberNames::new(config, Names::of(&chain[0]));
+    let known = Arc::clone(&members.known);
     let names = config.peer_tls_allowed_names.clone();
-    let by_default = names.is_none().then(|| Arc::clone(&known));
+    let by_default = names.is_none().then_some(members);
     let verifier = verifier("peer-tls-ca", ca, false, (names, by_default))?;
     let server = server_config(config, chain, private, Some(verifier))
         .map_err(misfit(("peer-tls-cert", cert), ("peer-tls-key", key)))?;
@@ -236,7 +238,7 @@ fn verifier(
     setting: &'static str,
     path: &Path,
     is_optional: bool,
-    (names, known): (Option<AllowedNames>, Option<Arc<KnownNodes>>),
+    (names, members): (Option<AllowedNames>, Option<MemberNames>),
 ) -> Result<Arc<dyn ClientCertVerifier>, ServeError> {
     let roots = Arc::new(roots(setting, path)?);
     let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
@@ -247,7 +249,7 @@ fn verifier(
         .build()
         .map_err(|error| refuse(setting, path, &error))?;
     let trusted = certificates(setting, path)?;
-    Ok(pinned::client_verifier(trusted, others, names, known))
+    Ok(pinned::client_verifier(trusted, others, names, members))
 }
 
 fn roots(setting: &'static str, path: &Path) -> Result<RootCertStore, ServeError> {

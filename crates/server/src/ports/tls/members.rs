@@ -3,65 +3,40 @@
 //! An authority often signs the certificates of applications too, and a peer needs no password. So a peer's certificate
 //! must share a name with this node's, or be good for the host of a node that this one knows.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::names::Names;
 use crate::config::Config;
+use crate::net::known_nodes::KnownNodes;
 use crate::net::transport::host_of;
 
-/// The nodes that this process has heard of. None is forgotten, because a removed node must connect to learn its fate.
+/// The names that make a certificate a node's.
 #[derive(Debug)]
-pub(crate) struct KnownNodes {
+pub(super) struct MemberNames {
     own: Names,
-    /// Their peer addresses.
-    addresses: Mutex<BTreeSet<String>>,
-    has_refused: AtomicBool,
+    pub(super) known: Arc<KnownNodes>,
 }
 
-impl KnownNodes {
+impl MemberNames {
     /// Begins with the nodes that the settings name.
-    pub(super) fn new(config: &Config, own: Names) -> KnownNodes {
+    pub(super) fn new(config: &Config, own: Names) -> MemberNames {
         let founders = config.cluster.iter().map(|it| it.1);
         let others = founders.chain(&config.shard_of).map(ToString::to_string);
-        KnownNodes {
-            own,
-            addresses: Mutex::new(others.chain([config.reached_at().to_string()]).collect()),
-            has_refused: AtomicBool::new(false),
-        }
-    }
-
-    pub(crate) fn add(&self, addresses: impl IntoIterator<Item = impl AsRef<str>>) {
-        let mut known = self.lock();
-        for address in addresses {
-            if !address.as_ref().is_empty() && !known.contains(address.as_ref()) {
-                known.insert(address.as_ref().to_owned());
-            }
-        }
-    }
-
-    pub(crate) fn addresses(&self) -> BTreeSet<String> {
-        self.lock().clone()
-    }
-
-    /// Returns true if a certificate of the authority was refused since the last call.
-    pub(crate) fn take_refusal(&self) -> bool {
-        self.has_refused.swap(false, Ordering::Relaxed)
+        let known = Arc::new(KnownNodes::default());
+        known.add(others.chain([config.reached_at().to_string()]));
+        MemberNames { own, known }
     }
 
     /// Judges the names of a certificate that the authority has signed.
     pub(super) fn admits(&self, names: &Names) -> bool {
         let is_own = |name: &String| self.own.all().any(|it| it.eq_ignore_ascii_case(name));
         let is_admitted = names.all().any(|it| !is_loopback(it) && is_own(it))
-            || self.lock().iter().any(|it| names.covers(host_of(it)));
-        self.has_refused.fetch_or(!is_admitted, Ordering::Relaxed);
+            || (self.known.addresses().iter()).any(|it| names.covers(host_of(it)));
+        if !is_admitted {
+            self.known.note_refusal();
+        }
         is_admitted
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        (self.addresses.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -80,12 +55,11 @@ mod tests {
             hosts: hosts.split(' ').map(String::from).collect(),
             ..Names::default()
         };
-        let known = KnownNodes {
+        let members = MemberNames {
             own: names("db1.test *.pods.test localhost 127.0.0.1"),
-            addresses: Mutex::default(),
-            has_refused: AtomicBool::new(false),
+            known: Arc::default(),
         };
-        known.add(["db2.test:7379", "[fd00::2]:7379"]);
+        members.known.add(["db2.test:7379", "[fd00::2]:7379"]);
         for (hosts, is_admitted) in [
             ("DB1.test", true),
             ("*.pods.test", true),
@@ -94,8 +68,8 @@ mod tests {
             ("web.test localhost 127.0.0.1", false),
             ("web.pods.test", false),
         ] {
-            assert_eq!(known.admits(&names(hosts)), is_admitted, "{hosts}");
-            assert_eq!(known.take_refusal(), !is_admitted, "{hosts}");
+            assert_eq!(members.admits(&names(hosts)), is_admitted, "{hosts}");
+            assert_eq!(members.known.take_refusal(), !is_admitted, "{hosts}");
         }
     }
 }

@@ -20,7 +20,7 @@ use rustls::{
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
-use super::members::KnownNodes;
+use super::members::MemberNames;
 use super::names::Names;
 use crate::config::AllowedNames;
 
@@ -47,7 +47,7 @@ pub(super) fn named_server_verifier(
         trusted,
         others,
         names,
-        known: None,
+        members: None,
     }))
 }
 
@@ -56,13 +56,13 @@ pub(super) fn client_verifier(
     trusted: Vec<CertificateDer<'static>>,
     others: Arc<dyn ClientCertVerifier>,
     names: Option<AllowedNames>,
-    known: Option<Arc<KnownNodes>>,
+    members: Option<MemberNames>,
 ) -> Arc<dyn ClientCertVerifier> {
     Arc::new(Pinned {
         trusted,
         others,
         names,
-        known,
+        members,
     })
 }
 
@@ -72,8 +72,8 @@ struct Pinned<V> {
     others: V,
     /// If set, a certificate must also have one of these.
     names: Option<AllowedNames>,
-    /// If set, a client's certificate must also belong to one of these.
-    known: Option<Arc<KnownNodes>>,
+    /// If set, a client's certificate must also have one of these.
+    members: Option<MemberNames>,
 }
 
 impl<V> Pinned<V> {
@@ -199,8 +199,8 @@ impl ClientCertVerifier for Pinned<Arc<dyn ClientCertVerifier>> {
         if !self.trusts(end_entity, now)? {
             (self.others).verify_client_cert(end_entity, intermediates, now)?;
         }
-        match &self.known {
-            Some(known) if !known.admits(&Names::of(end_entity)) => {
+        match &self.members {
+            Some(members) if !members.admits(&Names::of(end_entity)) => {
                 Err(CertificateError::ApplicationVerificationFailure.into())
             }
             _ => Ok(ClientCertVerified::assertion()),
