@@ -7,6 +7,7 @@ mod defrag;
 mod dismissal;
 mod drain;
 mod leases;
+mod passwords;
 mod pressure;
 mod queries;
 mod relay;

@@ -3,7 +3,7 @@
 use archive::{Plan, Point, SEGMENTS_IN_FLIGHT_MAX, Span, Timeline};
 
 use super::{Archive, PointArguments, position_text};
-use crate::{backup::stored, failure::Failure, saved::Backup};
+use crate::{backup::stored, failure::Failure};
 
 impl Archive {
     /// Returns the point that the flags choose, in the log's time. Fails unless the archive reaches it.
@@ -51,18 +51,9 @@ impl Archive {
     /// Returns the newest backup beside the archive, if it was taken after the end of a span. With `is_chosen`,
     /// other clusters do not count. A backup that cannot be read is no alternative.
     fn newer_backup(&self, span: &Span, is_chosen: bool) -> Option<bucket::Address> {
-        let (origin, address) = (
-            span.timeline.origin,
-            stored::list(self.address()).ok()?.pop()?.address,
-        );
-        let backup = match stored::open(&address).ok()?? {
-            stored::Found::Snapshot(_) => Backup::Object(address.clone()),
-            stored::Found::Set(set) => {
-                let shard = shards::ShardId(origin.shard.try_into().ok()?);
-                Backup::of_part(&set, set.part(Some(shard)).ok()?).ok()?
-            }
-        };
-        let (meta, _) = backup.open().ok()?;
+        let origin = span.timeline.origin;
+        let shard = shards::ShardId(origin.shard.try_into().ok()?);
+        let (address, meta) = stored::last_head(self.address(), shard)?;
         let counts = !is_chosen || meta.cluster == origin.cluster;
         (counts && meta.time_ms > span.to.time_ms).then_some(address)
     }

@@ -147,6 +147,18 @@ pub(super) fn open_object(address: Address) -> Result<Option<Stored>, Failure> {
     }
 }
 
+/// Returns the backup that was taken last, and the head of its snapshot of a shard, if that can be read.
+pub(crate) fn last_head(address: &Address, shard: ShardId) -> Option<(Address, Meta)> {
+    let address = list(address).ok()?.pop()?.address;
+    let stored = match open(&address).ok()?? {
+        Found::Snapshot(stored) => stored,
+        Found::Set(set) => open_object(set.address_of(set.part(Some(shard)).ok()?)).ok()??,
+    };
+    let (file, bytes) = (super::path_of(&stored.address), stored.reader.size());
+    let (meta, _) = snapshot::Reader::of_stream(stored.reader, bytes, &file).ok()?;
+    Some((address, meta))
+}
+
 fn newest(address: &Address) -> Result<Option<Address>, Failure> {
     let backups = list(address)?;
     let Some(newest) = backups.iter().max_by_key(|backup| backup.name) else {
