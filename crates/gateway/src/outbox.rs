@@ -9,7 +9,7 @@
 //! another copy, leaving its successor even more to replicate.
 //!
 //! No copy with commands enters a log after its clients were answered. Each forwarded copy has a
-//! [deadline](PeerClock), the clients wait for it, and later copies hold only the notes.
+//! [deadline](PeerClock), and the clients wait for it. A copy that is later than that holds only the notes.
 //!
 //! Clients are answered in batch order. Even a refused batch waits until earlier ones are answered.
 
@@ -20,7 +20,9 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 use bytes::Bytes;
-use group::entry::batch::{BatchHeader, HEADER_LENGTH, without_abandoned_pops};
+use group::entry::batch::{
+    BatchHeader, HEADER_LENGTH, has_only_notes, without_abandoned_pops, without_commands,
+};
 use group::entry::command::{encoded_length, push_command};
 use group::{Config, Forward, ForwardRefused, PeerClock, PeerMessage, Refusal};
 use kv::{CommandId, WAIT_NOTE, WaitNote};
@@ -68,6 +70,8 @@ pub(crate) struct Outbox {
     target_disk_full: bool,
     /// The number of refused batches whose clients are not answered yet.
     refused_count: usize,
+    /// The plan of the batch that is being applied, if the log has got it too late and without its commands.
+    late: Option<(Plan, Failure)>,
     /// Notes that exceed the entry size limit of `target`. They wait for the next leader.
     oversized: Vec<WaitNote>,
     /// The term in which the last of them was refused.
@@ -193,6 +197,7 @@ impl Outbox {
             target_resigned: false,
             target_disk_full: false,
             refused_count: 0,
+            late: None,
             oversized: Vec::new(),
             oversized_term: Term(0),
             has_abandoned_pop: false,
@@ -392,12 +397,6 @@ impl Outbox {
             if is_late || may_be_inherited || batch.offset - first_offset >= HANDED_BYTES_MAX {
                 break;
             }
-            let deadline_us = batch.append_deadline_us();
-            if deadline_us.is_some_and(|it| now_us >= it) {
-                // The next tick answers its clients.
-                batch.deadline_us = batch.created_us;
-                break;
-            }
             if batch.sequence == 0 {
                 batch.sequence = self.next_sequence;
             }
@@ -409,7 +408,11 @@ impl Outbox {
             if let Some(reduced) = batch.reduced.take_if(|_| batch.handed_term != Some(term)) {
                 batch.payload = Payload::Open(reduced);
             }
-            let payload = batch.payload.seal(&header);
+            let (mut payload, deadline_us) =
+                (batch.payload.seal(&header), batch.append_deadline_us());
+            if deadline_us.is_some_and(|it| now_us >= it) {
+                payload = without_commands(&payload).map_or(payload, Bytes::from);
+            }
             if let Some(clock) = clock {
                 batch.valid_us = batch.valid_us.max(deadline_us.unwrap_or(0));
                 let forward = Forward {
@@ -432,19 +435,30 @@ impl Outbox {
     }
 
     /// Records that a batch of this gateway and incarnation is being applied. It is normally the
-    /// oldest unapplied one. Returns its plan if its clients still wait.
-    pub(crate) fn applied(&mut self, sequence: u64, now_us: u64) -> Option<Plan> {
+    /// oldest unapplied one. Returns its plan if its clients still wait, and `copy` has their commands.
+    pub(crate) fn applied(&mut self, sequence: u64, copy: &[u8], now_us: u64) -> Option<Plan> {
         self.last_applied = self.last_applied.max(sequence);
         if self.unapplied.front()?.sequence != sequence {
             return None;
         }
-        let batch = self.unapplied.pop_front()?;
+        let mut batch = self.unapplied.pop_front()?;
         self.unapplied_bytes -= batch.bytes;
         self.handed = self.handed.saturating_sub(1);
         self.progress_us = now_us;
         self.patience_us = self.patience_least_us;
         self.target_disk_full = false;
-        batch.plan
+        if copy.len() == batch.payload.bytes().len() || !has_only_notes(copy) {
+            return batch.plan;
+        }
+        let waited_ms = (now_us - batch.created_us) / 1000;
+        batch.drop_commands();
+        // A client's own request can be a note.
+        let failure = match copy.len() == batch.bytes {
+            true => Failure::NeverHanded { waited_ms },
+            false => Failure::Uncertain { waited_ms },
+        };
+        self.late = batch.plan.map(|plan| (plan, failure));
+        None
     }
 
     /// Handles an installed snapshot that contains this gateway's batches up to `sequence`. Their
@@ -549,8 +563,8 @@ impl Outbox {
 
     /// Takes the plan of a definitely refused batch, once all earlier batches are answered.
     pub(crate) fn take_refused(&mut self) -> Option<(Plan, Failure)> {
-        if self.refused_count == 0 {
-            return None;
+        if self.late.is_some() || self.refused_count == 0 {
+            return self.late.take();
         }
         let batch = self
             .unapplied
@@ -669,11 +683,7 @@ impl Unapplied {
     fn withdraw_pops(&mut self, is_gone: impl Fn(ClientId) -> bool) {
         let writers = self.plan.iter().flat_map(Plan::writers);
         let is_abandoned = Vec::from_iter(writers.map(|it| it != NOBODY && is_gone(it)));
-        let payload: &[u8] = match &self.payload {
-            Payload::Open(bytes) => bytes,
-            Payload::Sealed(bytes) => bytes,
-        };
-        if let Some(payload) = without_abandoned_pops(payload, &is_abandoned) {
+        if let Some(payload) = without_abandoned_pops(self.payload.bytes(), &is_abandoned) {
             self.reduced = Some(payload);
         }
     }
@@ -700,6 +710,13 @@ impl Unapplied {
 }
 
 impl Payload {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Payload::Open(bytes) => bytes,
+            Payload::Sealed(bytes) => bytes,
+        }
+    }
+
     /// Writes the header and returns the bytes, which are shared from then on.
     fn seal(&mut self, header: &BatchHeader) -> Bytes {
         match self {

@@ -89,9 +89,9 @@ impl Gateway {
     }
 
     /// Removes an own batch from the outbox, because it is being applied. Returns its plan if its clients still wait.
-    pub fn take_plan(&mut self, sequence: u64) -> Option<Plan> {
+    pub fn take_plan(&mut self, sequence: u64, copy: &[u8]) -> Option<Plan> {
         self.stats.batches_applied += 1;
-        self.outbox.applied(sequence, self.now.mono_us)
+        self.outbox.applied(sequence, copy, self.now.mono_us)
     }
 
     /// Returns true if an own batch of this number waits to be applied.

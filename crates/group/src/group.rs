@@ -524,7 +524,7 @@ impl Group {
     }
 
     /// Appends a batch that a gateway has forwarded.
-    pub fn forwarded(&mut self, from: NodeId, forward: Forward) {
+    pub fn forwarded(&mut self, from: NodeId, mut forward: Forward) {
         self.commit_notices.note_forward(self.now.mono_us, from);
         self.raft.peer_follows(from, forward.term);
         let header = match BatchReader::open(&forward.batch) {
@@ -539,21 +539,21 @@ impl Group {
         if header.sequence > 1 && self.machine.has_applied(&header) {
             return;
         }
+        if (forward.deadline_us).is_some_and(|it| self.now.mono_us >= it)
+            && let Some(notes) = crate::entry::batch::without_commands(&forward.batch)
+        {
+            forward.batch = notes.into();
+        }
         let limit = self.config.entry_bytes_max;
         let oversized = forward.batch.len() > limit + limit.min(FORWARD_SLACK_BYTES_MAX)
             && self.machine.feature_level() < ::levels::LARGE_WRITES;
         let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
-        let is_late = (forward.deadline_us).is_some_and(|it| self.now.mono_us >= it);
         let reason = if oversized {
             Refusal::Malformed
         } else if forward.term < self.raft.term() {
             // The gateway may send a later leader the batch without its abandoned pops.
             Refusal::NotLeader
-        } else if is_late
-            || has_no_time
-            || self.holds_batches()
-            || buggify::point(Point::ForwardRefusedBusy)
-        {
+        } else if has_no_time || self.holds_batches() || buggify::point(Point::ForwardRefusedBusy) {
             Refusal::Busy
         } else if !self.admit_batch(from, forward.batch.len())
             || buggify::point(Point::ForwardRefusedFull)

@@ -107,9 +107,9 @@ pub struct Stopping {
 pub struct Forward {
     /// The term in which the gateway believes that the receiver leads.
     pub term: Term,
-    /// The encoded batch, appended as it is.
+    /// The encoded batch.
     pub batch: Bytes,
-    /// The receiver appends it only before this time on [its own clock](crate::PeerClock).
+    /// The receiver appends its commands only before this time on [its own clock](crate::PeerClock).
     pub deadline_us: Option<u64>,
 }
 
@@ -131,7 +131,7 @@ pub struct ForwardRefused {
 pub enum Refusal {
     /// The receiver does not lead.
     NotLeader,
-    /// Too much is waiting to be committed, or the batch has come too late; try again.
+    /// Too much is waiting to be committed; try again.
     Busy,
     /// The leader's disk is full.
     DiskFull,

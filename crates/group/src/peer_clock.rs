@@ -1,7 +1,7 @@
 //! Translates a deadline into the clock of another process.
 //!
 //! A request can reach its receiver at any time, for example when a cut heals or a process thaws. So each copy of a
-//! write carries a deadline, after which its receiver treats it as lost. The sender answers `UNCERTAIN` only when the
+//! write carries a deadline, after which its receiver drops it. The sender answers `UNCERTAIN` only when the
 //! deadline of its last copy has passed. That write is then in a log already, or never gets there, so it cannot follow a
 //! write that a client sends afterwards.
 //!

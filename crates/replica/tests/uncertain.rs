@@ -68,3 +68,26 @@ fn a_thawed_node_does_not_send_a_write_whose_time_has_passed() {
     world.run_ms(3_000);
     assert_new(&mut world, follower);
 }
+
+/// When the link works again, the oldest write of the queue is always about to end.
+#[test]
+fn a_write_that_is_too_late_holds_up_no_later_one() {
+    let mut world = World::ready(3);
+    let follower = world.follower();
+    let mut clients = Vec::new();
+    for step in 0..400 {
+        world.fate = Box::new(move |_, _, message| match message {
+            PeerMessage::Forward(_) if step < 280 => Fate::IsLost,
+            PeerMessage::Forward(_) => Fate::IsLate { ms: 100 },
+            _ => Fate::Arrives,
+        });
+        if step == 280 {
+            world.heal();
+        }
+        clients.push(world.client(follower));
+        world.send(clients[step], &[&["SET", "k", "v"]]);
+        world.run_ms(20);
+    }
+    assert!(world.replies(clients[0])[0].starts_with("-UNCERTAIN"));
+    assert_eq!(world.replies(clients[380]), ["OK"]);
+}

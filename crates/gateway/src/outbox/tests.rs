@@ -98,7 +98,10 @@ impl World {
 
     fn apply(&mut self, sequence: u64) -> Option<String> {
         let count = self.outbox.unapplied_count();
-        match self.outbox.applied(sequence, self.now.mono_us) {
+        match self
+            .outbox
+            .applied(sequence, &[1; HEADER_LENGTH + 1], self.now.mono_us)
+        {
             None if self.outbox.unapplied_count() == count => Some("unknown".into()),
             plan => plan.map(|plan| named((plan, Failure::DiskFull)).0),
         }
@@ -415,8 +418,13 @@ fn commands_go_to_no_leader_after_their_limit() {
     assert_eq!(world.hand_over(), ["n2<-1a", "n2<-2b"]);
     assert!(world.tick_after(1_000).is_empty(), "it may be in the log");
     world.elect(NodeId(3), Term(8));
-    assert!(world.hand_over().is_empty());
-    let uncertain = ("a".into(), Failure::Uncertain { waited_ms: 2 });
-    assert_eq!(world.tick_after(1_000), [uncertain]);
     assert_eq!(world.hand_over(), ["n3<-1", "n3<-2b"]);
+    assert!(
+        world
+            .outbox
+            .applied(1, &[1; HEADER_LENGTH], 1_000)
+            .is_none()
+    );
+    let refused = ("a".into(), Failure::NeverHanded { waited_ms: 1 });
+    assert_eq!(world.take_refused(), Some(refused));
 }

@@ -372,6 +372,38 @@ pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec
     (copied > 0).then(|| [&copy, &batch[copied..]].concat())
 }
 
+/// Returns a copy of a batch with only its notes, or `None` if it has no other record.
+///
+/// That copy takes the place of a batch that is too late. It uses up the number, so later batches can follow at once.
+pub fn without_commands(batch: &[u8]) -> Option<Vec<u8>> {
+    let (_, mut reader) = BatchReader::open(batch).ok()?;
+    let (mut copy, mut start) = (batch[..HEADER_LENGTH].to_vec(), HEADER_LENGTH);
+    // The writes of a transaction are read like records, and no note is among them.
+    while let Ok(Some(record)) = reader.next_record() {
+        if matches!(record, Record::Command(command) if command.id == WAIT_NOTE) {
+            copy.extend_from_slice(&batch[start..reader.position()]);
+        }
+        start = reader.position();
+    }
+    (copy.len() < batch.len()).then_some(copy)
+}
+
+/// Returns true if a batch has no record other than notes.
+#[inline]
+pub fn has_only_notes(batch: &[u8]) -> bool {
+    let mut reader = BatchReader::at_record(batch.get(HEADER_LENGTH..).unwrap_or_default());
+    while reader
+        .clone()
+        .next_id()
+        .is_ok_and(|it| it == Some(WAIT_NOTE))
+    {
+        if reader.next_record().is_err() {
+            return false;
+        }
+    }
+    reader.reader.is_at_end()
+}
+
 /// A watched key, and the version that WATCH saw. The version of a missing key is 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {

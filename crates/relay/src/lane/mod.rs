@@ -33,6 +33,9 @@ use crate::wire::{Offer, Terms, ToIntake};
 /// The most bytes of batches that are sent and not answered.
 const SENT_BYTES_MAX: usize = 4 << 20;
 
+/// Each copy of a batch has at least this fraction of the timeout to reach the log.
+const COPY_TIME_PART: u64 = 4;
+
 /// The pause after which an idle lane confirms large reports.
 const CONFIRM_US: u64 = 100_000;
 
@@ -278,6 +281,7 @@ impl<K: Copy + Ord> Lane<K> {
             popping.for_each(|batch| batch.withdraw_pops(|it| leavers.contains(&it)));
         }
         if !self.batches.is_empty() {
+            self.expire_batches(place, out);
             self.attach(place, far);
             self.send(place, far, out);
         }
@@ -375,8 +379,12 @@ impl<K: Copy + Ord> Lane<K> {
                 self.unconfirmed_bytes = 0;
             }
             if let Some(clock) = outbound.clock.filter(|_| batch.has_parts()) {
-                let began_us = batch.created_us.max(self.working_us);
-                batch.valid_us = began_us + place.timeout_us + batch.travel_us();
+                let end_us =
+                    batch.created_us.max(self.working_us) + place.timeout_us + batch.travel_us();
+                // A late copy makes the log skip all later ones. In a long queue, the oldest would always be late.
+                if place.now_us < end_us {
+                    batch.valid_us = end_us.max(place.now_us + place.timeout_us / COPY_TIME_PART);
+                }
                 let deadline = Control::Deadline(clock.translate(batch.valid_us));
                 outbound.channel.push(intake.connection, &deadline);
             }

@@ -248,6 +248,7 @@ impl Replica {
     /// Applies one entry. The plan of an own batch adds the replies.
     fn apply(&mut self, entry: &mut Entry) {
         self.gateway.count_entry();
+        let copy = entry.payload.clone();
         let begun = self.charge_upkeep(|it| it.group.begin_entry(entry, &mut it.gateway));
         let Some((header, admission)) = begun else {
             if entry.kind == EntryKind::Membership {
@@ -261,7 +262,7 @@ impl Replica {
             Admission::Apply => {
                 self.gateway.audit_batch(is_own);
                 let plan = is_own
-                    .then(|| self.gateway.take_plan(header.sequence))
+                    .then(|| self.gateway.take_plan(header.sequence, &copy))
                     .flatten();
                 self.timing()
                     .begin_batch(header.gateway, entry.id.index, plan.as_ref());
