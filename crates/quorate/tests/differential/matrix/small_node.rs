@@ -94,6 +94,8 @@ struct Trial<'a> {
 impl Trial<'_> {
     fn start<'a>(form: &'a Form, data: &Data) -> Trial<'a> {
         let plan = harness::Plan::of(1).on_bed().with_memory(MEMORY_BYTES);
+        // In the default mode, the node refuses the rows of CLUSTER.
+        let plan = plan.set("redis-mode", "cluster");
         let cluster = Cluster::start(&plan.set("request-timeout", "100s"));
         let trial = Trial {
             form,
