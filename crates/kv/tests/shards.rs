@@ -349,7 +349,7 @@ fn a_move_goes_on_without_the_values_that_it_has_kept() {
 #[test]
 fn a_dropped_copy_is_freed_in_steps() {
     let (mut source, mut copy) = (Replica::new(), RangeCopy::default());
-    let line = format!("RPUSH k {}", "x".repeat(1_100));
+    let line = format!("RPUSH k {}", "x".repeat(1_900));
     (0..3_000).for_each(|_| run(&mut source, &line));
     source.store.next_chunk(&mut copy, all_slots(), 1_000);
     run(&mut source, "DEL k");

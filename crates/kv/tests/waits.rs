@@ -156,7 +156,8 @@ impl Replica {
         for block in frozen.blocks() {
             loader.block(&block).expect("a block");
         }
-        let store = loader.finish();
+        let mut store = loader.finish();
+        store.set_feature_level(self.store.feature_level());
         assert_eq!(store.state_hash(), self.store.state_hash());
         assert_eq!(store.rolling_hash(), self.store.rolling_hash());
         self.store = store;
