@@ -1,7 +1,7 @@
 //! No write runs after the sidecar has answered it, and a deadline alone fails no request.
 
-use super::Bed;
-use super::limits::writer;
+use super::limits::{lose_replies, writer};
+use super::{Bed, Fault};
 
 #[test]
 fn a_write_that_reaches_its_node_after_the_answer_does_not_run() {
@@ -19,6 +19,20 @@ fn a_write_that_reaches_its_node_after_the_answer_does_not_run() {
     bed.world().frozen.clear();
     bed.run_ms(3_000);
     assert_eq!(bed.direct("EXISTS address"), "0");
+}
+
+#[test]
+fn the_error_for_a_write_of_an_ended_session_awaits_no_deadline() {
+    let bed = &mut Bed::new();
+    let (app, began_us) = (writer(bed), bed.now_us());
+    lose_replies(bed, app, "INCR n", Fault::Cut);
+    let world = bed.world();
+    (1..=3).for_each(|id| world.crash(id));
+    world.now.wall_ms += 10 * kv::SESSION_LIFE_MS;
+    (1..=3).for_each(|id| world.start(id));
+    let reply = bed.take(app, 1);
+    assert!(reply.contains("the session has ended"), "{reply}");
+    assert!(bed.now_us() < began_us + 3_000_000);
 }
 
 #[test]

@@ -20,6 +20,9 @@ pub(super) const BEHIND: &[u8] = b"-DISKFULL this node is behind the others";
 /// The error of a node that lags. The sidecar asks for a session only once it has seen the level, which never falls.
 const BELOW_LEVEL: &[u8] = b"-NOSESSION the cluster is below feature level";
 
+/// The log's word that a session has ended, so that none of its writes can run any more.
+const EXPIRED: &[u8] = b"-NOSESSION the session has expired";
+
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of: ";
 
 /// The time after which a link asks for a session again, if the node has refused one.
@@ -205,6 +208,10 @@ impl Connection {
             }
             (Control::Open { .. }, Some(_)) => {
                 self.go_without_session(context.now_us + SESSIONLESS_US);
+            }
+            (Control::Resume, Some(_)) if frame.starts_with(EXPIRED) => {
+                self.valid_us = 0;
+                self.lose_session(context);
             }
             (Control::Resume | Control::Attach, Some(_)) => self.lose_session(context),
             (_, Some(code)) if code == REFUSAL.as_bytes() => {
