@@ -246,7 +246,9 @@ impl Focus {
             Canary::AnsweredBatchResent => {
                 Focus::new(20, &[Nodes(3), BusyClients, Every(8, F::Isolate)])
             }
-            Canary::LateForwardAppended => Focus::new(20, &[BusyClients, Every(3, F::Clog)]),
+            Canary::LateForwardAppended => {
+                Focus::new(20, &[Nodes(3), ShortTimeout, Every(3, F::Clog)])
+            }
             Canary::SkewCountsAsDowntime => {
                 Focus::new(30, &[Every(10, F::ClockJump), Without(F::ClockDrift)])
             }

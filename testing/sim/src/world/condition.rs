@@ -33,6 +33,8 @@ pub enum Condition {
     RarePath(Point),
     /// Packets take at least 5 ms.
     SlowNetwork,
+    /// The nodes give a request up within a second.
+    ShortTimeout,
     /// Packets take so long that members count as far.
     FarMembers,
     /// The nodes have different values of `leader-priority`.
@@ -111,6 +113,7 @@ pub fn all_hold(conditions: &[Condition], seed: u64, profile: Profile) -> bool {
         }
         Condition::RarePath(point) => swarm.points.contains(&point),
         Condition::SlowNetwork => swarm.latency_us >= 5_000,
+        Condition::ShortTimeout => swarm.request_timeout_ms <= 1_000,
         Condition::FarMembers => swarm.latency_us >= 500,
         Condition::Priorities => swarm.priorities != 0,
         Condition::ShortLogs => {
