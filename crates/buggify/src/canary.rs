@@ -333,8 +333,6 @@ canaries! {
     UsersAnsweredEarly = 88;
     /// A lane gives a batch a new number when it changes its node.
     RelayRepeatsWrite = 88;
-    /// A lane sends a batch again with the parts that it has answered with `UNCERTAIN`.
-    FailedPartsResent = 88;
     /// A replica keeps replies only for the lanes that read at it.
     ReplyKeptOnlyAtIntake = 88;
     /// A shard runs a relayed batch of an earlier epoch.
@@ -605,6 +603,8 @@ canaries! {
     FailoverIgnoresOldLeader = 104;
     /// A node without a leader keeps the commands that it has answered with `UNCERTAIN`, for the next leader.
     LeaderlessNodeKeepsAnswered = 104;
+    /// A lane sends a batch again with the parts that it has answered with `UNCERTAIN`.
+    FailedPartsResent = 104;
     /// A request of an earlier generation still runs after its session was resumed.
     ResumeDoesNotFence = 105;
     /// A sidecar without a session repeats a write whose reply is missing.
@@ -631,8 +631,6 @@ canaries! {
     KeptReplyIgnored = 105;
     /// A sidecar that gives up says that a write in flight has not run.
     SentWriteCalledRefused = 105;
-    /// A node runs the request of a sidecar after its deadline.
-    SidecarDeadlineIgnored = 105;
 }
 
 impl Canary {

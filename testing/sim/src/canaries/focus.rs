@@ -431,12 +431,6 @@ impl Focus {
             Canary::UsersAnsweredEarly => &[With(F::ShardsCut)],
             Canary::FeedOvertakesMove => &[CalmShards, Has(Feeds), With(F::ShardMessageLost)],
             Canary::RelayRepeatsWrite => STRUCK_MOVES,
-            Canary::FailedPartsResent => &[
-                CalmShards,
-                With(F::ShardsCut),
-                Without(F::ShardLost),
-                Without(F::ShardRestored),
-            ],
             Canary::ReplyKeptOnlyAtIntake => STRUCK_MOVES,
             Canary::RelayedBatchIgnoresEpoch => STEADY_MOVES,
             Canary::RelayKeepsPop => WAITING_CLIENTS,
@@ -551,6 +545,15 @@ impl Focus {
             Canary::LeaderlessNodeKeepsAnswered => Focus::new(
                 30,
                 &[Nodes(3), Lacks(Shards), Lacks(Regions), Lacks(Eviction)],
+            ),
+            Canary::FailedPartsResent => Focus::new(
+                30,
+                &[
+                    Has(Shards),
+                    Lacks(Regions),
+                    Lacks(Eviction),
+                    With(F::ShardsCut),
+                ],
             ),
             Canary::DrillPassesAsideStandby => Focus::new(12, FULL_SPILL_DISKS),
             // The run ends after one procedure, so the operator repeats it when all is calm.
