@@ -220,7 +220,11 @@ impl Replay {
             match self.unapplied.pop() {
                 Some(entry) => self.apply(entry)?,
                 None if self.has_log_ended => return Ok(ReplayStep::Done),
-                None => return Ok(ReplayStep::NeedsSegment),
+                None => {
+                    // The caller may read the store meanwhile, and cannot continue a paused read.
+                    self.group.begin_turn(u64::MAX);
+                    return Ok(ReplayStep::NeedsSegment);
+                }
             }
         }
         Ok(ReplayStep::Working)
