@@ -374,7 +374,7 @@ pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec
 
 /// Returns a copy of a batch with only its notes, or `None` if it has no other record.
 ///
-/// That copy takes the place of a batch that is too late. It uses up the number, so later batches can follow at once.
+/// The copy takes the place of a batch that is too late. It uses up the number, so later batches can follow at once.
 pub fn without_commands(batch: &[u8]) -> Option<Vec<u8>> {
     let (_, mut reader) = BatchReader::open(batch).ok()?;
     let (mut copy, mut start) = (batch[..HEADER_LENGTH].to_vec(), HEADER_LENGTH);

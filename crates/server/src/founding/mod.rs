@@ -5,7 +5,7 @@
 //! serves.
 //!
 //! A node that would found or restore a cluster also heeds the archive: see `archived`.
-//! One that has nobody to ask needs other guards: see `alone`.
+//! A node without peers to ask needs other guards: see `alone`.
 //!
 //! Nothing is written before the decision. A node that stops here leaves its data directory as it was.
 
