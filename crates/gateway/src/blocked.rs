@@ -4,6 +4,8 @@
 //! keeps all deadlines in one queue.
 
 mod copies;
+mod cut;
+pub(crate) mod held;
 mod keys;
 mod lanes;
 mod pops;
@@ -20,12 +22,13 @@ use crate::attached::AttachedReplicas;
 use crate::client::{AFTER_ENTRY, ClientId, ClientPort, NOBODY, Witness};
 use crate::errors::is_elsewhere;
 use crate::outbox::Outbox;
-use crate::session::Sessions;
 use crate::session::account::Message;
 use crate::session::blocked::{Awaited, Blocked, Deadline};
+use crate::session::{ReplyEnd, Sessions};
 use crate::stats::Stats;
 
 use self::copies::CopyCounts;
+use self::held::HeldPops;
 use self::keys::KeyWaits;
 use self::lanes::LanePops;
 use self::queries::QueryWaits;
@@ -38,6 +41,7 @@ pub use self::receipt::RECEIPT_BYTES_MAX;
 pub(crate) struct BlockedClients {
     pub(crate) keys: KeyWaits,
     pub(crate) lanes: LanePops,
+    pub(crate) held: HeldPops,
     /// The buffer for the encoded receipt.
     receipt: Vec<u8>,
     pub(crate) streams: StreamWaits,
@@ -53,6 +57,7 @@ impl BlockedClients {
         BlockedClients {
             keys: KeyWaits::new(config),
             lanes: LanePops::new(config.incarnation),
+            held: HeldPops::default(),
             receipt: Vec::new(),
             streams: StreamWaits::default(),
             copies: CopyCounts::default(),
@@ -121,7 +126,9 @@ impl BlockedClients {
 
     /// Ends the wait of a client that leaves, also in the log.
     pub(crate) fn abandon(&mut self, sessions: &mut Sessions, client: ClientId) {
+        self.held.remove(held::HeldPop::Request(client));
         if let Some(Blocked::Keys(wait)) = self.release(sessions, client) {
+            self.held.remove(held::HeldPop::Claim(wait));
             self.keys.leave(wait);
         }
     }
@@ -177,6 +184,9 @@ impl Blocking<'_> {
             return self.sessions.wake(client);
         }
         let offset = session.output.end();
+        if session.may_have_pops {
+            (self.blocked).pop_answered(client, ReplyEnd::of(reply, offset + reply.len() as u64));
+        }
         let index = LogIndex(self.group.store().applied());
         if let Some(error) = reply.strip_prefix(b"-")
             && !(session.uses_marks() && is_elsewhere(error))

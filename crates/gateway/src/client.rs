@@ -58,7 +58,7 @@ pub struct ClientState {
     pub read_ahead_room_bytes: usize,
     /// True if a blocking command has found nothing.
     pub waits_for_key: bool,
-    /// True if CLIENT PAUSE holds the next request, and all earlier ones are answered.
+    /// True if all requests are answered, except one that CLIENT PAUSE holds, or a blocking pop that waits for room.
     pub is_paused: bool,
     /// True if an unanswered request is blocked, or may block.
     pub may_block: bool,

@@ -26,6 +26,7 @@ mod loaders;
 mod local;
 mod multi;
 mod pipelines;
+mod pops;
 mod relay;
 mod routing;
 mod search;
@@ -72,6 +73,8 @@ struct Run {
     /// The start of the run in the plan of reads.
     mark: Mark,
     read_count: usize,
+    /// The expected size of the replies to its pops.
+    popped_bytes: usize,
     /// The read index that was requested after the current request had arrived.
     caught_up: Option<CatchUp>,
     /// The bytes of input from the current request on.
@@ -121,6 +124,7 @@ impl Node<'_> {
 
     /// Continues with the clients that were woken, and sends the reads that found an expired key to the log.
     pub fn run_runnable(&mut self) {
+        self.serve_held_pops();
         // Clients that are woken meanwhile wait for the next round.
         for _ in 0..self.gateway.sessions.runnable().len() {
             if let Some(client) = self.gateway.sessions.take_runnable() {
@@ -651,6 +655,14 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> Taken {
+        let forecast = spec
+            .may_pop()
+            .then(|| self.forecast(client, Some((spec, args))));
+        let promised_bytes = match forecast.flatten().map(|it| self.admit_pop(client, run, it)) {
+            None => 0,
+            Some(ControlFlow::Continue(bytes)) => bytes,
+            Some(ControlFlow::Break(taken)) => return taken,
+        };
         let bytes = encoded_length(args.iter().copied());
         if let Some(taken) = self.refuse_write(
             client,
@@ -666,6 +678,7 @@ impl Node<'_> {
         let db = self.session(client).db();
         self.target_log(run);
         self.name_request(client, true);
+        self.gateway.promise(promised_bytes);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         // Reserve first, so that an option after a large value does not double the buffer. The

@@ -123,6 +123,12 @@ pub(crate) fn reply_too_large(has_written: bool) -> &'static str {
     }
 }
 
+pub(crate) fn is_reply_too_large(error: &[u8]) -> bool {
+    [false, true]
+        .iter()
+        .any(|it| error.starts_with(reply_too_large(*it).as_bytes()))
+}
+
 /// The reply while a script runs for longer than busy-reply-threshold.
 pub(crate) const BUSY_SCRIPT: &str =
     "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";

@@ -667,7 +667,7 @@ impl<'a> Node<'a> {
             .set_sample(sample, &gateway.sessions.account);
     }
 
-    /// Sets the limits that follow the free memory, and makes room for reads that have waited too long.
+    /// Sets the limits that follow the free memory, and makes room for reads and pops that have waited too long.
     pub(crate) fn limit_output(&mut self) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let room = gateway.output_room;
@@ -677,8 +677,14 @@ impl<'a> Node<'a> {
             .account_limit
             .bytes(store.setting(&kv::MAXMEMORY));
         gateway.sessions.account.bytes_max = chosen.unwrap_or(room.account_bytes_max());
-        if gateway.reads.starved_us(gateway.now.mono_us) > gateway.timeout_us() {
-            let reason = "other clients' reads wait for room within maxmemory-clients";
+        // Kept replies must not keep the account short after its limit has fallen.
+        gateway.kept.trim(gateway.kept_bytes_max());
+        gateway.sessions.account.kept_bytes = gateway.kept.bytes();
+        let now_us = gateway.now.mono_us;
+        let starved_us =
+            (gateway.reads.starved_us(now_us)).max(gateway.blocked.held.starved_us(now_us));
+        if starved_us > gateway.timeout_us() {
+            let reason = "other clients' reads or pops wait for room within maxmemory-clients";
             let bytes_max = gateway.sessions.account.short_bytes();
             gateway.sessions.evict(bytes_max, reason);
         }

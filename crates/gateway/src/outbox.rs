@@ -114,6 +114,8 @@ pub(crate) struct Gathering {
     note_bytes: usize,
     /// See [`Unapplied::limit_us`].
     pub(crate) limit_us: Option<u64>,
+    /// The room that the account keeps for the replies to its pops.
+    pub(crate) promised_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -133,6 +135,7 @@ struct Unapplied {
     /// Its notes about waiting clients. They stay when its commands fail, because a note may carry elements.
     notes: Vec<WaitNote>,
     bytes: usize,
+    promised_bytes: usize,
     deadline_us: u64,
     /// The deadline of a sidecar or a relay. The commands enter no log later, but their clients may wait longer.
     limit_us: Option<u64>,
@@ -211,6 +214,12 @@ impl Outbox {
     /// Bytes of batches that are not applied.
     pub(crate) fn unapplied_bytes(&self) -> usize {
         self.unapplied_bytes + self.gathering.bytes()
+    }
+
+    /// Returns the room that is promised to the batches whose clients still wait.
+    pub(crate) fn promised_bytes(&self) -> usize {
+        let awaited = self.unapplied.iter().filter(|it| it.plan.is_some());
+        awaited.map(|it| it.promised_bytes).sum::<usize>() + self.gathering.promised_bytes
     }
 
     /// Returns the position after the last closed batch.
@@ -326,6 +335,7 @@ impl Outbox {
             plan: Some(gathered.plan),
             notes: gathered.notes,
             bytes,
+            promised_bytes: gathered.promised_bytes,
             deadline_us: now_us + timeout_us,
             limit_us: gathered.limit_us,
             valid_us: 0,

@@ -384,6 +384,7 @@ impl<'a> Runner<'a> {
             start = self.out.len();
             self.out.extend(reply);
         }
+        self.begun.length = start;
         if session.audited.is_some()
             && session.capture.is_none()
             && let Some(client) = client

@@ -149,6 +149,8 @@ pub(crate) struct Attachment {
     /// The numbers of the next requests.
     pub(crate) numbers: std::ops::Range<u64>,
     pub(crate) acknowledged: u64,
+    /// The number of the last request that this connection has put into a batch.
+    pub(crate) logged: u64,
     /// The versions for the next `WATCH`.
     pub(crate) versions: Vec<u64>,
     /// True from `@hold` until `@replay`.

@@ -41,6 +41,7 @@ use self::relayed::{Inner, Relayed};
 use self::runs::Runs;
 use self::tracker::Tracker;
 
+pub(crate) use self::output::ReplyEnd;
 pub(crate) use self::relayed::{ContextFacts, Cover};
 pub use self::table::Orders;
 pub(crate) use self::table::Sessions;
@@ -120,7 +121,7 @@ pub(crate) struct Session {
     pub(crate) is_monitor: bool,
     /// The client has sent SYNC or PSYNC.
     pub(crate) is_attached: bool,
-    /// The client has sent a blocking write, so its output may need a receipt.
+    /// The client has sent a blocking write or got a large pop, so the node follows the writes to its socket.
     pub(crate) may_have_pops: bool,
     /// The client has sent READONLY while this node was a follower.
     pub(crate) is_replica_connection: bool,
@@ -159,6 +160,8 @@ enum Life {
     Open,
     /// The client's own request ends it, so the client may read slowly.
     Quitting,
+    /// Its output is dropped, and it ends once the log has the returns of its pops.
+    Cut,
     Closing,
 }
 

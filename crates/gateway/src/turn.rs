@@ -167,6 +167,8 @@ impl Gateway {
     #[inline]
     pub fn has_work_besides_reads(&self) -> bool {
         !self.sessions.runnable().is_empty()
+            || self.has_room_for_held_pop()
+            || self.sessions.has_cut()
             || self.attached.has_work(&self.sessions)
             || self.all_shards.has_work()
             || self.sessions.has_inner_orders()
@@ -196,6 +198,9 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         let host = *gateway.host();
         gateway.stats.sample(gateway.now, &host);
+        if !is_busy {
+            gateway.end_promises();
+        }
         self.limit_output();
         self.tick_accounts();
         self.end_overdue_waits();
@@ -234,7 +239,7 @@ impl Node<'_> {
     /// Moves the notes about waiting clients into batches.
     #[inline]
     pub fn write_wait_notes(&mut self) {
-        if self.gateway.blocked.keys.has_notes() {
+        if self.gateway.blocked.keys.has_notes() || self.gateway.sessions.has_cut() {
             self.blocking().write_wait_notes();
         }
     }
@@ -263,6 +268,7 @@ impl Node<'_> {
         if is_complete {
             blocking.answer_reads();
             self.gateway.send_invalidations();
+            self.gateway.end_promises();
             self.wake_held();
             self.keep_for_sessions();
             if self.gateway.reports.has_open() {

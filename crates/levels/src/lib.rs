@@ -317,6 +317,9 @@ pub const FOUNDED_PLAIN: u32 = 11;
 /// Every blocking pop waits for its client's node to confirm it, whatever `confirm-blocking-pops` has been set to.
 pub const CONFIRMED_POPS: u32 = 11;
 
+/// A relay puts back the elements of a blocking pop whose reply was too large.
+pub const RETURNED_POPS: u32 = 11;
+
 /// After a failover or a replacement, two shards reconcile their loans without waiting for the later one's time.
 pub const TIMELESS_RECONCILING: u32 = 11;
 

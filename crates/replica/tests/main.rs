@@ -36,6 +36,7 @@ mod migrate;
 mod newer_commands;
 mod pipelines;
 mod plain_mode;
+mod pops;
 mod purity;
 mod random;
 mod recordings;

@@ -20,9 +20,11 @@ use resp::{Encoder, Protocol};
 use crate::client::ClientId;
 use crate::errors::Failure;
 use crate::session::Sessions;
-use crate::session::account::Message;
+use crate::session::account::{FREE_BYTES, Message};
 use crate::session::blocked::{Blocked, Deadline};
 
+use super::cut::UnlistedPops;
+use super::held::HeldPop;
 use super::pops::Pops;
 use super::{BlockedClients, Blocking};
 
@@ -49,11 +51,14 @@ pub(crate) struct KeyWaits {
     /// The record of such a pop if it belongs to a session. It stays out of the receipt, because
     /// another node may hand out its reply.
     popped_for_session: Option<Vec<u8>>,
+    /// True from such a pop until its client has the reply.
+    pub(crate) has_unanswered_pop: bool,
     pub(crate) pops: Pops,
+    pub(crate) unlisted: UnlistedPops,
     /// Replies that are due.
     answers: Vec<(KeyWait, Vec<u8>)>,
     /// Notes for the next batch.
-    notes: Vec<WaitNote>,
+    pub(super) notes: Vec<WaitNote>,
     /// The time of the last note about a dead node.
     gone_us: Option<u64>,
 }
@@ -140,6 +145,11 @@ impl KeyWaits {
             None if pop.is_of_session() && self.is_current => {
                 self.popped_for_session = Some(pop.record());
             }
+            Some(wait) if pop.is_of_session() && self.is_current => {
+                if let Some(local) = self.clients.get(&wait).filter(|it| !it.is_silent) {
+                    self.unlisted.hold(local.client, true, pop.record());
+                }
+            }
             _ if pop.is_of_session() => {}
             _ if !self.is_current => self.pops.replay(pop.id, || pop.record()),
             None => self.popped = Some((pop.id, pop.record())),
@@ -206,15 +216,19 @@ impl BlockedClients {
         is_silent: bool,
     ) {
         if let Some((pop, record)) = self.keys.popped.take() {
+            self.keys.has_unanswered_pop = client.is_some();
             match client {
                 Some(client) => self.keys.pops.hold(client, is_silent, pop, record),
                 None => self.keys.pops.give_back(pop, record),
             }
         }
-        if let Some(record) = self.keys.popped_for_session.take()
-            && client.is_none()
-        {
-            self.keys.notes.push(WaitNote::Return(None, record));
+        if let Some(record) = self.keys.popped_for_session.take() {
+            self.keys.has_unanswered_pop = client.is_some();
+            match client {
+                Some(_) if is_silent => {}
+                Some(client) => self.keys.unlisted.hold(client, true, record),
+                None => self.keys.notes.push(WaitNote::Return(None, record)),
+            }
         }
         let Some((wait, until_ms)) = self.keys.began.take() else {
             return;
@@ -370,13 +384,47 @@ impl Blocking<'_> {
     pub(crate) fn write_wait_notes(&mut self) {
         let store = self.group.store();
         let returns = self.blocked.keys.pops.take_notes();
-        for note in self.blocked.keys.notes.drain(..).chain(returns) {
-            if matches!(note, WaitNote::Take(_)) {
-                self.blocked.keys.pops.expect_pop();
-            }
-            if store.keeps_dropped_waits() || !matches!(note, WaitNote::Discard(_)) {
-                self.outbox.push_note(note, self.config, self.now.mono_us);
+        let mut notes = std::mem::take(&mut self.blocked.keys.notes);
+        for note in notes.drain(..).chain(returns) {
+            match note {
+                WaitNote::Take(wait) => self.claim(wait),
+                WaitNote::Discard(_) if !store.keeps_dropped_waits() => {}
+                note => self.outbox.push_note(note, self.config, self.now.mono_us),
             }
         }
+        self.blocked.keys.notes = notes;
+        self.close_cut_sessions();
+    }
+
+    /// Writes a claim, or holds it back until its reply has room.
+    fn claim(&mut self, wait: WaitId) {
+        let bytes = self.group.store().wait_bytes(wait);
+        if bytes <= FREE_BYTES {
+            return self.write_claim(wait, 0);
+        }
+        if self.blocked.held.is_empty() && !self.sessions.account.is_short() {
+            return self.write_claim(wait, bytes);
+        }
+        // After a snapshot, `claims` must have only those that the log may have got.
+        self.blocked.keys.claims.remove(&wait);
+        (self.blocked.held).push(HeldPop::Claim(wait), self.now.mono_us);
+    }
+
+    /// Writes a claim that has waited for room, unless its wait has ended or was dropped meanwhile.
+    pub(crate) fn write_held_claim(&mut self, wait: WaitId) {
+        let (waits, store) = (&mut self.blocked.keys, self.group.store());
+        if waits.clients.contains_key(&wait)
+            && store.is_set_aside(wait)
+            && waits.claims.insert(wait)
+        {
+            self.write_claim(wait, store.wait_bytes(wait));
+        }
+    }
+
+    fn write_claim(&mut self, wait: WaitId, promised_bytes: usize) {
+        self.blocked.keys.pops.expect_pop();
+        (self.outbox).push_note(WaitNote::Take(wait), self.config, self.now.mono_us);
+        self.outbox.gathering().promised_bytes += promised_bytes;
+        self.sessions.account.promised_bytes += promised_bytes;
     }
 }

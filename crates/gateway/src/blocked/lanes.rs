@@ -6,7 +6,7 @@ use relay::{Place, PopEvent, Relay};
 
 use crate::client::ClientId;
 use crate::outbox::Outbox;
-use crate::session::Sessions;
+use crate::session::{ReplyEnd, Sessions};
 
 use super::pops::Pops;
 use super::{BlockedClients, receipt};
@@ -76,6 +76,15 @@ impl LanePops {
         (self.unrecovered)
             .retain(|identity| number_of(*identity).is_some_and(|it| !relay.recover(place, it)));
         (self.shards).retain(|identity, pops| number_of(*identity).is_some() || pops.is_in_use());
+    }
+
+    /// Notes the reply to a client's last relayed request.
+    pub(crate) fn answered(&mut self, client: ClientId, end: ReplyEnd) {
+        (self.shards.values_mut()).for_each(|pops| pops.answered(client, end));
+    }
+
+    pub(super) fn written(&mut self, client: ClientId, position: u64) {
+        (self.shards.values_mut()).for_each(|pops| pops.written(client, position));
     }
 
     /// Queues the return of a disconnected client's unsent pops.

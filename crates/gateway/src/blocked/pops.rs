@@ -8,7 +8,10 @@
 //! - The rest go back only after this incarnation's first batch. No earlier batch takes effect after that.
 //! - The receipt lists each batch with a blocking command or a claim before the batch leaves. Any other such batch
 //!   in the log shows that the receipt is outdated, and then nothing goes back.
+//!
+//! A running node knows more than its receipt: it also returns a pop whose reply it has written only in part.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::batch::BatchHeader;
@@ -16,8 +19,19 @@ use kv::{PopId, WaitNote};
 
 use crate::client::ClientId;
 use crate::outbox::Outbox;
+use crate::session::ReplyEnd;
 
 use super::receipt::Receipt;
+
+/// A pop whose reply is not written in full.
+#[derive(Debug)]
+struct Buffered {
+    pop: PopId,
+    record: Vec<u8>,
+    end: Option<ReplyEnd>,
+    /// True if the receipt counts it as sent.
+    is_sent: bool,
+}
 
 /// The pops of this node in one log that have not reached a socket.
 #[derive(Debug, Default)]
@@ -31,8 +45,8 @@ pub(crate) struct Pops {
     has_newly_sent: bool,
     /// True if this turn has added a blocking command or a claim to a batch.
     is_expected: bool,
-    /// The records of the pops whose replies wait in each client's output.
-    buffered: BTreeMap<ClientId, Vec<(PopId, Vec<u8>)>>,
+    /// The pops whose replies wait in each client's output. Invariant: no list is empty.
+    buffered: BTreeMap<ClientId, Vec<Buffered>>,
     /// The records of the pops that go back with the next batch.
     due: BTreeMap<PopId, Vec<u8>>,
     /// The records of earlier incarnations' unsent pops. Empty once a batch of this incarnation is applied.
@@ -93,7 +107,40 @@ impl Pops {
             return self.mark_sent(pop);
         }
         self.receipt.unsent.insert(pop);
-        self.buffered.entry(client).or_default().push((pop, record));
+        self.buffered.entry(client).or_default().push(Buffered {
+            pop,
+            record,
+            end: None,
+            is_sent: false,
+        });
+    }
+
+    /// Notes the reply to a client's newest pop.
+    pub(super) fn answered(&mut self, client: ClientId, end: ReplyEnd) {
+        let last = self.buffered.get_mut(&client).and_then(|it| it.last_mut());
+        let Some(last) = last.filter(|it| it.end.is_none()) else {
+            return;
+        };
+        last.end = Some(end);
+        if end == ReplyEnd::Cut {
+            self.due.insert(last.pop, std::mem::take(&mut last.record));
+            self.retain(client, |it| it.end != Some(ReplyEnd::Cut));
+        }
+    }
+
+    /// Forgets the sent pops whose replies end before this position of a client's output.
+    pub(super) fn written(&mut self, client: ClientId, position: u64) {
+        let is_open = |it: &Buffered| matches!(it.end, Some(ReplyEnd::At(end)) if end > position);
+        self.retain(client, |it| !it.is_sent || is_open(it));
+    }
+
+    fn retain(&mut self, client: ClientId, keeps: impl Fn(&Buffered) -> bool) {
+        if let Entry::Occupied(mut pops) = self.buffered.entry(client) {
+            pops.get_mut().retain(keeps);
+            if pops.get().is_empty() {
+                pops.remove();
+            }
+        }
     }
 
     /// Queues the return of a pop that has no client.
@@ -102,10 +149,11 @@ impl Pops {
         self.due.insert(pop, record);
     }
 
-    /// Queues the return of a disconnected client's unsent pops.
+    /// Queues the return of the pops whose replies a disconnected client lacks.
     pub(crate) fn remove_client(&mut self, client: ClientId) {
-        self.due
-            .extend(self.buffered.remove(&client).unwrap_or_default());
+        for it in self.buffered.remove(&client).unwrap_or_default() {
+            self.give_back(it.pop, it.record);
+        }
     }
 
     /// Takes the queued returns. The newest comes first, which restores the order of the elements.
@@ -131,7 +179,8 @@ impl Pops {
         self.inherited.clear();
         let mut unsent = BTreeSet::from_iter(returning);
         unsent.extend(self.due.keys());
-        unsent.extend(self.buffered.values().flatten().map(|(pop, _)| *pop));
+        let buffered = self.buffered.values().flatten();
+        unsent.extend(buffered.filter(|it| !it.is_sent).map(|it| it.pop));
         self.receipt.unsent = unsent;
         // Skipped claims are answered without their ids. A later incarnation replays them if the snapshot is damaged.
         self.mark_sent(PopId::end_of_entry(index));
@@ -225,12 +274,23 @@ impl Pops {
 
     /// Counts the pops in a client's output as sent.
     pub(crate) fn count_as_sent(&mut self, client: ClientId) {
-        for (pop, _) in self.buffered.remove(&client).unwrap_or_default() {
-            self.mark_sent(pop);
+        let Some(pops) = self.buffered.get_mut(&client) else {
+            return;
+        };
+        for it in pops.iter_mut().filter(|it| !it.is_sent) {
+            it.is_sent = true;
+            self.receipt.mark_sent(it.pop);
+            (self.is_changed, self.has_newly_sent) = (true, true);
+        }
+        if !pops
+            .iter()
+            .all(|it| matches!(it.end, Some(ReplyEnd::At(_))))
+        {
+            self.written(client, 0);
         }
     }
 
     pub(crate) fn has_unsent(&self, client: ClientId) -> bool {
-        self.buffered.contains_key(&client)
+        (self.buffered.get(&client)).is_some_and(|pops| pops.iter().any(|it| !it.is_sent))
     }
 }

@@ -1,5 +1,7 @@
 //! Queues commands after MULTI, and turns them into a run at EXEC.
 
+use std::ops::ControlFlow::{Break, Continue};
+
 use group::entry::command::encoded_length;
 use kv::{CommandFlags, CommandSpec};
 
@@ -179,7 +181,11 @@ impl Node<'_> {
             bytes: self.session(client).transaction_bytes(),
             count: self.session(client).queued_count(),
         };
-        let refused = self.refuse_write(client, run, None, size);
+        let admitted = (self.forecast(client, None)).map(|it| self.admit_pop(client, run, it));
+        let (refused, promised_bytes) = match admitted.unwrap_or(Continue(0)) {
+            Continue(bytes) => (self.refuse_write(client, run, None, size), bytes),
+            Break(taken) => (Some(taken), 0),
+        };
         if refused == Some(Taken::No) {
             return Taken::No;
         }
@@ -190,6 +196,7 @@ impl Node<'_> {
         self.target_log(run);
         let is_kept = multi.is_portable() && self.is_numbered(client);
         self.name_request(client, is_kept);
+        self.gateway.promise(promised_bytes);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.logged_exec(client, multi.count);
         transaction::push_steps(&mut gathering.plan, client, &multi);

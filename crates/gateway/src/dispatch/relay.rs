@@ -152,8 +152,32 @@ impl Node<'_> {
             _ if matches!(form, Form::Whole(Need::Flush)) => {
                 self.start_deletion(client, run, spec, args)
             }
+            _ if spec.may_pop() => self.start_relayed_pop((client, run), spec, args, form),
             _ => Break(self.start_relayed((client, run), spec, args, form)),
         }
+    }
+
+    /// Starts a request that may be a pop. The latest replies stand for the keys that other shards have.
+    fn start_relayed_pop(
+        &mut self,
+        (client, run): (ClientId, &mut Run),
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        form: Form,
+    ) -> ControlFlow<Taken, Option<String>> {
+        let Some(mut forecast) = self.forecast(client, Some((spec, args))) else {
+            return Break(self.start_relayed((client, run), spec, args, form));
+        };
+        if forecast.room_bytes == 0 {
+            forecast.room_bytes = self.gateway.blocked.held.relayed_bytes;
+        }
+        let bytes = self.admit_pop(client, run, forecast)?;
+        let taken = self.start_relayed((client, run), spec, args, form);
+        if taken == Taken::Yes {
+            self.session(client).relayed_mut().has_pops = true;
+            (self.gateway.sessions).promise_relayed(client, |it| it + bytes);
+        }
+        Break(taken)
     }
 
     /// Returns true if a request is a lone read of this shard, which needs no relay. If its key leaves before it runs,

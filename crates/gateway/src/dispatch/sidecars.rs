@@ -94,15 +94,17 @@ impl Node<'_> {
     /// Names the request, and then the caller, of the next record of the batch.
     #[inline]
     pub(super) fn name_request(&mut self, client: ClientId, is_kept: bool) {
-        if let Some(session) = self.gateway.sessions.find(client)
-            && let Some(attachment) = session.numbering()
+        if let Some(session) = self.gateway.sessions.find_mut(client)
+            && let Some(attachment) = &mut session.attachment
+            && let Some(number) = attachment.number()
             && !self.group.store().shards().is_sharded()
         {
+            attachment.logged = number;
             let numbered = Numbered {
                 id: RequestId {
                     session: attachment.session,
                     generation: attachment.generation,
-                    number: attachment.numbers.start,
+                    number,
                     protocol: session.protocol,
                 },
                 acknowledged: attachment.acknowledged,
@@ -296,6 +298,7 @@ impl Node<'_> {
             last: state.last,
             numbers: 0..0,
             acknowledged: 0,
+            logged: 0,
             versions: Vec::new(),
             is_held: false,
             reached: Position::default(),

@@ -126,6 +126,10 @@ impl Runner<'_> {
             let has_written = self.is_record();
             let error = match self.point {
                 Point::Failed(failure) if has_written => failure.of_write(group.cause()),
+                // The elements of a blocking pop go back.
+                _ if self.gateway.blocked.keys.has_unanswered_pop => {
+                    errors::reply_too_large(false).to_owned()
+                }
                 _ => errors::reply_too_large(has_written).to_owned(),
             };
             self.gateway.stats.count_error(error.as_bytes());

@@ -7,8 +7,8 @@ use group::{Group, Sink, Start};
 use kv::routing::{self, Misses, Need};
 use kv::users::{Context, Denial};
 use kv::{
-    CommandSpec, Read, ReadEnv, ReadOutcome, ReadResult, SHARD_LOAN, Sequel, ShardRule, Store,
-    WAIT_NOTE, WriteOutcome,
+    CommandFlags, CommandSpec, Read, ReadEnv, ReadOutcome, ReadResult, SHARD_LOAN, Sequel,
+    ShardRule, Store, WAIT_NOTE, WriteOutcome,
 };
 use resp::Encoder;
 use shards::{SlotSet, Standing};
@@ -184,6 +184,16 @@ impl<'a> Reporter<'a> {
     }
 }
 
+/// Returns true if the relay undoes a command whose reply was too large.
+#[cold]
+fn goes_back(store: &Store, command: &Command<'_>) -> bool {
+    let is_blocking_pop = |it: &CommandSpec| {
+        it.may_pop() && it.flags.contains(CommandFlags::BLOCKING) && it.key_specs.len() == 1
+    };
+    store.feature_level() >= levels::RETURNED_POPS
+        && COMMANDS.by_id(command.id).is_some_and(is_blocking_pop)
+}
+
 impl Sink for Reporter<'_> {
     type Observer = Gateway;
 
@@ -309,6 +319,9 @@ impl Sink for Reporter<'_> {
         self.gateway.time_write(group, command, outcome, client);
         let (store, replies) = (group.store(), &mut self.replies);
         (replies.is_cut, replies.has_write) = (replies.is_cut | is_cut, true);
+        if replies.is_cut && replies.transaction.is_none() {
+            replies.has_write = !goes_back(store, command);
+        }
         let error = match outcome {
             WriteOutcome::Paused => return,
             WriteOutcome::Done => None,

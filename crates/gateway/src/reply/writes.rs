@@ -6,11 +6,13 @@ use kv::users::Denial;
 use kv::{WAIT_NOTE, WriteOutcome};
 use resp::Encoder;
 
-use crate::commands::apply_local_config;
+use crate::commands::{COMMANDS, apply_local_config};
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::resumption::Notice;
+use crate::session::ReplyEnd;
+use crate::session::account::FREE_BYTES;
 use crate::settings::QUORATE_SET;
 
 use super::{PausedPlan, Point, Runner};
@@ -39,6 +41,29 @@ impl<'a> Runner<'a> {
         };
         self.gateway
             .audit_script(self.client.or_else(of_plan), command.id, group.store());
+    }
+
+    /// Notes where the reply that has just ended lies, if it has elements that must go back unless they are written.
+    fn follow_pop(&mut self, group: &Group, command: &Command<'_>) {
+        let blocked = &mut self.gateway.blocked;
+        let is_blocking = std::mem::take(&mut blocked.keys.has_unanswered_pop);
+        let session = self
+            .client
+            .and_then(|it| self.gateway.sessions.find_mut(it));
+        let Some((client, session)) = self.client.zip(session) else {
+            return;
+        };
+        let reply = self.out.get(self.begun.length..).unwrap_or_default();
+        if !is_blocking {
+            let record = (COMMANDS.by_id(command.id)).and_then(|it| {
+                (group.store()).record_of_reply(it, command.db, &command.args, reply)
+            });
+            let Some(record) = record else { return };
+            session.may_have_pops = true;
+            blocked.keys.unlisted.hold(client, false, record);
+        }
+        let end = session.output.position_of(self.out.len());
+        blocked.pop_answered(client, ReplyEnd::of(reply, end));
     }
 
     /// Moves past a write that has its reply.
@@ -155,7 +180,15 @@ impl Sink for Runner<'_> {
                 let error = self.exec_error(group.store(), &error, command);
                 self.stop_exec(transaction, error, group);
             }
-            (_, None) => self.end_logged_command(group),
+            (_, None) => {
+                self.end_logged_command(group);
+                let is_large = self.out.len() > self.begun.length + FREE_BYTES;
+                if (is_large && self.transaction.is_none())
+                    || self.gateway.blocked.keys.has_unanswered_pop
+                {
+                    self.follow_pop(group, command);
+                }
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The node's one *account* of the bytes that wait for its clients. Its limit is `maxmemory-clients`.
 //!
-//! Above a third of the limit, the account is *short*: large reads wait, and small ones go on. Messages
-//! and the replies of the log cannot wait. If they exceed the limit, the largest consumers are disconnected.
+//! Above a third of the limit, the account is *short*: large reads and [pops](crate::blocked::held) wait, and small
+//! ones go on. Messages and the replies of the log cannot wait. If they exceed the limit, the largest consumers are
+//! disconnected.
 //!
 //! Requests that are read ahead have their own room beside that limit. They must not make the account short,
 //! because only reads that run can free them. The clients' [holdings](super::holdings) have their own room too.
@@ -38,6 +39,10 @@ pub(crate) struct Account {
     pub(crate) report_bytes: usize,
     /// The bytes of the replies that this node keeps for sidecars.
     pub(crate) kept_bytes: usize,
+    /// The room for the replies to the pops in this node's batches, and to those at its relay. It can make the
+    /// account short, but disconnects nobody.
+    pub(crate) promised_bytes: usize,
+    pub(super) relayed_promised_bytes: usize,
     pub(crate) bytes_max: usize,
     /// The requests that the shell has read ahead for all clients.
     pub(super) read_ahead_bytes: usize,
@@ -60,6 +65,8 @@ impl Default for Account {
             channel_bytes: 0,
             report_bytes: 0,
             kept_bytes: 0,
+            promised_bytes: 0,
+            relayed_promised_bytes: 0,
             bytes_max: usize::MAX,
             read_ahead_bytes: 0,
             session_bytes: 0,
@@ -126,7 +133,7 @@ impl Account {
 
     #[inline]
     pub(crate) fn is_short(&self) -> bool {
-        self.bytes() > self.short_bytes()
+        self.bytes() + self.promised_bytes + self.relayed_promised_bytes > self.short_bytes()
     }
 
     /// Returns true if a client with this much unread output must start no request. The replies to its writes

@@ -5,8 +5,32 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 
+use crate::errors::is_reply_too_large;
+
 use super::BUFFER_RETAINED_MAX;
 use super::account::{Account, FREE_BYTES};
+
+/// The fate of the reply to a pop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReplyEnd {
+    /// It ends at this position of the client's output.
+    At(u64),
+    /// It was too large, and an error has replaced it.
+    Cut,
+    /// It is another error, so the pop may have been undone.
+    Failed,
+}
+
+impl ReplyEnd {
+    #[inline]
+    pub(crate) fn of(reply: &[u8], end: u64) -> ReplyEnd {
+        match reply.strip_prefix(b"-") {
+            None => ReplyEnd::At(end),
+            Some(error) if is_reply_too_large(error) => ReplyEnd::Cut,
+            Some(_) => ReplyEnd::Failed,
+        }
+    }
+}
 
 /// The unwritten bytes of a connection: first the `pieces`, then the `buffer`.
 #[derive(Debug, Default)]
@@ -138,6 +162,12 @@ impl OutputBuffer {
         let held_from = self.held_from.take();
         self.held_from = held_from.and(end);
         held_from.is_some()
+    }
+
+    /// Returns the position after the last written byte.
+    #[inline]
+    pub(crate) fn written(&self) -> u64 {
+        self.written_bytes
     }
 
     /// Returns the position after the last byte.

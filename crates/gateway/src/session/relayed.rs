@@ -6,7 +6,7 @@ use kv::users::Caller;
 use resp::Protocol;
 
 use super::blocked::Sequel;
-use super::{Multi, Session};
+use super::{Multi, ReplyEnd, Session};
 
 /// The state of a client that uses this node's relay.
 #[derive(Debug, Default)]
@@ -23,6 +23,12 @@ pub(crate) struct Relayed {
     pub(crate) is_tracked: bool,
     /// The facts of the context that the relay has, if they are known.
     pub(crate) context: Option<ContextFacts>,
+    /// The room that the account keeps for the replies to the pops at the relay.
+    pub(super) promised_bytes: usize,
+    /// True from a pop until the relay has answered all requests.
+    pub(crate) has_pops: bool,
+    /// The last reply since then.
+    pub(crate) last_reply: Option<ReplyEnd>,
 }
 
 /// The parts of a [`relay::Context`] that can change.
@@ -96,6 +102,10 @@ impl Session {
     #[inline]
     pub(crate) fn is_tracked_by_relay(&self) -> bool {
         self.relayed.as_ref().is_some_and(|it| it.is_tracked)
+    }
+
+    pub(super) fn promised_bytes(&self) -> usize {
+        self.relayed.as_ref().map_or(0, |it| it.promised_bytes)
     }
 
     /// Returns the memory of both parts.

@@ -35,6 +35,8 @@ pub(crate) struct Sessions {
     /// The sessions of relays that have output or are closing. The shell knows nothing of them.
     inner_orders: Vec<ClientId>,
     inner_count: usize,
+    /// The clients that have just become [`Life::Cut`].
+    cut: Vec<ClientId>,
     /// The clients whose uploads take turns, and the first tick of the front one's turn. Some may have left.
     pub(super) uploaders: VecDeque<ClientId>,
     pub(super) upload_turn_us: Option<u64>,
@@ -110,6 +112,7 @@ impl Sessions {
         session.holdings.recharge(&mut self.account, 0, 0, 0);
         self.account.recharge(session.output.charged_bytes, 0);
         self.account.read_ahead_bytes -= session.input.read_ahead_bytes;
+        self.account.relayed_promised_bytes -= session.promised_bytes();
         self.stalled.remove(&client);
         self.free.push(client.slot);
         self.count -= 1;
@@ -185,7 +188,7 @@ impl Sessions {
 
     /// Disconnects a client once it has read its output, however slowly. Its further input is ignored.
     pub(crate) fn quit(&mut self, client: ClientId) {
-        if self.find(client).is_some_and(|it| !it.is_closing()) {
+        if (self.find(client)).is_some_and(|it| matches!(it.life, Life::Open | Life::Cut)) {
             self.close(client);
             if let Some(session) = self.find_mut(client)
                 && !session.output.is_dropped()
@@ -263,7 +266,7 @@ impl Sessions {
         }
     }
 
-    /// Drops the bytes that the shell has written. Returns the session if it has no more.
+    /// Drops the bytes that the shell has written.
     #[inline]
     pub(crate) fn mark_written(
         &mut self,
@@ -289,7 +292,7 @@ impl Sessions {
             false if is_counted => self.recharge(client),
             false => {}
         }
-        self.find_mut(client).filter(|it| it.output.is_empty())
+        self.find_mut(client)
     }
 
     /// Counts the bytes that another part of the node keeps for a client, and frees when the client leaves.
@@ -344,7 +347,7 @@ impl Sessions {
                 evicted.push(client);
             }
         }
-        evicted.into_iter().for_each(|client| self.close(client));
+        evicted.into_iter().for_each(|client| self.cut(client));
     }
 
     /// Counts a client's holdings. That can disconnect any client.
@@ -430,6 +433,42 @@ impl Sessions {
             session.output.recharge(account);
         }
         self.close(client);
+    }
+
+    /// Disconnects a client whose output is dropped. A sidecar must first give its pops time to go back.
+    fn cut(&mut self, client: ClientId) {
+        match self.find_mut(client) {
+            Some(it) if it.life == Life::Cut => {}
+            Some(it) if it.life == Life::Open && it.may_have_pops && it.attachment.is_some() => {
+                it.life = Life::Cut;
+                self.cut.push(client);
+            }
+            _ => self.close(client),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_cut(&self) -> bool {
+        !self.cut.is_empty()
+    }
+
+    /// Takes the clients that were cut. The caller must close them.
+    pub(crate) fn take_cut(&mut self) -> Vec<ClientId> {
+        std::mem::take(&mut self.cut)
+    }
+
+    /// Changes the room that the account keeps for the replies to a client's relayed pops.
+    pub(crate) fn promise_relayed(
+        &mut self,
+        client: ClientId,
+        change: impl FnOnce(usize) -> usize,
+    ) {
+        if let Some((session, account)) = self.find_with_account(client) {
+            let bytes = &mut session.relayed_mut().promised_bytes;
+            account.relayed_promised_bytes -= *bytes;
+            *bytes = change(*bytes);
+            account.relayed_promised_bytes += *bytes;
+        }
     }
 
     #[inline(never)]

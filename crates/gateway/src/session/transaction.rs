@@ -31,6 +31,7 @@ pub(crate) struct Multi {
     pub(crate) changes_connection: bool,
     /// A queued command is UNWATCH, which has no effect there.
     has_unwatch: bool,
+    pub(crate) may_pop: bool,
     /// A queued command runs a script.
     pub(crate) has_script: bool,
     /// A queued command reads a search index or a cursor.
@@ -89,6 +90,7 @@ impl Session {
                 _ => false,
             };
         multi.has_unwatch |= spec.name == "unwatch";
+        multi.may_pop |= spec.may_pop();
         multi.has_search |= spec.is_query();
         multi.has_script |= matches!(spec.bound, Bound::Script);
         if spec.name == "select" {

@@ -14,7 +14,7 @@ use crate::relaying::FOR_RELAY;
 use crate::session::blocked::Blocked;
 use crate::session::login::Round;
 use crate::session::tracker::{Mode, Tracker};
-use crate::session::{CatchUp, Cover};
+use crate::session::{CatchUp, Cover, ReplyEnd};
 use crate::sharding::place;
 use crate::stats::timing::RequestKind;
 use crate::users::shards::lacks_users;
@@ -28,6 +28,17 @@ impl Gateway {
         if let Some(relaying) = &mut self.relaying {
             relaying.broken.push((address, is_gone));
         }
+    }
+
+    /// Follows a relayed reply that may belong to a pop.
+    fn note_relayed_pop(&mut self, client: ClientId, bytes: usize, end: ReplyEnd) {
+        self.session(client).relayed_mut().last_reply = Some(end);
+        (self.sessions).promise_relayed(client, |it| it.saturating_sub(bytes));
+        let latest_bytes = &mut self.blocked.held.relayed_bytes;
+        *latest_bytes = match end {
+            ReplyEnd::Cut => *latest_bytes,
+            ReplyEnd::At(_) | ReplyEnd::Failed => bytes.max(*latest_bytes / 2),
+        };
     }
 
     /// Returns true if a stopping node must stay for a relayed request, of its own clients or of others'.
@@ -183,7 +194,11 @@ impl Clients<ClientId> for Gateway {
             }
             session.reply_mode.begin();
             session.end_reply(reply);
-            if session.audited.is_some() {
+            let (is_audited, end) = (session.audited.is_some(), session.output.end());
+            if session.relayed_mut().has_pops {
+                self.note_relayed_pop(client, reply.len(), ReplyEnd::of(reply, end));
+            }
+            if is_audited {
                 self.audit_reply(client, Some(reply));
             }
         }
@@ -193,10 +208,19 @@ impl Clients<ClientId> for Gateway {
         let Some(session) = self.sessions.find_mut(client) else {
             return;
         };
+        let has_input = !session.input.pending().is_empty();
         if is_idle {
             session.end_relayed();
+            let relayed = session.relayed_mut();
+            if std::mem::take(&mut relayed.has_pops) {
+                // Nothing follows a blocking pop, so the last reply is its own.
+                if let Some(end) = relayed.last_reply.take() {
+                    self.blocked.lanes.answered(client, end);
+                }
+                self.sessions.promise_relayed(client, |_| 0);
+            }
         }
-        if !session.input.pending().is_empty() {
+        if has_input {
             self.sessions.wake(client);
         }
         self.sessions.flush(client);
@@ -205,6 +229,7 @@ impl Clients<ClientId> for Gateway {
     fn note_blocked(&mut self, client: ClientId) {
         if let Some(session) = self.sessions.find_mut(client) {
             session.block_in_shard();
+            self.sessions.promise_relayed(client, |_| 0);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The shell's calls about connections and the host, which the replica passes on unchanged.
 
+use crate::blocked::held::HeldPop;
 use crate::client::{ClientId, ClientInfo, ClientState};
 use crate::node::{Gateway, Node};
 use crate::report::Deferred;
@@ -43,8 +44,7 @@ impl Gateway {
         if let Some(mut session) = self.sessions.remove(client) {
             self.outbox.has_abandoned_pop |= session.may_block();
             self.watchers.pubsub.remove_client(client, &mut session);
-            self.blocked.keys.pops.remove_client(client);
-            self.blocked.lanes.remove_client(client);
+            self.blocked.return_pops(client, &session);
         }
     }
 
@@ -83,6 +83,12 @@ impl Gateway {
         let Some(session) = self.sessions.mark_written(client, count, self.now.mono_us) else {
             return;
         };
+        if session.may_have_pops {
+            self.blocked.pops_written(client, session.output.written());
+        }
+        if !session.output.is_empty() {
+            return;
+        }
         if let Some(relaying) = &mut self.relaying {
             relaying.relay.client_has_read(client);
         }
@@ -122,13 +128,15 @@ impl Gateway {
             return ClientState::default();
         };
         let account = &self.sessions.account;
+        // A worker that leaves while its pop waits for room must take no job.
+        let is_held = || self.blocked.held.has(HeldPop::Request(client)) && session.may_block();
         ClientState {
             read_ahead_room_bytes: match session.is_authenticated() {
                 true => account.read_ahead_room_bytes(session.input.read_ahead_bytes),
                 false => 0,
             },
             waits_for_key: session.has_begun_wait(),
-            is_paused: session.wait.is_paused && !session.has_run_in_flight(),
+            is_paused: (session.wait.is_paused || is_held()) && !session.has_run_in_flight(),
             may_block: session.may_block(),
             waits_for_search: session.waits_for_search(),
             has_unsent_pops: self.blocked.has_unsent_pops(client),

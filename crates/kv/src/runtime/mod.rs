@@ -87,5 +87,6 @@ pub(crate) use self::state::{State, VERSION_OPERATION_BITS, empty_databases};
 pub use self::trace::Trace;
 pub use self::views::ViewLease;
 pub(crate) use self::views::{Rest, View};
+pub(crate) use self::waits::pop_record;
 pub(crate) use self::waits::{Cursor, Lane};
 pub use self::waits::{Pop, PopId, ReadWait, WAIT_NOTE, WaitEvent, WaitingClient};

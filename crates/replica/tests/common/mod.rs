@@ -201,7 +201,7 @@ pub struct Node {
     /// Added to the world's wall clock, in ms.
     pub clock_offset_ms: i64,
     output: Output,
-    replies: BTreeMap<ClientId, ReplyBuffer>,
+    pub replies: BTreeMap<ClientId, ReplyBuffer>,
     pub closed: BTreeSet<ClientId>,
     /// How many bytes a client's socket takes in a turn.
     pub socket_bytes_max: usize,

@@ -33,7 +33,7 @@ mod migrate;
 mod moves;
 mod patterns;
 mod pipelines;
-mod plain;
+pub mod plain;
 mod publish;
 mod read_copies;
 mod receivers;

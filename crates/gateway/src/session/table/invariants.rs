@@ -58,6 +58,11 @@ impl Sessions {
             usize::from(it.info.port == ClientPort::Relayed)
         });
         check("output", account.own_bytes, |it| it.output.charged_bytes);
+        check(
+            "promises",
+            account.relayed_promised_bytes,
+            Session::promised_bytes,
+        );
         check("input", account.read_ahead_bytes, |it| {
             it.input.read_ahead_bytes
         });

@@ -14,6 +14,7 @@ use crate::data::Key;
 use crate::system::{Parcel, Record, RequestId, WaitId};
 use crate::work::meter;
 
+pub(crate) use self::pop::pop_record;
 pub use self::pop::{Pop, PopId, WAIT_NOTE};
 
 /// The client of a wait, as this node sees it.

@@ -45,23 +45,33 @@ impl Pop<'_> {
 
     /// Encodes the elements for [`WaitNote::Return`](crate::WaitNote). The record names no command.
     pub fn record(&self) -> Vec<u8> {
-        let head = Record {
-            gateway: self.gateway,
-            relayed: None,
-            request_id: self.request_id,
-            until_ms: 0,
-            retry_ms: None,
-            hears_of_loss: false,
-            database: self.database,
-            command_id: WAIT_NOTE.0,
-            args: SmallVec::new(),
-            keys: 0..0,
-            parcel: None,
-        };
-        let mut bytes = head.encode();
-        self.parcel.encode(&mut bytes);
-        bytes
+        pop_record(self.gateway, self.request_id, self.database, self.parcel)
     }
+}
+
+/// See [`Pop::record`].
+pub(crate) fn pop_record(
+    gateway: u64,
+    request_id: Option<RequestId>,
+    database: u8,
+    parcel: &Parcel,
+) -> Vec<u8> {
+    let head = Record {
+        gateway,
+        relayed: None,
+        request_id,
+        until_ms: 0,
+        retry_ms: None,
+        hears_of_loss: false,
+        database,
+        command_id: WAIT_NOTE.0,
+        args: SmallVec::new(),
+        keys: 0..0,
+        parcel: None,
+    };
+    let mut bytes = head.encode();
+    parcel.encode(&mut bytes);
+    bytes
 }
 
 impl State {

@@ -23,6 +23,7 @@ mod dropped;
 mod note;
 mod read;
 mod serve;
+mod taking;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,7 @@ use crate::syntax::member_of;
 use crate::system::{Record, System, Table, WaitId, tables};
 
 pub use self::note::{UnblockReply, WaitNote};
+pub use self::taking::PopForecast;
 
 /// The waits by time and by node.
 #[derive(Debug, Default)]

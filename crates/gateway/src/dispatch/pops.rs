@@ -1,0 +1,123 @@
+//! Keeps pops out of the log while their replies would not fit: see [`crate::blocked::held`].
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use group::entry::command::Reader;
+use kv::{CommandSpec, PopForecast};
+
+use super::{Run, Taken};
+use crate::blocked::held::HeldPop;
+use crate::client::ClientId;
+use crate::commands::COMMANDS;
+use crate::errors;
+use crate::node::{Gateway, Node};
+use crate::session::account::FREE_BYTES;
+
+impl Gateway {
+    /// Returns true if the first held pop may go on. Reads that have waited longer come first.
+    #[inline]
+    pub(crate) fn has_room_for_held_pop(&self) -> bool {
+        let (held, now_us) = (&self.blocked.held, self.now.mono_us);
+        !held.is_empty()
+            && !self.sessions.account.is_short()
+            && held.starved_us(now_us) >= self.reads.starved_us(now_us)
+    }
+
+    /// Keeps room for the replies to the open batch's newest record.
+    #[inline]
+    pub(crate) fn promise(&mut self, bytes: usize) {
+        self.outbox.gathering().promised_bytes += bytes;
+        self.sessions.account.promised_bytes += bytes;
+    }
+
+    /// Ends the promises of the batches that are answered. Call it between entries.
+    #[inline]
+    pub(crate) fn end_promises(&mut self) {
+        if self.sessions.account.promised_bytes > 0 {
+            self.sessions.account.promised_bytes = self.outbox.promised_bytes();
+        }
+    }
+}
+
+impl Node<'_> {
+    /// Lets held pops go on while the account has room.
+    #[inline]
+    pub(super) fn serve_held_pops(&mut self) {
+        while self.gateway.has_room_for_held_pop() {
+            match self
+                .gateway
+                .blocked
+                .held
+                .take_first(self.gateway.now.mono_us)
+            {
+                Some(HeldPop::Request(client)) => {
+                    self.gateway.blocked.held.served = Some(client);
+                    self.advance(client, &[]);
+                    self.gateway.blocked.held.served = None;
+                }
+                Some(HeldPop::Claim(wait)) => self.blocking().write_held_claim(wait),
+                None => {}
+            }
+        }
+    }
+
+    /// Returns the size of the reply to a pop, or of those to the pops of the transaction that EXEC ends.
+    pub(super) fn forecast(
+        &self,
+        client: ClientId,
+        command: Option<(&CommandSpec, &[&[u8]])>,
+    ) -> Option<PopForecast> {
+        let (store, session) = (self.group.store(), self.gateway.sessions.find(client)?);
+        if let Some((spec, args)) = command {
+            return store.forecast_pop(spec, session.db(), args);
+        }
+        let mut queue = Reader::new(&session.multi().filter(|it| it.may_pop)?.commands);
+        let forecasts = std::iter::from_fn(|| queue.command().ok())
+            .filter_map(|it| store.forecast_pop(COMMANDS.by_id(it.id)?, it.db, &it.args));
+        // Pops of one key are all measured at its end, so only the largest is certain.
+        forecasts.reduce(|sum, it| PopForecast {
+            room_bytes: sum.room_bytes.saturating_add(it.room_bytes),
+            removed_bytes: sum.removed_bytes.max(it.removed_bytes),
+        })
+    }
+
+    /// Returns the bytes to promise for a pop. Breaks if the pop must wait, or is refused.
+    pub(super) fn admit_pop(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        forecast: PopForecast,
+    ) -> ControlFlow<Taken, usize> {
+        let gateway = &mut *self.gateway;
+        let (account, held) = (&gateway.sessions.account, &gateway.blocked.held);
+        let bytes = forecast.room_bytes.min(account.bytes_max);
+        run.popped_bytes = run.popped_bytes.saturating_add(bytes);
+        if run.popped_bytes <= FREE_BYTES {
+            gateway.blocked.held.remove(HeldPop::Request(client));
+            return Continue(0);
+        }
+        let is_first =
+            held.served == Some(client) || (held.is_empty() && !gateway.reads.has_starved());
+        let has_room = is_first && !account.is_short();
+        let never_fits = forecast.removed_bytes > gateway.reply_bytes_max().min(account.bytes_max);
+        if never_fits && !self.session(client).reply_mode.silences_next() {
+            // The client's earlier writes may change the key.
+            return Break(match self.is_alone(client, run) {
+                true => self.reply_error(client, run, errors::reply_too_large(false).as_bytes()),
+                false => Taken::No,
+            });
+        }
+        if has_room {
+            return Continue(bytes);
+        }
+        // The promises of a node without a majority end only by their timeouts.
+        if self.group.consensus().leader.is_none() || self.group.cause().is_some() {
+            return Break(self.wait_for_room(client, run));
+        }
+        let gateway = &mut *self.gateway;
+        (gateway.blocked.held).push(HeldPop::Request(client), gateway.now.mono_us);
+        // Other nodes may empty the key meanwhile.
+        gateway.sessions.stall(client);
+        Break(Taken::No)
+    }
+}
