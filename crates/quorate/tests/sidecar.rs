@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod restart;
 mod settings;
 mod tls;
 

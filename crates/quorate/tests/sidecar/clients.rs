@@ -197,6 +197,7 @@ fn a_stop_ends_at_its_timeout_and_tells_the_service_manager() {
     command.env("NOTIFY_SOCKET", &path).arg("sidecar");
     command.args(["--cluster", &local(cluster.node(1).port)]);
     let mut sidecar = Sidecar::spawn(command.args(["--shutdown-timeout", "100ms"]));
+    expect("FDSTORE=1\nFDNAME=listener");
     expect("READY=1");
     let mut client = sidecar.connect();
     client.call(&["MULTI"]);

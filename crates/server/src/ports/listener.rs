@@ -90,6 +90,15 @@ pub(crate) fn bind(
     setting: &'static str,
     address: &Address,
 ) -> Result<Vec<StdListener>, ServeError> {
+    bind_with(setting, address, bind_one)
+}
+
+/// Like [`bind`], with another way to get the socket of each address.
+pub(crate) fn bind_with(
+    setting: &'static str,
+    address: &Address,
+    bind_one: impl FnMut(SocketAddr) -> io::Result<StdListener>,
+) -> Result<Vec<StdListener>, ServeError> {
     let fail = |source: io::Error| ServeError::Bind {
         setting,
         address: address.to_string(),
@@ -103,7 +112,7 @@ pub(crate) fn bind(
 
 fn bind_each(
     mut resolved: Vec<SocketAddr>,
-    bind_one: impl Fn(SocketAddr) -> io::Result<StdListener>,
+    mut bind_one: impl FnMut(SocketAddr) -> io::Result<StdListener>,
 ) -> io::Result<Vec<StdListener>> {
     // Without IPv6, the resolver may give 127.0.0.1 for both of localhost's lines in /etc/hosts.
     let mut seen = BTreeSet::new();
@@ -125,7 +134,7 @@ fn bind_each(
     }
 }
 
-fn bind_one(address: SocketAddr) -> io::Result<StdListener> {
+pub(crate) fn bind_one(address: SocketAddr) -> io::Result<StdListener> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::STREAM,

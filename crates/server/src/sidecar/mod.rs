@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `settings` | reads and checks the flags, the variables and the file |
+//! | `listeners` | binds or inherits the sockets at which clients connect |
 //! | `event_loop` | passes the sockets' events to the logic, and carries out its actions |
 //! | `stream` | the socket of a client or a link, with its readiness |
 //! | `dialler` | resolves a node's name, and tries its addresses |
@@ -13,16 +14,16 @@ mod dialler;
 mod event_loop;
 mod garbage;
 mod lingering;
+mod listeners;
 mod settings;
 mod stream;
 mod tls;
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ::sidecar::{Options, Sidecar};
-use mio::{Poll, Registry};
+use mio::Poll;
 use tracing::{info, warn};
 
 use self::event_loop::EventLoop;
@@ -32,9 +33,8 @@ use self::tls::LinkTls;
 use crate::admin::{Admin, Subject, metrics, sidecar::SidecarStatus};
 use crate::config::{ByteSize, Config, logging};
 use crate::error::ServeError;
-use crate::net::tokens::Source;
 use crate::os::{descriptors, signals, stderr, supervisor};
-use crate::ports::listener::{self, Listener, LocalListener};
+use crate::ports::listener;
 
 /// The default of `maxmemory`, unless half of the usable memory is less.
 const BUFFERED_BYTES: u64 = 1 << 30;
@@ -66,7 +66,7 @@ fn serve(settings: &Settings, return_memory: fn()) -> Result<(), ServeError> {
     descriptors::raise_limit();
     let tls = LinkTls::start(settings)?;
     let poll = Poll::new().map_err(ServeError::system("create a poll"))?;
-    let (listeners, own_addresses) = listen(settings, poll.registry())?;
+    let (listeners, own_addresses) = listeners::listen(settings, poll.registry())?;
     let status = Arc::new(SidecarStatus::default());
     let _admin = start_admin(settings, &status)?;
     let options = options(settings)?;
@@ -93,42 +93,6 @@ fn serve(settings: &Settings, return_memory: fn()) -> Result<(), ServeError> {
     let event_loop = EventLoop::new(parts).map_err(ServeError::system("watch the sockets"))?;
     supervisor::ready(&format!("listening on {places}"));
     (event_loop.run()).map_err(ServeError::system("wait for the sockets"))
-}
-
-/// Returns the listeners for clients, and the addresses of those that use TCP.
-fn listen(
-    settings: &Settings,
-    registry: &Registry,
-) -> Result<(Vec<Listener>, Vec<SocketAddr>), ServeError> {
-    let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
-    let failed = || ServeError::system("watch a listener");
-    for bind in &settings.bind {
-        match bind {
-            Bind::Tcp(address) => {
-                for socket in listener::bind("bind", address)? {
-                    addresses.push(socket.local_addr().map_err(failed())?);
-                    let source = Source::ClientListener(listeners.len());
-                    listeners.push(Listener::register(socket, registry, source).map_err(failed())?);
-                }
-            }
-            Bind::Unix(path) => {
-                let mut bound = LocalListener::bind(path, Some(settings.socket_mode));
-                if let Err(ServeError::Bind { setting, .. }) = &mut bound {
-                    *setting = "bind";
-                }
-                let source = Source::ClientListener(listeners.len());
-                let listener = Listener::register_local(bound?, registry, source);
-                listeners.push(listener.map_err(failed())?);
-            }
-        }
-    }
-    for address in addresses.iter().filter(|it| !it.ip().is_loopback()) {
-        warn!(
-            "other machines can reach the cluster through {address}, and their passwords and data \
-             travel without TLS"
-        );
-    }
-    Ok((listeners, addresses))
 }
 
 fn start_admin(

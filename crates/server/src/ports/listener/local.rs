@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -15,34 +15,55 @@ use super::Origin;
 use crate::config::FileMode;
 use crate::error::ServeError;
 
-/// A bound unix socket. Its file is removed when it is dropped.
+/// A bound unix socket. Its file is removed when it is dropped, unless the socket outlives this process.
 #[derive(Debug)]
 pub(crate) struct LocalListener {
     socket: UnixListener,
     path: PathBuf,
+    keeps_file: bool,
 }
 
 impl LocalListener {
     /// Binds the socket, replacing a stale one from a dead process.
     pub(crate) fn bind(path: &Path, mode: Option<FileMode>) -> Result<LocalListener, ServeError> {
-        let fail = |source: io::Error| ServeError::Bind {
-            setting: "unixsocket",
-            address: path.display().to_string(),
-            source,
-        };
+        let fail = |source| failure(path, source);
         if is_abandoned(path).map_err(fail)? {
             fs::remove_file(path).map_err(fail)?;
         }
         let socket = UnixListener::bind(path).map_err(fail)?;
+        LocalListener::new(socket, path, mode, false)
+    }
+
+    /// Takes a socket that the service manager keeps.
+    pub(crate) fn inherit(
+        socket: UnixListener,
+        path: &Path,
+        mode: Option<FileMode>,
+    ) -> Result<LocalListener, ServeError> {
+        LocalListener::new(socket, path, mode, true)
+    }
+
+    fn new(
+        socket: UnixListener,
+        path: &Path,
+        mode: Option<FileMode>,
+        keeps_file: bool,
+    ) -> Result<LocalListener, ServeError> {
+        let fail = |source| failure(path, source);
         let listener = LocalListener {
             socket,
             path: path.to_owned(),
+            keeps_file,
         };
         listener.socket.set_nonblocking(true).map_err(fail)?;
         if let Some(FileMode(mode)) = mode {
             fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(fail)?;
         }
         Ok(listener)
+    }
+
+    pub(crate) fn keep_file(&mut self) {
+        self.keeps_file = true;
     }
 
     pub(super) fn register(&self, registry: &Registry, token: Token) -> io::Result<()> {
@@ -65,8 +86,24 @@ impl LocalListener {
 
 impl Drop for LocalListener {
     fn drop(&mut self) {
-        // If this fails, the next process to bind removes the file.
-        let _ = fs::remove_file(&self.path);
+        if !self.keeps_file {
+            // If this fails, the next process to bind removes the file.
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+impl AsFd for LocalListener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}
+
+fn failure(path: &Path, source: io::Error) -> ServeError {
+    ServeError::Bind {
+        setting: "unixsocket",
+        address: path.display().to_string(),
+        source,
     }
 }
 
