@@ -15,7 +15,8 @@
 //! | `@hold` | delivers no messages until `@replay` | none |
 //! | `@replay INDEX ORDINAL SKIPPED` | sends the messages from a [`Position`] on | `OK` |
 //! | `@detach` | ends the attachment | `OK` |
-//! | `@until [TIME]` | gives all further requests this [deadline](group::PeerClock), or none | none |
+//! | `@link 1`, `@link 0` | says that a sidecar reads the replies, or that it stops and lifts the deadline | none |
+//! | `@until TIME` | gives all further requests this [deadline](group::PeerClock) | none |
 //! | `@again` | ends the dropping of requests that follows [`Notice::Late`] | none |
 //!
 //! Every replica keeps the reply to a numbered request. If that request arrives again after
@@ -29,9 +30,11 @@
 pub(crate) mod backlog;
 pub(crate) mod kept;
 
-use std::fmt::{Display, Write as _};
+use std::fmt::{self, Display, Write as _};
 
 use kv::users::UserId;
+
+use crate::report::Value;
 
 pub const STATE: &[u8] = b"@state";
 pub const OPEN: &[u8] = b"@open";
@@ -42,6 +45,7 @@ pub const VERSIONS: &[u8] = b"@versions";
 pub const HOLD: &[u8] = b"@hold";
 pub const REPLAY: &[u8] = b"@replay";
 pub const DETACH: &[u8] = b"@detach";
+pub const LINK: &[u8] = b"@link";
 pub const UNTIL: &[u8] = b"@until";
 pub const AGAIN: &[u8] = b"@again";
 
@@ -50,6 +54,68 @@ pub const SIGN: u8 = b'@';
 
 /// The code of the errors after which a session or a replay cannot be had at any node.
 pub const REFUSAL: &str = "NOSESSION";
+
+/// The errors that a sidecar treats differently from others with the same first word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// The node cannot serve because of its own full disk. Another node can.
+    Behind,
+    /// The node has not applied the feature level of sessions.
+    BelowLevel,
+    /// The log has ended the session, so none of its writes can run any more.
+    Expired,
+    /// The node has `max-clients` connections.
+    TooManyClients,
+    /// The node closes a connection that has not logged in.
+    LateLogin,
+    /// The node lacks a control, although the one that answered `@state` at its address has it.
+    OtherRelease,
+}
+
+impl Condition {
+    /// The starts of the errors. Nodes and sidecars of different releases meet, so none may change.
+    const CODES: [(Condition, &str); 6] = [
+        (Condition::Behind, "-DISKFULL this node is behind"),
+        (Condition::BelowLevel, "-NOSESSION the cluster is below"),
+        (Condition::Expired, "-NOSESSION the session has expired"),
+        (Condition::TooManyClients, "-ERR max number of clients"),
+        (Condition::LateLogin, "-NOAUTH Authentication took"),
+        (Condition::OtherRelease, "-ERR unknown command '@link'"),
+    ];
+
+    #[inline]
+    pub fn of(frame: &[u8]) -> Option<Condition> {
+        let mut codes = Condition::CODES.iter();
+        codes.find_map(|(it, code)| frame.starts_with(code.as_bytes()).then_some(*it))
+    }
+}
+
+/// The reason why a cluster opens no sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    Shards,
+    Level,
+}
+
+impl Display for Obstacle {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Obstacle::Shards => "the cluster has shards",
+            Obstacle::Level => "the cluster is below feature level 10",
+        })
+    }
+}
+
+impl Value for Obstacle {
+    fn text(&self) -> String {
+        self.to_string()
+    }
+
+    fn parse(text: &str) -> Option<Obstacle> {
+        let mut all = [Obstacle::Shards, Obstacle::Level].into_iter();
+        all.find(|it| it.text() == text)
+    }
+}
 
 /// The place of a message in the log: its entry, and its number among that entry's messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

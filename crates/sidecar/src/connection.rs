@@ -5,6 +5,9 @@
 
 mod admission;
 mod deadline;
+mod link;
+mod memory;
+mod order;
 mod receive;
 mod recover;
 mod restore;
@@ -12,16 +15,17 @@ mod send;
 
 use std::collections::VecDeque;
 
-use gateway::resumption::Position;
 use resp::{Encoder, RequestParser};
 use smallvec::SmallVec;
 
+use self::link::Link;
+pub(crate) use self::order::Order;
+use crate::budget::Charge;
 use crate::buffer::Buffer;
 use crate::context::Context;
-use crate::frames::Scanner;
-use crate::request::{Class, Classifier, Effect, Request};
+use crate::request::{Classifier, Effect, Request};
 use crate::sessions::Session;
-use crate::sockets::{Socket, Sockets};
+use crate::sockets::Socket;
 use crate::state::State;
 
 /// The most unanswered requests that are parsed. A node logs that many reads of one client at most.
@@ -29,9 +33,6 @@ const REQUESTS_MAX: usize = 2_048;
 
 /// The size from which a queue of bytes holds back its source.
 const QUEUED_BYTES_MAX: usize = 256 << 10;
-
-/// The bytes of unanswered requests from which the client is held back. A round trip carries that much.
-const WINDOW_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -65,8 +66,14 @@ pub(crate) struct Connection {
     stream_ids: Option<Vec<String>>,
     /// The ids that the client has got from `CLIENT ID`.
     aliases: Vec<u64>,
-    /// The bytes that the sidecar's total has for this connection.
-    pub(crate) charged_bytes: usize,
+    /// The time of arrival under which [`Order`] has its next request.
+    subscribed_us: Option<u64>,
+    /// The memory that the budget counts for it.
+    pub(crate) charge: Charge,
+    /// True for each flow in whose queue it waits for memory.
+    is_queued: [bool; 2],
+    /// The time since which the client has taken none of its output.
+    unread_us: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,73 +84,6 @@ enum Stage {
     /// The client gets its last output until this time.
     Closing(u64),
     Closed,
-}
-
-#[derive(Debug)]
-struct Link {
-    socket: Socket,
-    /// The [run](crate::nodes::Chosen::run) of its node.
-    run: u64,
-    opened_us: u64,
-    is_connected: bool,
-    /// True once the requests that restore the client's state are sent.
-    is_restored: bool,
-    /// The sidecar's own requests whose replies come next. No client's request is in flight meanwhile.
-    controls: VecDeque<Control>,
-    /// The first requests, which this link has got.
-    sent: Sent,
-    /// The deadline that the node has for further requests, or 0.
-    deadline_us: u64,
-    /// The time to start that requests get after one has missed its deadline, until the next reply.
-    patience_us: u64,
-    is_attached: bool,
-    /// True once the node sends notices.
-    has_had_session: bool,
-    /// The node has refused a session, and is not asked again before this time.
-    sessionless_until_us: u64,
-    /// True if the link has logged something, so that `WAIT` covers the client's earlier writes.
-    has_logged: bool,
-    /// The time since which it takes no requests, because another node is chosen.
-    leaving_us: Option<u64>,
-    /// True once its writing side is shut down.
-    has_finished: bool,
-    /// The connection's id at the node, until the rest of its state is restored.
-    client_id: Option<u64>,
-    input: Buffer,
-    scanner: Scanner,
-    /// The position of the message that comes next.
-    position: Option<Position>,
-    /// The versions of the `WATCH` that is answered next.
-    versions: Option<Vec<u64>>,
-    /// The reply to `EXEC` if this node has refused a command that the former one had queued.
-    abort: Option<Vec<u8>>,
-    /// The confirmations that the first request has got, and the number that it lacks.
-    confirmations: (Vec<Vec<u8>>, usize),
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Sent {
-    count: usize,
-    bytes: usize,
-    write_count: usize,
-    /// The number of those that [hold writes back](Request::holds_writes).
-    read_count: usize,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Control {
-    /// This many replies of requests that restore the state.
-    Restore(usize),
-    /// This many confirmations of restored subscriptions.
-    Confirmations(usize),
-    /// This many replies to the commands of a restored transaction. A refusal only aborts it.
-    Queued(usize),
-    Open {
-        secret: u64,
-    },
-    Resume,
-    Attach,
-    ClientId,
 }
 
 impl Connection {
@@ -169,7 +109,10 @@ impl Connection {
             refused: None,
             stream_ids: None,
             aliases: Vec::new(),
-            charged_bytes: 0,
+            subscribed_us: None,
+            charge: Charge::default(),
+            is_queued: [false; 2],
+            unread_us: None,
         }
     }
 
@@ -207,61 +150,14 @@ impl Connection {
         if matches!(self.stage, Stage::Closing(_)) {
             self.go_on_closing(context);
         }
-        if self.wants_input(self.client, &context.sockets) {
-            context.sockets.release(self.client);
+        self.note_subscription(context);
+        if cfg!(debug_assertions) {
+            self.check();
         }
-        if let Some(link) = &self.link
-            && self.wants_input(link.socket, &context.sockets)
-        {
-            context.sockets.release(link.socket);
-        }
-    }
-
-    /// Returns true if the shell may read the client or the link.
-    #[inline]
-    pub(crate) fn wants_input(&self, socket: Socket, sockets: &Sockets) -> bool {
-        let is_output_full = sockets.output(self.client).len() >= QUEUED_BYTES_MAX;
-        if socket != self.client {
-            return !is_output_full;
-        }
-        let window_bytes = match self.state.is_admitted {
-            true => WINDOW_BYTES,
-            // A stranger must not make the sidecar store its requests, or their replies.
-            false if is_output_full => return false,
-            false => QUEUED_BYTES_MAX,
-        };
-        let has_room = match (self.stage, &self.link) {
-            (Stage::Opaque, Some(link)) => sockets.output(link.socket).len() < QUEUED_BYTES_MAX,
-            // A request that is larger than the window must still arrive.
-            _ => self.input.len() < window_bytes || self.requests.is_empty(),
-        };
-        // Many clients write a whole pipeline before they read. A client that waits for a key must
-        // be read too, or the sidecar would not notice that it has left.
-        has_room || is_output_full || self.blocked_request().is_some()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
         self.stage == Stage::Closed
-    }
-
-    pub(crate) fn memory(&self, sockets: &Sockets) -> usize {
-        let link = self.link.as_ref();
-        let of_link = link.map_or(0, |it| it.input.memory() + sockets.memory(it.socket));
-        let parsed = self.requests.len() * size_of::<Request>() + size_of_val(self.parser.args());
-        self.input.memory()
-            + self.last_errors.len()
-            + parsed
-            + self.state.memory()
-            + sockets.memory(self.client)
-            + of_link
-    }
-
-    /// Returns the size of the largest copy that its next event may make, when a buffer grows or a
-    /// whole frame is passed on.
-    pub(crate) fn next_copy_bytes(&self) -> usize {
-        let reply = self.link.as_ref().map_or(0, |it| it.input.memory());
-        let is_arriving = self.parsed_bytes < self.input.len();
-        reply.max(if is_arriving { self.input.memory() } else { 0 })
     }
 
     #[inline]
@@ -349,22 +245,21 @@ impl Connection {
         let count = self.link.as_ref().map_or(0, |it| it.sent.count);
         self.requests.iter().take(count)
     }
-}
 
-impl Sent {
-    #[inline]
-    fn add(&mut self, request: &Request) {
-        self.count += 1;
-        self.bytes += request.length;
-        self.write_count += usize::from(request.class == Class::Write);
-        self.read_count += usize::from(request.holds_writes());
-    }
-
-    #[inline]
-    fn remove(&mut self, request: &Request) {
-        self.count -= 1;
-        self.bytes -= request.length;
-        self.write_count -= usize::from(request.class == Class::Write);
-        self.read_count -= usize::from(request.holds_writes());
+    /// Panics if an invariant is broken. It takes a step for each unanswered request.
+    fn check(&self) {
+        let bytes: usize = self.requests.iter().map(|it| it.length).sum();
+        assert_eq!(bytes, self.parsed_bytes, "the bytes of the requests");
+        let numbers = self.requests.iter().map(|it| it.number);
+        assert!(
+            numbers.filter(|it| *it > 0).is_sorted_by(|a, b| a < b),
+            "the numbers do not rise: {:?}",
+            self.requests
+        );
+        if let Some(link) = &self.link {
+            assert!(matches!(self.stage, Stage::Open | Stage::Opaque));
+            assert!(!link.has_session() || self.session.is_some(), "{link:?}");
+            link.check(&self.requests);
+        }
     }
 }

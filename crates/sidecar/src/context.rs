@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::budget::Budget;
+use crate::connection::Order;
 use crate::figures::Counts;
 use crate::nodes::Nodes;
 use crate::sessions::Pool;
@@ -17,6 +19,10 @@ pub(crate) struct Context {
     pub(crate) sockets: Sockets,
     pub(crate) nodes: Nodes,
     pub(crate) pool: Pool,
+    pub(crate) budget: Budget,
+    /// The memory of an idle client and its link.
+    pub(crate) client_bytes: usize,
+    pub(crate) order: Order,
     pub(crate) counts: Counts,
     /// The slots of the connections that wait for a link.
     pub(crate) waiting: VecDeque<usize>,

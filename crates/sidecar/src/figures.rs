@@ -5,7 +5,7 @@
 #[non_exhaustive]
 pub struct Counts {
     pub clients_accepted: u64,
-    /// Clients beyond [`Options::clients_max`](crate::Options::clients_max).
+    /// Clients beyond [`Options::clients_max`](crate::Options::clients_max), or for which memory was lacking.
     pub clients_refused: u64,
     /// Clients that were disconnected because the buffers exceeded their limit.
     pub clients_evicted: u64,

@@ -37,6 +37,11 @@ impl Scanner {
         }
         Ok((self.at <= input.len()).then(|| std::mem::take(&mut self.at)))
     }
+
+    /// Returns the least bytes that the frame at the start of `input` still needs.
+    pub(crate) fn lacking_bytes(&self, input: &[u8]) -> usize {
+        self.at.saturating_sub(input.len())
+    }
 }
 
 /// Returns the bytes and the values that follow a value's first line.
@@ -77,6 +82,12 @@ pub(crate) fn split_bulk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 pub(crate) fn integer(frame: &[u8]) -> Option<u64> {
     let digits = split_line(frame)?.0.strip_prefix(b":")?;
     resp::parse_i64(digits)?.try_into().ok()
+}
+
+/// Returns the integer with which an array ends.
+pub(crate) fn last_integer(frame: &[u8]) -> Option<u64> {
+    let rest = frame.strip_prefix(b"*")?.strip_suffix(b"\r\n")?;
+    integer(&frame[memchr::memrchr(b'\n', rest)? + 2..])
 }
 
 /// Returns the first word of an error.

@@ -14,6 +14,7 @@
 //! | `sidecar` | takes the shell's events, and passes each to its connection or its probe |
 //! | `connection/` | one client: its requests, its link, and the recovery from a lost link |
 //! | `context` | the parts that all connections share |
+//! | `budget` | counts the memory of all connections, and decides how much each may read |
 //! | `nodes` | probes the nodes, and chooses one |
 //! | `state` | the settings, transaction and subscriptions of a client |
 //! | `sessions` | the replicated sessions that no connection uses |
@@ -22,6 +23,7 @@
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod buffer;
 mod connection;
 mod context;

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use gateway::NodeState;
+use gateway::resumption::Obstacle;
 use group::PeerClock;
 
 use self::probe::Probe;
@@ -29,8 +30,8 @@ const SILENT_LEADER_AWAITED_US: u64 = 1_000_000;
 /// The time for which no node of the cluster must answer before another cluster takes its place.
 const REPLACED_AFTER_US: u64 = 4_000_000;
 
-/// The start of the obstacle of a node that has not applied the level of sessions.
-const BELOW_LEVEL: &str = "the cluster is below feature level";
+/// The time for which no node must serve before the seeds' names are asked for other nodes.
+const SEEDS_RETRIED_US: u64 = 2_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Nodes {
@@ -51,8 +52,10 @@ pub(crate) struct Nodes {
     leaderless_us: Option<u64>,
     /// The time since which the chosen node does not serve.
     pub(crate) outage_us: Option<u64>,
+    /// The last time at which the seeds were dialled again.
+    retried_us: u64,
     /// The reason why the cluster opens no sessions.
-    pub(crate) obstacle: Option<String>,
+    pub(crate) obstacle: Option<Obstacle>,
     /// True once a node has had the level of sessions. A node that denies it afterwards only lags.
     has_seen_level: bool,
     has_warned_of_mode: bool,
@@ -108,6 +111,7 @@ impl Nodes {
             chosen: None,
             leaderless_us: None,
             outage_us: Some(now_us),
+            retried_us: now_us,
             obstacle: None,
             has_seen_level: false,
             has_warned_of_mode: false,
@@ -154,8 +158,22 @@ impl Nodes {
             .for_each(Probe::doubt);
     }
 
+    /// Doubts a node unless it is in doubt already. Links that keep ending would otherwise hold all new ones up.
+    pub(crate) fn doubt_once(&mut self, run: u64) {
+        let mut probes = self.probes.iter();
+        if !probes.any(|it| it.run() == Some(run) && it.is_doubted()) {
+            self.doubt(run);
+        }
+    }
+
     /// Asks the questions that are due.
     pub(crate) fn tick(&mut self, sockets: &mut Sockets, now_us: u64) {
+        // A seed may be a name for several nodes, of which the one that answers is cut off.
+        if (self.outage_us).is_some_and(|it| now_us >= it.max(self.retried_us) + SEEDS_RETRIED_US) {
+            self.retried_us = now_us;
+            let seeds = self.probes[..self.seed_count].iter_mut();
+            seeds.for_each(|it| it.try_other_node(sockets, now_us));
+        }
         let interval_us = self.interval_us(now_us);
         for probe in &mut self.probes {
             let history = probe.last_state().map_or(0, |it| it.history);
@@ -203,6 +221,8 @@ impl Nodes {
         if let Some(state) = state {
             self.note_mode(&state);
             self.follow_members(&state, sockets);
+        } else {
+            self.add_members(now_us);
         }
         if is_other_cluster {
             Change::Identity
@@ -213,8 +233,7 @@ impl Nodes {
 
     /// Returns true if the level may have risen unnoticed, because no node serves.
     pub(crate) fn is_level_in_doubt(&self) -> bool {
-        self.outage_us.is_some()
-            && (self.obstacle.as_ref()).is_some_and(|it| it.starts_with(BELOW_LEVEL))
+        self.outage_us.is_some() && self.obstacle == Some(Obstacle::Level)
     }
 
     pub(crate) fn chosen(&self) -> Option<&Chosen> {
@@ -375,12 +394,12 @@ impl Nodes {
         let mut states = self.probes.iter().filter_map(|it| it.state(now_us));
         self.has_seen_level |=
             states.any(|it| it.obstacle.is_none() && self.identity == Some(identity_of(it)));
-        let is_outdated = |it: &&String| self.has_seen_level && it.starts_with(BELOW_LEVEL);
-        let obstacle = match chosen.map(|it| it.obstacle.as_ref()) {
+        let is_outdated = |it: &Obstacle| self.has_seen_level && *it == Obstacle::Level;
+        let obstacle = match chosen.map(|it| it.obstacle) {
             Some(named) if !named.as_ref().is_some_and(is_outdated) => named,
-            _ => self.obstacle.as_ref().filter(|it| !is_outdated(it)),
+            _ => self.obstacle.filter(|it| !is_outdated(it)),
         };
-        if obstacle != self.obstacle.as_ref() {
+        if obstacle != self.obstacle {
             match obstacle {
                 Some(obstacle) => tracing::warn!(
                     "{obstacle}, so a node's failure makes the writes in flight UNCERTAIN, and \
@@ -390,7 +409,7 @@ impl Nodes {
                     "the cluster has sessions now, so a node's failure is only a pause"
                 ),
             }
-            self.obstacle = obstacle.cloned();
+            self.obstacle = obstacle;
         }
     }
 
@@ -424,6 +443,19 @@ impl Nodes {
             self.probes.push(probe);
         }
         self.probes.extend(wanted.into_iter().map(Probe::new));
+    }
+
+    /// Probes the members that a node without a majority names. Its list may be outdated, so it removes none.
+    fn add_members(&mut self, now_us: u64) {
+        let state = self
+            .chosen_probe()
+            .and_then(|it| self.own_state(it, now_us));
+        let members = state.map(|it| it.members.clone()).unwrap_or_default();
+        for address in members.into_values() {
+            if !self.probes.iter().any(|it| it.address == address) {
+                self.probes.push(Probe::new(address));
+            }
+        }
     }
 
     fn chosen_probe(&self) -> Option<&Probe> {

@@ -65,6 +65,8 @@ pub(crate) enum Effect {
     ReadNewEntries,
     /// A blocking pop whose node puts the elements back if its client has left.
     Pop,
+    /// It opens, continues or ends a search cursor.
+    Cursor,
     /// `WAIT` or `WAITAOF`.
     Wait,
     Reset,
@@ -109,6 +111,12 @@ impl Request {
                 self.effect,
                 Effect::Watch | Effect::Subscribe(_) | Effect::ReadNewEntries | Effect::Wait
             )
+    }
+
+    /// Returns true for a blocking pop, move or read of a group.
+    #[inline]
+    pub(crate) fn waits_to_write(&self) -> bool {
+        self.blocks && self.class == Class::Write
     }
 
     /// Returns true if a later write would change its reply, and no node keeps that reply.
@@ -184,7 +192,10 @@ impl Classifier {
             }
             Handler::Write(_) => (Class::Write, Effect::None),
             Handler::Read(_) if [spec.container, spec.name].contains(&"ft.cursor") => {
-                (Class::Once, Effect::None)
+                (Class::Once, Effect::Cursor)
+            }
+            Handler::Read(_) if spec.is_query() && has_word(args, b"withcursor") => {
+                (Class::LocalRead, Effect::Cursor)
             }
             Handler::Read(_) if request.blocks => {
                 let is_relative = args.iter().any(|it| matches!(*it, b"$" | b"+"));
@@ -263,7 +274,6 @@ impl Classifier {
 
 /// Describes a command that concerns the connection, the node or the cluster.
 fn of_session_command(spec: &CommandSpec, args: &[&[u8]]) -> (Class, Effect) {
-    let has = |word: &[u8]| args.iter().any(|it| it.eq_ignore_ascii_case(word));
     let effect = match (spec.container, spec.name) {
         ("", "subscribe") => Effect::Subscribe(Topic::Channel),
         ("", "psubscribe") => Effect::Subscribe(Topic::Pattern),
@@ -277,7 +287,7 @@ fn of_session_command(spec: &CommandSpec, args: &[&[u8]]) -> (Class, Effect) {
         ("", "exec") => Effect::Exec,
         ("", "discard") => Effect::Discard,
         ("", "auth") => Effect::Login,
-        ("", "hello") if has(b"auth") => Effect::Login,
+        ("", "hello") if has_word(args, b"auth") => Effect::Login,
         ("", "hello") => Effect::Hello,
         ("", "select") => Effect::Select,
         ("", "reset") => Effect::Reset,
@@ -303,6 +313,10 @@ fn of_session_command(spec: &CommandSpec, args: &[&[u8]]) -> (Class, Effect) {
         Effect::Watch | Effect::Subscribe(_) | Effect::Unsubscribe(_) => (Class::LocalRead, effect),
         _ => (Class::Harmless, effect),
     }
+}
+
+fn has_word(args: &[&[u8]], word: &[u8]) -> bool {
+    args.iter().any(|it| it.eq_ignore_ascii_case(word))
 }
 
 /// Returns true for the session commands that change nothing. A command that is missing here gets

@@ -1,5 +1,8 @@
 //! Takes the shell's events, and passes each to its connection or its probe.
 
+mod turns;
+
+use crate::budget::{Budget, FLOWS, Flow};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::figures::Status;
@@ -27,8 +30,10 @@ pub struct Options {
     /// the login of a client.
     pub login: Vec<Vec<u8>>,
     pub clients_max: usize,
-    /// The limit on the requests and replies that the sidecar holds.
-    pub buffered_bytes_max: usize,
+    /// The limit on the memory of all connections, with their requests and replies.
+    pub memory_bytes_max: usize,
+    /// The memory that the shell needs for the sockets of an idle client and its link.
+    pub socket_bytes: usize,
     /// Random bytes for the secrets of sessions.
     pub seed: [u8; 16],
 }
@@ -40,7 +45,8 @@ impl Options {
             zone: None,
             login: Vec::new(),
             clients_max: 65_000,
-            buffered_bytes_max: 1 << 30,
+            memory_bytes_max: 1 << 30,
+            socket_bytes: 0,
             seed,
         }
     }
@@ -53,11 +59,6 @@ pub struct Sidecar {
     connections: Vec<Option<Box<Connection>>>,
     free_slots: Vec<usize>,
     clients_max: usize,
-    buffered_bytes: usize,
-    /// The next copy of the last connection that had an event. If it counted only once it is made,
-    /// one large frame could take the process to twice the limit.
-    copy_bytes: usize,
-    buffered_bytes_max: usize,
     ticked_us: u64,
     next_tick_us: u64,
     checked_us: u64,
@@ -75,6 +76,9 @@ impl Sidecar {
                 sockets: Default::default(),
                 nodes: Nodes::new(&options.seeds, options.zone, login, now_us),
                 pool: Pool::new(&options.seed),
+                budget: Budget::new(options.memory_bytes_max),
+                client_bytes: size_of::<Connection>() + options.socket_bytes,
+                order: Default::default(),
                 counts: Default::default(),
                 waiting: Default::default(),
                 connecting_count: 0,
@@ -87,18 +91,16 @@ impl Sidecar {
             connections: Vec::new(),
             free_slots: Vec::new(),
             clients_max: options.clients_max,
-            buffered_bytes: 0,
-            copy_bytes: 0,
-            buffered_bytes_max: options.buffered_bytes_max,
             ticked_us: now_us,
             next_tick_us: now_us,
             checked_us: now_us,
         }
     }
 
-    /// Adds a client. Returns `None` if there are too many.
+    /// Adds a client. Returns `None` if there are too many, or if it does not fit into the memory.
     pub fn client_connected(&mut self) -> Option<Socket> {
-        if self.client_count() >= self.clients_max {
+        let context = &self.context;
+        if self.client_count() >= self.clients_max || !context.budget.admits(context.client_bytes) {
             self.context.counts.clients_refused += 1;
             return None;
         }
@@ -107,7 +109,8 @@ impl Sidecar {
             self.connections.len() - 1
         });
         let client = self.context.sockets.open(Owner::Client(slot));
-        self.connections[slot] = Some(Box::new(Connection::new(slot, client)));
+        let connection = self.connections[slot].insert(Box::new(Connection::new(slot, client)));
+        connection.recharge(&mut self.context);
         self.context.counts.clients_accepted += 1;
         Some(client)
     }
@@ -185,25 +188,38 @@ impl Sidecar {
         self.context.now_us = now_us;
         self.context.sockets.consume(socket, count);
         if let Some(Owner::Client(slot) | Owner::Link(slot)) = self.context.sockets.owner(socket) {
-            self.handle(slot, |_, _| {});
+            self.handle(slot, |it, _| it.written(socket));
             self.settle();
         }
     }
 
-    /// Returns true if the shell may read the socket. Otherwise it waits for [`Action::Resume`].
+    /// Returns the most bytes that the shell may read from the socket now. After 0, it waits for [`Action::Resume`].
     #[inline]
-    pub fn wants_input(&mut self, socket: Socket) -> bool {
-        let sockets = &mut self.context.sockets;
-        let wants_input = match sockets.owner(socket) {
-            Some(Owner::Client(slot) | Owner::Link(slot)) => {
-                (self.connections[slot].as_ref()).is_some_and(|it| it.wants_input(socket, sockets))
-            }
-            owner => owner.is_some(),
+    pub fn input_room(&mut self, now_us: u64, socket: Socket) -> usize {
+        let context = &mut self.context;
+        context.now_us = now_us;
+        let (slot, flow) = match context.sockets.owner(socket) {
+            Some(Owner::Client(slot)) => (slot, Flow::Requests),
+            Some(Owner::Link(slot)) => (slot, Flow::Replies),
+            Some(Owner::Probe) => return usize::MAX,
+            None => return 0,
         };
-        if !wants_input {
-            sockets.hold(socket);
+        let Some(connection) = &mut self.connections[slot] else {
+            return 0;
+        };
+        if context.budget.is_short(flow) {
+            connection.shrink(&mut context.sockets);
+            connection.recharge(context);
         }
-        wants_input
+        let room = connection.room(flow, context);
+        let turn = context.budget.lane_mut(flow).turn.as_mut();
+        if room == 0 {
+            context.sockets.hold(socket);
+            self.pass_turn(flow);
+        } else if let Some(turn) = turn.filter(|it| it.slot == slot) {
+            (turn.has_read, turn.active_us) = (true, now_us);
+        }
+        room
     }
 
     #[inline]
@@ -230,6 +246,7 @@ impl Sidecar {
         if now_us >= self.checked_us + check_us {
             self.context.pool.forget_stale(now_us);
             self.check_all();
+            FLOWS.into_iter().for_each(|it| self.check_turn(it));
         }
         let interval_us = self.context.nodes.interval_us(now_us).min(TICK_US_MAX);
         self.next_tick_us = self.next_tick_us.min(now_us + interval_us);
@@ -248,19 +265,19 @@ impl Sidecar {
         self.connections.len() - self.free_slots.len()
     }
 
-    /// Returns the bytes that count against [`Options::buffered_bytes_max`].
+    /// Returns the bytes that are allocated for requests and replies.
     pub fn buffered_bytes(&self) -> usize {
-        self.buffered_bytes
+        self.context.budget.buffered_bytes()
     }
 
     pub fn status(&self, now_us: u64) -> Status {
         let nodes = &self.context.nodes;
         Status {
             is_ready: nodes.outage_us.is_none(),
-            obstacle: nodes.obstacle.clone(),
+            obstacle: nodes.obstacle.map(|it| it.to_string()),
             nodes: nodes.status(now_us),
             client_count: self.client_count(),
-            buffered_bytes: self.buffered_bytes,
+            buffered_bytes: self.buffered_bytes(),
             counts: self.context.counts,
         }
     }
@@ -305,7 +322,10 @@ impl Sidecar {
     fn check_all(&mut self) {
         self.checked_us = self.context.now_us;
         for slot in 0..self.connections.len() {
-            self.handle(slot, Connection::tick);
+            self.handle(slot, |it, context| {
+                it.tick(context);
+                it.shrink(&mut context.sockets);
+            });
         }
     }
 
@@ -315,28 +335,29 @@ impl Sidecar {
         let Some(connection) = &mut self.connections[slot] else {
             return;
         };
-        event(connection, &mut self.context);
-        connection.advance(&mut self.context);
-        self.buffered_bytes -= connection.charged_bytes;
-        self.copy_bytes = connection.next_copy_bytes();
+        let context = &mut self.context;
+        event(connection, context);
+        connection.advance(context);
+        if FLOWS.iter().any(|it| context.budget.is_short(*it)) {
+            connection.shrink(&mut context.sockets);
+        }
+        connection.recharge(context);
         if connection.is_closed() {
             self.connections[slot] = None;
             return self.free_slots.push(slot);
         }
-        connection.charged_bytes = connection.memory(&self.context.sockets);
-        self.buffered_bytes += connection.charged_bytes;
-    }
-
-    #[inline]
-    fn is_over_limit(&self) -> bool {
-        self.buffered_bytes + self.copy_bytes > self.buffered_bytes_max
+        FLOWS
+            .into_iter()
+            .for_each(|it| connection.resume(it, context));
     }
 
     /// Does the work that one connection has caused for others.
     #[inline]
     fn settle(&mut self) {
         let context = &self.context;
-        if self.is_over_limit()
+        if context.budget.is_exceeded()
+            || (FLOWS.iter()).any(|it| !context.budget.lane(*it).queue.is_empty())
+            || !context.order.released.is_empty()
             || !context.waiting.is_empty()
             || !context.broken_aliases.is_empty()
             || !context.stale_aliases.is_empty()
@@ -347,11 +368,8 @@ impl Sidecar {
 
     #[cold]
     fn settle_slowly(&mut self) {
-        while self.is_over_limit() {
-            let bytes_of =
-                |slot: &usize| self.connections[*slot].as_ref().map(|it| it.charged_bytes);
-            let largest = (0..self.connections.len()).max_by_key(bytes_of);
-            self.handle(largest.unwrap_or(0), Connection::evict);
+        while self.context.budget.is_exceeded() {
+            self.evict_largest();
         }
         let broken = std::mem::take(&mut self.context.broken_aliases);
         if !broken.is_empty() && self.context.has_redirects {
@@ -369,6 +387,10 @@ impl Sidecar {
         {
             self.handle(slot, |it, _| it.end_wait());
         }
+        while let Some(slot) = self.context.order.released.pop_first() {
+            self.handle(slot, |_, _| {});
+        }
+        FLOWS.into_iter().for_each(|it| self.pass_turn(it));
         self.hasten_tick();
     }
 

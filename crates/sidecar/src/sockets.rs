@@ -29,10 +29,12 @@ pub enum Action {
     Connect(Socket, String),
     /// Writes the socket's output, now and whenever the socket takes more.
     Flush(Socket),
-    /// Reads the socket again, after `wants_input` has said no.
+    /// Reads the socket again, after `input_room` has returned 0.
     Resume(Socket),
     /// Shuts down the writing side of a link, whose output is written. Reading goes on.
     Finish(Socket),
+    /// Makes later dials of this link's name prefer its other addresses.
+    Avoid(Socket),
     /// Closes the socket. A client's output is written, and its unread input must not cause a reset.
     Close(Socket),
 }
@@ -128,6 +130,10 @@ impl Sockets {
         }
     }
 
+    pub(crate) fn shrink(&mut self, socket: Socket) {
+        (self.slot_mut(socket).into_iter()).for_each(|it| it.output.shrink());
+    }
+
     pub(crate) fn hold(&mut self, socket: Socket) {
         if let Some(slot) = self.slot_mut(socket) {
             slot.is_held = true;
@@ -140,6 +146,11 @@ impl Sockets {
         if (self.slot_mut(socket)).is_some_and(|it| std::mem::take(&mut it.is_held)) {
             self.actions.push_back(Action::Resume(socket));
         }
+    }
+
+    #[inline]
+    pub(crate) fn is_held(&self, socket: Socket) -> bool {
+        self.slot(socket).is_some_and(|it| it.is_held)
     }
 
     #[inline]

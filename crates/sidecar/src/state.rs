@@ -151,9 +151,16 @@ impl State {
         redirect_of(self.tracking.last()?).map(|it| it.1)
     }
 
-    pub(crate) fn memory(&self) -> usize {
-        let queued = self.transaction.as_ref().map(|it| it.requests.memory());
-        self.watch_bytes + self.subscription_bytes + queued.unwrap_or(0)
+    /// Returns the bytes of its watches and subscriptions.
+    #[inline]
+    pub(crate) fn lasting_bytes(&self) -> usize {
+        self.watch_bytes + self.subscription_bytes
+    }
+
+    /// Returns the bytes of its open transaction.
+    #[inline]
+    pub(crate) fn queued_bytes(&self) -> usize {
+        (self.transaction.as_ref()).map_or(0, |it| it.requests.memory())
     }
 
     fn apply_in_transaction(&mut self, (effect, request): (Effect, &[u8]), reply: &[u8]) {

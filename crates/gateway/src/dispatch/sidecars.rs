@@ -162,8 +162,13 @@ impl Node<'_> {
         let number = |it: &&[u8]| str::from_utf8(it).ok()?.parse::<u64>().ok();
         let numbers: Option<smallvec::SmallVec<[u64; 3]>> = args[1..].iter().map(number).collect();
         let numbers = numbers?;
-        if args[0] == words::UNTIL {
-            session.deadline = numbers.first().copied().map(Deadline::At);
+        if let [number] = numbers[..]
+            && [words::LINK, words::UNTIL].contains(&args[0])
+        {
+            match args[0] {
+                words::LINK => (session.has_sidecar, session.deadline) = (number > 0, None),
+                _ => session.deadline = Some(Deadline::At(number)),
+            }
             return Some(Taken::Yes);
         }
         if let Some(attachment) = &mut session.attachment {

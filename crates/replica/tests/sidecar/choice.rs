@@ -83,6 +83,49 @@ fn a_name_for_several_nodes_only_leads_to_the_members() {
 }
 
 #[test]
+fn a_sidecar_leaves_a_seed_that_is_cut_off() {
+    for has_login in [true, false] {
+        let bed = &mut Bed::new();
+        if !has_login {
+            bed.direct("CONFIG SET requirepass secret");
+        }
+        let (leader, seed) = (bed.world().leader(), bed.world().follower());
+        bed.world().isolate(seed);
+        bed.run_ms(3_000);
+        bed.shell = Shell::new(seeds(&[(1, 0)]), bed.now_us());
+        bed.shell.balanced_node = seed;
+        bed.run_ms(100);
+        // The seed names no members to a stranger, so the name must lead to another node.
+        bed.shell.balanced_node = if has_login { 0 } else { leader };
+        bed.await_choice();
+    }
+}
+
+#[test]
+fn a_client_stays_at_the_node_of_its_cursor() {
+    let bed = &mut Bed::new();
+    let app = bed.connect();
+    bed.ask(app, "FT.CREATE i SCHEMA n NUMERIC; HSET a n 1; HSET b n 1");
+    let page = bed.ask(app, "FT.AGGREGATE i * LOAD 1 n WITHCURSOR COUNT 1");
+    let id = page
+        .trim_end_matches(']')
+        .rsplit(' ')
+        .next()
+        .expect("an id");
+    let (old, new) = (bed.world().leader(), bed.world().follower());
+    let operator = bed.world().client(old);
+    let reply = bed.ask_node(operator, &format!("QUORATE TRANSFER {new}"));
+    assert_eq!(reply, "OK");
+    await_leader(bed);
+    bed.run_ms(1_000);
+    assert_eq!(bed.shell.linked_nodes(), [(1, old)]);
+    let page = bed.ask(app, &format!("FT.CURSOR READ i {id}"));
+    assert!(page.ends_with("[n 1]] 0]"), "{page}");
+    bed.ask(app, "PING");
+    assert_eq!(bed.shell.linked_nodes(), [(1, new)]);
+}
+
+#[test]
 fn a_sidecar_stays_in_its_zone_while_that_has_a_node() {
     let bed = &mut Bed::new();
     let near = bed.world().follower();

@@ -265,7 +265,7 @@ fn large_writes_and_replies_outlast_faults() {
         bed.armed = Some((5, fault));
         let replies = bed.ask(app, &requests).replace(&value, "V");
         assert_eq!((&*replies, bed.armed), ("1500000; V; 3000000; VV", None));
-        assert!(bed.status().buffered_bytes < 100);
+        bed.run_until("the buffers are free", |it| it.status().buffered_bytes == 0);
     }
 }
 
@@ -312,7 +312,7 @@ fn a_client_that_never_reads_is_held_back_and_then_evicted() {
     let bed = &mut Bed::new();
     bed.direct(&format!("SET k {}", "v".repeat(100_000)));
     let mut options = options();
-    options.buffered_bytes_max = 2 << 20;
+    options.memory_bytes_max = 2 << 20;
     bed.restart_sidecar(options);
     let [deaf, other] = [bed.connect(), writer(bed)];
     bed.shell.apps.get_mut(&deaf).expect("a client").is_deaf = true;
@@ -327,7 +327,7 @@ fn a_client_that_never_reads_is_held_back_and_then_evicted() {
     }
     assert!(bed.is_closed(deaf) && bed.counts().clients_evicted == 1);
     assert_eq!(bed.ask(other, "INCR n"), "1");
-    assert!(bed.status().buffered_bytes < 100);
+    bed.run_until("the buffers are free", |it| it.status().buffered_bytes == 0);
 }
 
 #[test]
@@ -335,7 +335,7 @@ fn a_request_beyond_maxmemory_gets_an_error_that_tells_its_effect() {
     let bed = &mut Bed::new();
     let value = "v".repeat(700_000);
     let mut options = options();
-    options.buffered_bytes_max = 1 << 20;
+    options.memory_bytes_max = 1 << 20;
     bed.restart_sidecar(options);
     let app = bed.connect();
     bed.send_bytes(app, &encode(&format!("SET other {value}"))[..600_000]);

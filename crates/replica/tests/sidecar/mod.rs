@@ -5,6 +5,7 @@
 mod choice;
 mod deadlines;
 mod limits;
+mod memory;
 mod rights;
 mod scenes;
 mod shell;

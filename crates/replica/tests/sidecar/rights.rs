@@ -266,7 +266,7 @@ fn a_client_without_a_login_is_held_back_while_it_reads_no_replies() {
     let app = bed.connect();
     bed.shell.apps.get_mut(&app).expect("a client").is_deaf = true;
     let requests = encode("CLIENT CAPA redirect").repeat(1_000);
-    while bed.shell.sidecar.wants_input(app) {
+    while bed.shell.sidecar.input_room(bed.now_us(), app) > 0 {
         bed.send_bytes(app, &requests);
         assert!(bed.shell.sidecar.buffered_bytes() < 2 << 20);
     }

@@ -1,10 +1,12 @@
 //! The shell of a sidecar, whose sockets lead to the nodes of test clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sidecar::{Action, Options, Sidecar, Socket};
 
 use crate::common::{Client, World};
+
+const READ_BYTES: usize = 64 << 10;
 
 pub struct Shell {
     pub sidecar: Sidecar,
@@ -19,11 +21,17 @@ pub struct Shell {
     pub reply_bytes_left: Option<usize>,
     /// The node that gets the next connection to port 7000. Later ones are refused.
     pub balanced_node: u64,
+    /// The sockets that await [`Action::Resume`].
+    held: BTreeSet<Socket>,
+    /// The most bytes that the sidecar has buffered after a read.
+    pub peak_bytes: usize,
 }
 
 /// An application's end of its connection.
 #[derive(Default)]
 pub struct App {
+    /// The bytes that wait until the sidecar has room for them.
+    pub unsent: Vec<u8>,
     pub received: Vec<u8>,
     pub is_closed: bool,
     /// True while it reads nothing.
@@ -53,6 +61,8 @@ impl Shell {
             request_bytes_left: None,
             reply_bytes_left: None,
             balanced_node: 0,
+            held: BTreeSet::new(),
+            peak_bytes: 0,
         }
     }
 
@@ -63,6 +73,13 @@ impl Shell {
         self.orphans.retain_mut(|it| !it.end(&mut groups[it.group]));
         for socket in Vec::from_iter(self.links.keys().copied()) {
             is_busy |= self.serve_link(socket, groups);
+        }
+        for socket in Vec::from_iter(self.apps.keys().copied()) {
+            let mut unsent = std::mem::take(&mut self.apps.get_mut(&socket).expect("open").unsent);
+            let count = self.room(socket, unsent.len(), now_us);
+            is_busy |= self.read(socket, &unsent[..count], now_us);
+            unsent.drain(..count);
+            self.apps.get_mut(&socket).expect("open").unsent = unsent;
         }
         if now_us >= self.sidecar.next_tick_us() {
             self.sidecar.tick(now_us);
@@ -153,8 +170,28 @@ impl Shell {
                 self.orphans.extend(self.links.remove(&socket));
                 (self.apps.get_mut(&socket).into_iter()).for_each(|it| it.is_closed = true);
             }
-            Action::Flush(_) | Action::Resume(_) => {}
+            Action::Resume(socket) => _ = self.held.remove(&socket),
+            Action::Flush(_) | Action::Avoid(_) => {}
         }
+    }
+
+    /// Returns how many of `count` bytes the sidecar takes from a socket.
+    fn room(&mut self, socket: Socket, count: usize, now_us: u64) -> usize {
+        if count == 0 || self.held.contains(&socket) {
+            return 0;
+        }
+        let room = self.sidecar.input_room(now_us, socket);
+        self.held.extend((room == 0).then_some(socket));
+        room.min(count).min(READ_BYTES)
+    }
+
+    /// Passes bytes to the sidecar. Returns true if there are any.
+    fn read(&mut self, socket: Socket, bytes: &[u8], now_us: u64) -> bool {
+        if !bytes.is_empty() {
+            self.sidecar.received(now_us, socket, bytes);
+            self.peak_bytes = self.peak_bytes.max(self.sidecar.buffered_bytes());
+        }
+        !bytes.is_empty()
     }
 
     fn serve_link(&mut self, socket: Socket, groups: &mut [World]) -> bool {
@@ -182,18 +219,24 @@ impl Shell {
             self.sidecar.written(now_us, socket, count);
             is_busy = true;
         }
-        let Some(client) = link.client.filter(|_| self.sidecar.wants_input(socket)) else {
+        let (Some(client), is_probe, has_finished) =
+            (link.client, link.is_probe, link.has_finished)
+        else {
             return is_busy;
         };
-        if let Some(bytes) = world.node(client.node).sent.remove(&client.id) {
-            let count = limit(&mut self.reply_bytes_left, bytes.len(), link.is_probe);
-            self.sidecar.received(now_us, socket, &bytes[..count]);
-            return true;
+        if let Some(mut bytes) = world.node(client.node).sent.remove(&client.id) {
+            let room = self.room(socket, bytes.len(), now_us);
+            let count = limit(&mut self.reply_bytes_left, room, is_probe);
+            is_busy |= self.read(socket, &bytes[..count], now_us);
+            if count < bytes.len() {
+                (world.node(client.node).sent).insert(client.id, bytes.split_off(count));
+            }
+            return is_busy || room > 0;
         }
         let replica = world.replica(client.node);
         let is_over =
             replica.client_state(client.id).waits_for_key || replica.client_is_idle(client.id);
-        let is_over = is_over && link.has_finished && !is_busy;
+        let is_over = is_over && has_finished && !is_busy;
         if is_over || world.node(client.node).closed.contains(&client.id) {
             self.sidecar.finished(now_us, socket);
         }

@@ -1,5 +1,6 @@
 //! Blocked clients, subscribers and caches, where a plain connection is no model.
 
+use super::limits::writer;
 use super::{Bed, FAULTS, Fault, options};
 
 /// Returns a bed with a client that waits in a request.
@@ -51,11 +52,87 @@ fn a_client_that_half_closes_gets_all_its_replies() {
     let app = bed.connect();
     bed.send(
         app,
-        "RPUSH l x; BLPOP l 0; INCR n; WAIT 2 0; BLPOP l 0; INCR n",
+        "RPUSH l x; LPOP l; INCR n; WAIT 2 0; BLPOP l 0; INCR n",
     );
     bed.shell.sidecar.finished(bed.now_us(), app);
-    assert_eq!(bed.take(app, 5), "1; [l x]; 1; 2");
+    assert_eq!(bed.take(app, 5), "1; x; 1; 2");
     assert_eq!(bed.direct("RPUSH l y; LLEN l; GET n"), "1; 1; 1");
+}
+
+#[test]
+fn a_pop_that_has_waited_in_the_sidecar_takes_no_job_after_its_client_has_left() {
+    for pop in ["BRPOP l 0", "BLMOVE l other LEFT LEFT 0"] {
+        let bed = &mut Bed::new();
+        let (producer, worker) = (writer(bed), bed.connect());
+        bed.ask(worker, "PING");
+        bed.send(worker, pop);
+        bed.shell.sidecar.finished(bed.now_us(), worker);
+        assert_eq!(bed.ask(producer, "LPUSH l job"), "1");
+        assert!(bed.is_closed(worker));
+        assert_eq!(bed.ask(producer, "LLEN l"), "1", "{pop}");
+    }
+}
+
+#[test]
+fn a_message_does_not_overtake_an_earlier_subscription() {
+    let bed = &mut Bed::new();
+    let publisher = writer(bed);
+    for has_link in [true, false] {
+        let subscriber = bed.connect();
+        if has_link {
+            bed.ask(subscriber, "PING");
+        }
+        let began_us = bed.now_us();
+        bed.send(subscriber, &format!("SUBSCRIBE {has_link}"));
+        assert_eq!(bed.ask(publisher, &format!("PUBLISH {has_link} m")), "1");
+        assert!(bed.take(subscriber, 2).ends_with(" m]"));
+        assert_eq!(
+            bed.now_us(),
+            began_us,
+            "no check has to release the message"
+        );
+    }
+}
+
+#[test]
+fn cancelled_waits_hold_up_no_new_connection() {
+    let bed = &mut Bed::new();
+    for round in 0..3 {
+        let poller = bed.connect();
+        bed.send(poller, "XREAD BLOCK 0 STREAMS s 0");
+        bed.settle();
+        bed.leave(poller);
+        bed.settle();
+        assert_eq!(bed.shell.linked_nodes().len(), round, "its link has ended");
+        let (app, began_us) = (bed.connect(), bed.now_us());
+        assert_eq!(bed.ask(app, "GET k"), "nil");
+        assert_eq!(bed.now_us(), began_us);
+    }
+}
+
+#[test]
+fn client_kill_ends_a_client_that_has_no_session() {
+    let (mut bed, app) = waiting("XREAD BLOCK 0 STREAMS s 0");
+    let idle = bed.connect();
+    let id = bed.ask(idle, "CLIENT ID");
+    assert_eq!(bed.direct(&format!("CLIENT KILL ID {id}")), "1");
+    assert!(bed.is_closed(idle) && !bed.is_closed(app));
+    bed.direct("CLIENT KILL TYPE normal");
+    assert!(bed.is_closed(app));
+}
+
+#[test]
+fn a_watch_outlasts_a_login_and_its_node() {
+    for (change, expected) in [("PING", "[2]"), ("SET k 5", "nil")] {
+        let bed = &mut Bed::new();
+        bed.direct("ACL SETUSER u on >secret allkeys +@all; SET k 1");
+        let app = bed.connect();
+        assert_eq!(bed.ask(app, "WATCH k; AUTH u secret"), "OK; OK");
+        bed.strike(Fault::Kill);
+        bed.direct(change);
+        let replies = bed.ask(app, "MULTI; INCR k; EXEC");
+        assert_eq!(replies, format!("OK; QUEUED; {expected}"));
+    }
 }
 
 #[test]

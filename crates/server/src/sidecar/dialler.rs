@@ -47,7 +47,7 @@ pub(super) struct Dialler {
 #[derive(Debug)]
 pub(super) struct Route {
     address: SocketAddr,
-    /// True from a node's first reply until an attempt to connect fails.
+    /// True from a node's first reply until an attempt to connect fails, or the logic avoids the node.
     pub(super) works: Cell<bool>,
 }
 

@@ -223,7 +223,7 @@ impl EventLoop {
         if is_due(&mut self.refusal_warning_us, self.now_us) {
             warn!(
                 clients = self.sidecar.client_count(),
-                "refused a client; raise --maxclients, or the limit of open files"
+                "refused a client; raise --maxclients, --maxmemory or the limit of open files"
             );
         }
         let (registry, token) = (self.poll.registry(), Source::Waker.token());
@@ -343,6 +343,9 @@ impl EventLoop {
                 Action::Finish(socket) => {
                     (find(&mut self.streams, socket).into_iter()).for_each(Stream::finish);
                     self.schedule(socket, true);
+                }
+                Action::Avoid(socket) => {
+                    (find(&mut self.streams, socket).into_iter()).for_each(|it| it.avoid_route());
                 }
                 Action::Close(socket) => self.close(socket),
             }

@@ -39,6 +39,10 @@ use crate::ports::listener;
 /// The default of `maxmemory`, unless half of the usable memory is less.
 const BUFFERED_BYTES: u64 = 1 << 30;
 
+/// The memory of an idle client's two sockets, and of its link's TLS.
+const SOCKET_BYTES: usize = 1 << 10;
+const TLS_BYTES: usize = 12 << 10;
+
 /// Checks the files of TLS. It opens no socket.
 ///
 /// # Errors
@@ -76,11 +80,11 @@ fn serve(settings: &Settings, return_memory: fn()) -> Result<(), ServeError> {
         cluster = options.seeds.join(","),
         tls = tls.is_some(),
         maxclients = options.clients_max,
-        maxmemory = %ByteSize(options.buffered_bytes_max as u64),
+        maxmemory = %ByteSize(options.memory_bytes_max as u64),
         "the sidecar listens on {places}"
     );
     let parts = event_loop::Parts {
-        garbage: Garbage::new(options.buffered_bytes_max, return_memory),
+        garbage: Garbage::new(options.memory_bytes_max, return_memory),
         sidecar: Sidecar::new(options, 0),
         poll,
         listeners,
@@ -134,10 +138,11 @@ fn options(settings: &Settings) -> Result<Options, ServeError> {
              maxclients; raise it with `ulimit -n` or LimitNOFILE"
         );
     }
+    options.socket_bytes = SOCKET_BYTES + if settings.has_tls { TLS_BYTES } else { 0 };
     let default = match platform::usable_bytes() {
         0 => BUFFERED_BYTES,
         usable => BUFFERED_BYTES.min(usable / 2),
     };
-    options.buffered_bytes_max = settings.memory_max.unwrap_or(ByteSize(default)).bytes();
+    options.memory_bytes_max = settings.memory_max.unwrap_or(ByteSize(default)).bytes();
     Ok(options)
 }

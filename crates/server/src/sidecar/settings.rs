@@ -48,7 +48,7 @@ pub const KEYS: &[Key] = keys! {
     "zone" "NAME",
     /// Address of the HTTP port with /healthz, /readyz and /metrics.
     "admin-bind" "HOST:PORT",
-    /// Limit on the buffered requests and replies. Beyond it, the client with the most is disconnected
+    /// Limit on the memory of connections, requests and replies. Clients wait while it is short
     /// [default: 1GiB, or half of the memory limit if that is less]
     "maxmemory" "SIZE",
     /// Limit on the number of clients [default: 65000, or as many as the limit of open files allows]

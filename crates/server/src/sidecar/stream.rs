@@ -21,6 +21,9 @@ use crate::ports::listener::{Origin, set_client_options};
 const KEEPALIVE_SECONDS: u64 = 6;
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
 
+/// The most bytes that TLS gets at once. It keeps those that the socket refuses, and no budget counts them.
+const TLS_BYTES_MAX: usize = 32 << 10;
+
 /// The first bytes of a TLS handshake.
 const CLIENT_HELLO: &[u8] = &[22, 3];
 
@@ -122,10 +125,15 @@ impl Stream {
         if !self.has_input() {
             return Ok(());
         }
-        if !self.is_opening && !sidecar.wants_input(self.socket) {
+        let room = match self.is_opening {
+            true => buffer.len(),
+            false => buffer.len().min(sidecar.input_room(now_us, self.socket)),
+        };
+        if room == 0 {
             self.set_held(true);
             return Ok(());
         }
+        let buffer = &mut buffer[..room];
         let mut is_handshake = false;
         let result = self.transport.read_once(buffer, |bytes| {
             if !std::mem::replace(&mut self.has_received, true) {
@@ -181,7 +189,8 @@ impl Stream {
             (Some(_), ..) => Ok(output.len()),
             (None, false, _) => return Ok(false),
             (None, true, []) => self.transport.flush().map(|()| 0),
-            (None, true, _) => self.transport.write(output),
+            (None, true, _) if self.transport.is_plain() => self.transport.write(output),
+            (None, true, _) => (self.transport).write(&output[..output.len().min(TLS_BYTES_MAX)]),
         };
         let count = match result {
             Ok(count) => {
@@ -219,6 +228,10 @@ impl Stream {
     /// Lets the next write shut down the writing side.
     pub(super) fn finish(&mut self) {
         self.must_finish = true;
+    }
+
+    pub(super) fn avoid_route(&self) {
+        self.route.iter().for_each(|it| it.works.set(false));
     }
 
     pub(super) fn set_held(&mut self, is_held: bool) {

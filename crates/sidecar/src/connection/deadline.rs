@@ -5,6 +5,7 @@ use std::ops::Range;
 use gateway::resumption::{AGAIN, UNTIL};
 
 use super::Connection;
+use super::link::Phase;
 use super::recover::REQUEST_US_MAX;
 use crate::context::Context;
 use crate::request::{Class, push_control};
@@ -22,7 +23,9 @@ impl Connection {
     /// Tells the node the deadline of the requests that are sent next.
     #[inline]
     pub(super) fn send_deadline(&mut self, places: Range<usize>, context: &mut Context) {
-        let Some(link) = &mut self.link else { return };
+        let Some(link) = self.link.as_mut().filter(|it| it.is_announced) else {
+            return;
+        };
         let requests = self.requests.range(places.clone());
         if link.deadline_us == 0 && requests.clone().all(|it| it.class < Class::Write) {
             return;
@@ -44,22 +47,15 @@ impl Connection {
         }
     }
 
-    /// Lifts the deadline, because the sidecar passes the further bytes on unread.
-    pub(super) fn lift_deadline(&mut self, context: &mut Context) {
-        if let Some(link) = self.link.as_mut().filter(|it| it.deadline_us > 0) {
-            link.deadline_us = 0;
-            (context.sockets).write(link.socket, |out| push_control(out, UNTIL, &[]));
-        }
-    }
-
     /// Follows the node's word that it drops all unanswered requests. They go again, with more time.
     pub(super) fn send_again(&mut self, context: &mut Context) {
         let Some(link) = &mut self.link else { return };
+        let has_session = link.has_session();
         let dropped = self.requests.iter_mut().take(link.sent.count);
         // Their numbers stay, and must go on rising.
-        dropped.for_each(|it| it.is_repeated |= link.is_attached);
+        dropped.for_each(|it| it.is_repeated |= has_session);
         (link.sent, link.deadline_us) = Default::default();
-        if link.has_finished {
+        if link.phase == Phase::Finished {
             self.lose_link(context);
             return;
         }

@@ -1,12 +1,12 @@
 //! Takes a node's frames, and matches them with the requests. The client gets only whole frames.
 
-use gateway::resumption::{Notice, SIGN};
+use gateway::resumption::{Condition, Notice, SIGN};
 use kv::Topic;
 use resp::{Encoder, Protocol};
 
+use super::link::{Attachment, Control};
 use super::recover::REQUEST_US_MAX;
-use super::restore::BEHIND;
-use super::{Connection, Control, Stage};
+use super::{Connection, Stage};
 use crate::context::{Alias, Context};
 use crate::frames;
 use crate::request::{Class, Effect, arguments};
@@ -14,6 +14,9 @@ use crate::state::words_of;
 
 /// The most ids of one connection that `REDIRECT` can name.
 const ALIASES_MAX: usize = 16;
+
+/// The most open cursors of one connection that the sidecar remembers.
+const CURSORS_MAX: usize = 64;
 
 /// The age of a link from which its error counts as the end of the node's `request-timeout`.
 const TIMEOUT_US_MIN: u64 = 500_000;
@@ -73,6 +76,10 @@ impl Connection {
                 self.state.note_message(position);
             }
             context.sockets.send(self.client, frame);
+        } else if link.is_announced && Condition::of(frame) == Some(Condition::OtherRelease) {
+            // All further replies would go to the wrong requests.
+            context.nodes.doubt(link.run);
+            self.lose_link(context);
         } else if !link.controls.is_empty() {
             self.take_control_reply(frame, context);
         } else if link.sent.count > 0 {
@@ -163,6 +170,7 @@ impl Connection {
             Effect::Exec if frame.starts_with(b"-EXECABORT") => {
                 reply = abort.as_deref().unwrap_or(frame)
             }
+            Effect::Cursor if !is_queued => self.note_cursor(frame, context),
             Effect::ClientId if !is_queued => {
                 self.note_client_id(frames::integer(frame), true, context);
             }
@@ -204,7 +212,7 @@ impl Connection {
             && (self.link.as_ref())
                 .is_some_and(|it| context.now_us >= it.opened_us + TIMEOUT_US_MIN);
         let bounces = (frames::error_code(frame).is_some_and(|it| codes.contains(&it))
-            || frame.starts_with(BEHIND))
+            || Condition::of(frame) == Some(Condition::Behind))
             && (!self.requests[0].has_bounced
                 || context.nodes.outage_us.is_some()
                 || has_timed_out)
@@ -250,16 +258,33 @@ impl Connection {
         self.end_request(&confirmations.concat(), context);
     }
 
+    /// Follows a reply that opens, continues or ends a search cursor.
+    fn note_cursor(&mut self, frame: &[u8], context: &Context) {
+        let Some(link) = &mut self.link else { return };
+        let (ids, used_us) = &mut link.cursors;
+        let args = arguments(&self.input[..self.requests[0].length]);
+        if args[0].eq_ignore_ascii_case(b"ft.cursor")
+            && let Some(id) = args.get(3).and_then(|it| resp::parse_i64(it))
+        {
+            ids.remove(&id.cast_unsigned());
+        }
+        ids.extend(frames::last_integer(frame).filter(|it| *it > 0));
+        if ids.len() > CURSORS_MAX {
+            ids.pop_first();
+        }
+        *used_us = context.now_us;
+    }
+
     /// A session belongs to one user.
     fn change_login(&mut self, old_login: &[u8], context: &mut Context) {
         let Some(link) = &mut self.link else { return };
         if let Some(mut session) = self.session.take() {
-            if link.is_attached {
+            if link.attachment == Attachment::Attached {
                 session.linked_us = context.now_us;
             }
             context.pool.put(old_login, session);
         }
-        (link.is_attached, link.sessionless_until_us) = (false, 0);
+        link.attachment = Attachment::Detached { until_us: 0 };
         if !self.state.login.is_empty() {
             context.nodes.lend_login(&self.state.login);
         }

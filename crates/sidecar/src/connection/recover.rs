@@ -2,6 +2,7 @@
 
 use resp::Encoder;
 
+use super::link::{Attachment, Link, Phase};
 use super::{Connection, Stage};
 use crate::context::Context;
 use crate::nodes::Health;
@@ -27,6 +28,9 @@ const CONNECTING_US: u64 = 1_500_000;
 /// A link gets this much more for each handshake under way. Dialling again would waste a busy node's work.
 const HANDSHAKE_US: u64 = 10_000;
 
+/// The time for which a node keeps a search cursor that nobody reads.
+const CURSOR_US: u64 = 300_000_000;
+
 /// The time for which a closing client may leave its last output unread.
 const CLOSING_US: u64 = 10_000_000;
 
@@ -34,6 +38,11 @@ impl Connection {
     /// Follows the choice of a node, and ends the requests that have waited too long.
     pub(crate) fn tick(&mut self, context: &mut Context) {
         let now_us = context.now_us;
+        if let Some(link) = &mut self.link
+            && now_us >= link.cursors.1 + CURSOR_US
+        {
+            link.cursors.0.clear();
+        }
         match self.stage {
             Stage::Closing(until_us) if now_us >= until_us => return self.close(context),
             Stage::Closing(_) | Stage::Closed => return,
@@ -41,7 +50,7 @@ impl Connection {
         }
         let crowd_us = context.connecting_count as u64 * HANDSHAKE_US;
         if let Some(link) = &self.link
-            && !link.is_connected
+            && link.phase == Phase::Dialling
             && now_us >= link.opened_us + CONNECTING_US + crowd_us
         {
             context.nodes.doubt(link.run);
@@ -50,7 +59,7 @@ impl Connection {
         let Some(first) = self.requests.front().filter(|_| self.stage == Stage::Open) else {
             return self.troubled_us = None;
         };
-        let works = |it: &&super::Link| it.is_restored && it.controls.is_empty();
+        let works = |it: &&Link| it.phase >= Phase::Restored && it.controls.is_empty();
         let link = self.link.as_ref().filter(works);
         if let Some(link) = link.filter(|_| context.nodes.outage_us.is_none()) {
             self.troubled_us
@@ -58,7 +67,8 @@ impl Connection {
             return;
         }
         // A long script delays a session's entry like any other, and is no trouble.
-        let is_busy = |it: &super::Link| it.is_restored && now_us >= it.opened_us + CONNECTING_US;
+        let is_busy =
+            |it: &Link| it.phase >= Phase::LoggedIn && now_us >= it.opened_us + CONNECTING_US;
         if context.nodes.outage_us.is_none() && self.link.as_ref().is_some_and(is_busy) {
             return self.troubled_us = None;
         }
@@ -81,17 +91,21 @@ impl Connection {
     /// Follows the end of the link. `is_orderly` is true if the node has closed it.
     pub(crate) fn link_closed(&mut self, is_orderly: bool, context: &mut Context) {
         let Some(link) = &self.link else { return };
-        context.nodes.doubt(link.run);
+        let is_finished = link.phase == Phase::Finished;
+        // The sidecar has asked for the end of a finished link.
+        if !is_finished {
+            context.nodes.doubt_once(link.run);
+        }
         // With TLS, a node that has too many clients closes without a word.
-        if !link.is_connected {
+        if link.phase == Phase::Dialling {
             self.refused = Some((link.run, context.now_us));
         }
-        let has_left = link.has_finished && self.has_finished && link.sent.count > 0;
-        if has_left || (self.stage == Stage::Opaque && (is_orderly || link.has_finished)) {
+        let has_left = is_finished && self.has_finished && link.sent.count > 0;
+        if has_left || (self.stage == Stage::Opaque && (is_orderly || is_finished)) {
             return self.begin_closing(context);
         }
         // A node answers a pop before it closes, or else puts the elements back.
-        if is_orderly && link.has_finished && link.sent.count == 1 && link.input.is_empty() {
+        if is_orderly && is_finished && link.sent.count == 1 && link.input.is_empty() {
             self.requests[0].is_repeated = true;
             self.end_link(context);
             return self.carry_on(context);
@@ -105,7 +119,7 @@ impl Connection {
         aliases: &std::collections::BTreeSet<u64>,
         context: &mut Context,
     ) {
-        let is_restored = self.link.as_ref().is_some_and(|it| it.is_restored);
+        let is_restored = (self.link.as_ref()).is_some_and(|it| it.phase >= Phase::Restored);
         let is_broken = (self.state.redirect()).is_some_and(|it| aliases.contains(&it));
         let may_break = self.sent_requests().any(|it| it.effect == Effect::Tracking);
         if is_restored && (is_broken || may_break) {
@@ -138,6 +152,7 @@ impl Connection {
     pub(super) fn lose_session(&mut self, context: &mut Context) {
         self.end_link(context);
         self.session = None;
+        self.state.lose_watches();
         let is_doubtful =
             |it: &Request| it.is_repeated && it.number > 0 && it.class == Class::Write;
         if self.requests.iter().any(is_doubtful) {
@@ -198,8 +213,8 @@ impl Connection {
         if context.counts.clients_evicted.is_power_of_two() {
             tracing::warn!(
                 count = context.counts.clients_evicted,
-                bytes = self.charged_bytes,
-                "disconnected the client with the most unread replies and unanswered requests; \
+                bytes = self.charge.bytes(),
+                "disconnected a client that reads no replies, or whose request or reply does not fit; \
                  let it read sooner, or raise --maxmemory"
             );
         }
@@ -224,19 +239,15 @@ impl Connection {
             || (awaits_copies && self.has_finished);
         if let Some(link) = self.link.as_mut().filter(|_| is_blocked) {
             // The node ends the wait, and puts back the elements that it has not sent.
-            if !link.has_finished && context.sockets.output(link.socket).is_empty() {
-                (link.has_finished, self.has_finished) = (true, true);
-                context
-                    .sockets
-                    .actions
-                    .push_back(Action::Finish(link.socket));
+            if link.phase != Phase::Finished && context.sockets.output(link.socket).is_empty() {
+                link.enter(Phase::Finished);
+                self.has_finished = true;
+                (context.sockets.actions).push_back(Action::Finish(link.socket));
             }
             return;
         }
-        let is_answered = self
-            .requests
-            .front()
-            .is_none_or(|it| it.blocks && it.is_repeated);
+        let is_answered = (self.requests.front())
+            .is_none_or(|it| it.waits_to_write() || (it.blocks && it.is_repeated));
         let is_between_requests = self.input.is_empty() && self.state.transaction.is_none();
         if (self.has_finished && is_answered) || is_between_requests {
             self.begin_closing(context);
@@ -249,8 +260,8 @@ impl Connection {
             return;
         }
         self.stage = Stage::Closing(context.now_us.max(self.valid_us) + CLOSING_US);
-        let is_clean =
-            !self.has_numbered_requests() && self.link.as_ref().is_some_and(|it| it.is_attached);
+        let is_clean = !self.has_numbered_requests()
+            && (self.link.as_ref()).is_some_and(|it| it.attachment == Attachment::Attached);
         self.end_link(context);
         // Resuming would keep the node from putting back the elements of an abandoned pop.
         let has_pop = self.requests.iter().any(|it| it.blocks && it.number > 0);
@@ -286,7 +297,9 @@ impl Connection {
     /// Returns true if the client would lose something at another node, apart from requests in flight.
     pub(super) fn is_tied(&self) -> bool {
         let keeps_watches = self.session.is_some() && self.state.knows_watched_versions();
-        self.ends_with_link() || !(self.state.watches.is_empty() || keeps_watches)
+        self.ends_with_link()
+            || !(self.state.watches.is_empty() || keeps_watches)
+            || (self.link.as_ref()).is_some_and(|it| !it.cursors.0.is_empty())
     }
 
     /// Returns true if another node cannot continue the connection. A lost watch only aborts a transaction.
@@ -297,7 +310,7 @@ impl Connection {
 
     /// Returns a request in flight that another link must not send.
     pub(super) fn doubtful_request(&self) -> Option<&Request> {
-        let has_session = self.link.as_ref().is_some_and(|it| it.is_attached);
+        let has_session = self.link.as_ref().is_some_and(Link::has_session);
         let keeps_watches = self.session.is_some() && self.state.knows_watched_versions();
         let loses_watch = !self.state.watches.is_empty() && !keeps_watches;
         let mut is_queued = self.state.transaction.is_some();
@@ -334,22 +347,20 @@ impl Connection {
             && health == Health::Leaves
             && blocked == Some(Effect::Pop)
             && context.sockets.output(link.socket).is_empty()
-            && !std::mem::replace(&mut link.has_finished, true)
+            && link.phase != Phase::Finished
         {
-            context
-                .sockets
-                .actions
-                .push_back(Action::Finish(link.socket));
+            link.enter(Phase::Finished);
+            (context.sockets.actions).push_back(Action::Finish(link.socket));
         }
     }
 
     fn end_link(&mut self, context: &mut Context) {
         let Some(link) = self.link.take() else { return };
         context.sockets.close(link.socket);
-        context.connecting_count -= usize::from(!link.is_connected);
+        context.connecting_count -= usize::from(link.phase == Phase::Dialling);
         if let Some(session) = &mut self.session {
             session.needs_resume = true;
-            if link.is_attached {
+            if link.attachment == Attachment::Attached {
                 session.linked_us = context.now_us;
             }
         }
@@ -370,7 +381,7 @@ impl Connection {
                 context,
             );
         }
-        if self.session.is_none() || !self.state.knows_watched_versions() {
+        if !self.state.knows_watched_versions() {
             self.state.lose_watches();
         }
         context.counts.links_lost += 1;

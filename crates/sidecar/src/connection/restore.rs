@@ -2,26 +2,18 @@
 
 use std::collections::VecDeque;
 
-use gateway::resumption::{ATTACH, HOLD, OPEN, REFUSAL, REPLAY, RESUME, VERSIONS};
+use gateway::resumption::{ATTACH, Condition, HOLD, LINK, OPEN, REFUSAL, REPLAY, RESUME, VERSIONS};
 use resp::{Protocol, encode_request};
 
+use super::Connection;
+use super::link::{Attachment, Control, Link, Phase};
 use super::send::UNKNOWN;
-use super::{Connection, Control, Link};
 use crate::context::Context;
 use crate::frames;
 use crate::request::{encoded, push_control};
 use crate::sessions::Session;
 use crate::sockets::Owner;
 use crate::state::{State, TOPICS, words_of};
-
-/// The error of a node that cannot serve because of its own full disk. Another node can.
-pub(super) const BEHIND: &[u8] = b"-DISKFULL this node is behind the others";
-
-/// The error of a node that lags. The sidecar asks for a session only once it has seen the level, which never falls.
-const BELOW_LEVEL: &[u8] = b"-NOSESSION the cluster is below feature level";
-
-/// The log's word that a session has ended, so that none of its writes can run any more.
-const EXPIRED: &[u8] = b"-NOSESSION the session has expired";
 
 const ABORTED: &[u8] = b"-EXECABORT Transaction discarded because of: ";
 
@@ -30,9 +22,6 @@ const SESSIONLESS_US: u64 = 1_000_000;
 
 /// The least time before a connection dials a node again that has turned it away.
 const REFUSED_US: u64 = 100_000;
-
-/// A node's reply to a client beyond its `max-clients`.
-const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients";
 
 /// The most names in one request that restores subscriptions.
 const NAMES_PER_REQUEST: usize = 1_024;
@@ -66,37 +55,13 @@ impl Connection {
             return context.waiting.push_back(self.slot);
         };
         context.connecting_count += 1;
-        self.link = Some(Link {
-            socket: context
-                .sockets
-                .connect(Owner::Link(self.slot), &chosen.address),
-            run: chosen.run,
-            opened_us: context.now_us,
-            is_connected: false,
-            is_restored: false,
-            controls: VecDeque::new(),
-            sent: Default::default(),
-            deadline_us: 0,
-            patience_us: 0,
-            is_attached: false,
-            has_had_session: false,
-            sessionless_until_us: 0,
-            has_logged: false,
-            leaving_us: None,
-            has_finished: false,
-            client_id: None,
-            input: Default::default(),
-            scanner: Default::default(),
-            position: None,
-            versions: None,
-            abort: None,
-            confirmations: Default::default(),
-        });
+        let socket = (context.sockets).connect(Owner::Link(self.slot), &chosen.address);
+        self.link = Some(Link::new(socket, chosen.run, context.now_us));
     }
 
     pub(crate) fn link_connected(&mut self, context: &mut Context) {
-        if let Some(link) = self.link.as_mut().filter(|it| !it.is_connected) {
-            link.is_connected = true;
+        if let Some(link) = (self.link.as_mut()).filter(|it| it.phase == Phase::Dialling) {
+            link.enter(Phase::Connected);
             context.connecting_count -= 1;
         }
     }
@@ -109,19 +74,21 @@ impl Connection {
         let Some(tracking) = tracking.collect::<Option<Vec<_>>>() else {
             return false;
         };
-        if !self.state.is_subscribed() && !self.has_numbered_requests() {
-            self.session.take_if(|it| it.is_stale(context.now_us));
+        if (self.link.as_ref()).is_some_and(|it| it.phase == Phase::Connected) {
+            self.log_in(context);
+            // A login ends the session, but not the watches. Only a session can restore them.
+            if self.session.is_none() && !self.state.watches.is_empty() {
+                return self.get_session(context);
+            }
         }
         if self.session.is_none() {
             self.state.lose_watches();
         }
-        let needs_session = self.state.is_subscribed()
-            || !self.state.watches.is_empty()
-            || self.has_numbered_requests();
+        let needs_session = !self.link.as_ref().is_some_and(Link::has_session)
+            && (self.state.is_subscribed()
+                || !self.state.watches.is_empty()
+                || self.has_numbered_requests());
         let (state, mut script) = (&self.state, Script::default());
-        if !state.login.is_empty() {
-            script.restore(&state.login);
-        }
         if let Some(session) = self.session.as_mut().filter(|_| needs_session) {
             script.attach(session, context.nodes.era());
         }
@@ -138,9 +105,28 @@ impl Connection {
         script.subscribe(state);
         state.caching.iter().for_each(|it| script.restore(it));
         script.queue(state);
-        (self.link.iter_mut()).for_each(|it| it.is_restored = true);
+        (self.link.iter_mut()).for_each(|it| it.enter(Phase::Restored));
         self.run(script, context);
         true
+    }
+
+    fn log_in(&mut self, context: &mut Context) {
+        let is_needed = self.state.is_subscribed() || self.has_numbered_requests();
+        let stale = (self.session).take_if(|it| !is_needed && it.is_stale(context.now_us));
+        if stale.is_some() {
+            self.state.lose_watches();
+        }
+        let Some(link) = &mut self.link else { return };
+        let mut script = Script::default();
+        link.enter(Phase::LoggedIn);
+        link.is_announced = context.nodes.clock(link.run).is_some();
+        if link.is_announced {
+            push_control(&mut script.bytes, LINK, &[1]);
+        }
+        if !self.state.login.is_empty() {
+            script.restore(&self.state.login);
+        }
+        self.run(script, context);
     }
 
     /// Asks for a session, or finds that the link can have none. No request may be in flight.
@@ -187,6 +173,10 @@ impl Connection {
         // Only a refusal ends a session. It outlasts a full disk, and nothing else can settle these clients.
         let is_needed = matches!(control, Control::Resume)
             && (self.requests.iter().any(|it| it.number > 0) || self.state.is_subscribed());
+        // A node that refuses the attachment runs no request behind it.
+        if control == Control::Attach && frames::error_code(frame).is_some() {
+            link.sent = Default::default();
+        }
         match (control, frames::error_code(frame)) {
             (Control::Queued(_), Some(_)) if !is_passing(frame) => {
                 // The client has seen the error that aborted its transaction at the former node.
@@ -197,7 +187,7 @@ impl Connection {
             }
             (_, Some(code)) if is_passing(frame) || (is_needed && code != REFUSAL.as_bytes()) => {
                 context.nodes.doubt(link.run);
-                if frame.starts_with(TOO_MANY_CLIENTS) {
+                if Condition::of(frame) == Some(Condition::TooManyClients) {
                     self.refused = Some((link.run, context.now_us));
                 }
                 self.lose_link(context);
@@ -209,7 +199,7 @@ impl Connection {
             (Control::Open { .. }, Some(_)) => {
                 self.go_without_session(context.now_us + SESSIONLESS_US);
             }
-            (Control::Resume, Some(_)) if frame.starts_with(EXPIRED) => {
+            (Control::Resume, Some(_)) if Condition::of(frame) == Some(Condition::Expired) => {
                 self.valid_us = 0;
                 self.lose_session(context);
             }
@@ -237,7 +227,9 @@ impl Connection {
                 context.counts.sessions_resumed += 1;
                 (self.session.iter_mut()).for_each(|it| it.needs_resume = false);
             }
-            (Control::Attach, None) => (link.is_attached, link.has_had_session) = (true, true),
+            (Control::Attach, None) => {
+                (link.attachment, link.has_had_session) = (Attachment::Attached, true);
+            }
             (Control::ClientId, None) => link.client_id = frames::integer(frame),
             (Control::Restore(_) | Control::Confirmations(_) | Control::Queued(_), None) => {}
         }
@@ -266,12 +258,15 @@ impl Connection {
     }
 
     fn go_without_session(&mut self, until_us: u64) {
-        (self.link.iter_mut()).for_each(|it| it.sessionless_until_us = until_us);
+        (self.link.iter_mut()).for_each(|it| it.attachment = Attachment::Detached { until_us });
     }
 
     fn run(&mut self, mut script: Script, context: &mut Context) {
         if let Some(link) = &mut self.link {
             context.sockets.send(link.socket, &script.bytes);
+            if script.controls.contains(&Control::Attach) {
+                link.attachment = Attachment::Asked;
+            }
             link.controls.append(&mut script.controls);
         }
     }
@@ -356,8 +351,12 @@ impl Script {
 /// Returns true for an error that another attempt may not get.
 pub(super) fn is_passing(frame: &[u8]) -> bool {
     let codes: [&[u8]; 5] = [b"NOQUORUM", b"UNCERTAIN", b"LOADING", b"TRYAGAIN", b"BUSY"];
+    // The sidecar asks for a session only once it has seen the level, which never falls.
+    let conditions = [
+        Condition::TooManyClients,
+        Condition::Behind,
+        Condition::BelowLevel,
+    ];
     frames::error_code(frame).is_some_and(|it| codes.contains(&it))
-        || frame.starts_with(TOO_MANY_CLIENTS)
-        || frame.starts_with(BEHIND)
-        || frame.starts_with(BELOW_LEVEL)
+        || Condition::of(frame).is_some_and(|it| conditions.contains(&it))
 }

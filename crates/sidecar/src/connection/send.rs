@@ -5,10 +5,11 @@
 
 use std::ops::Range;
 
-use gateway::resumption::{DETACH, NUMBER};
+use gateway::resumption::{DETACH, LINK, NUMBER};
 
 use super::admission::LOGIN_CHECK;
-use super::{Connection, Control, QUEUED_BYTES_MAX, Stage};
+use super::link::{Attachment, Control, Phase};
+use super::{Connection, QUEUED_BYTES_MAX, Stage};
 use crate::context::Context;
 use crate::request::{Class, Effect, Request, arguments, push_control, timeout_place};
 use crate::state::redirect_of;
@@ -29,19 +30,19 @@ impl Connection {
             self.connect(context);
             return false;
         };
-        if !link.is_connected || !link.controls.is_empty() || link.has_finished {
+        if matches!(link.phase, Phase::Dialling | Phase::Finished) || !link.is_clear() {
             return false;
         }
         if link.leaving_us.is_some() && !self.is_tied() {
             return link.sent.count == 0 && self.lose_link(context);
         }
-        if !link.is_restored {
+        if link.phase < Phase::Restored {
             return self.restore(context);
         }
-        let (sent, is_attached) = (link.sent, link.is_attached);
-        let may_open = context.now_us >= link.sessionless_until_us;
+        let (sent, is_attached) = (link.sent, link.has_session());
+        let may_open = matches!(link.attachment, Attachment::Detached { until_us } if context.now_us >= until_us);
         // A subscriber may never send another request.
-        if !is_attached && may_open && self.requests.is_empty() && self.state.is_subscribed() {
+        if may_open && self.requests.is_empty() && self.state.is_subscribed() {
             return self.get_session(context);
         }
         let places = self.before_waiting(self.next_places(), context);
@@ -60,8 +61,16 @@ impl Connection {
                 return sent.count == 0 && self.get_session(context);
             }
         }
+        // These change the session, or end it.
+        if link.attachment == Attachment::Asked && first.runs_alone() {
+            return false;
+        }
         let has_write = requests().any(|it| it.class == Class::Write);
         if is_attached && has_write && sent.read_count > 0 {
+            return false;
+        }
+        if has_write && self.follows_subscription(self.requests[places.end - 1].arrived_us, context)
+        {
             return false;
         }
         match first.effect {
@@ -120,6 +129,8 @@ impl Connection {
             let must_wait = match request.effect {
                 // The flag belongs to the answered requests, so those before this one must end first.
                 Effect::Exec => self.state.has_lost_watch && place > 0,
+                // The element of a pop that comes this late may have been pushed after its client has left.
+                _ if self.has_finished && request.waits_to_write() => true,
                 Effect::Tracking => {
                     let args = arguments(&self.input[offset..][..request.length]);
                     self.translated(args, context).is_none()
@@ -219,8 +230,10 @@ impl Connection {
     }
 
     fn become_opaque(&mut self, context: &mut Context) {
-        self.lift_deadline(context);
         let Some(link) = &mut self.link else { return };
+        if std::mem::take(&mut link.is_announced) {
+            (context.sockets).write(link.socket, |out| push_control(out, LINK, &[0]));
+        }
         if self.requests.front().is_some_and(|it| it.is_silent) {
             return self.give_up(
                 "the sidecar cannot pass this command on after CLIENT REPLY",
@@ -235,7 +248,7 @@ impl Connection {
             (context.sockets).write(link.socket, |out| push_control(out, DETACH, &[]));
             // Notices can come until the reply.
             link.controls.push_back(Control::Restore(1));
-            (link.has_had_session, link.is_attached) = (false, false);
+            (link.has_had_session, link.attachment) = (false, Attachment::Detached { until_us: 0 });
             return (self.session, self.state.position) = (None, None);
         }
         context.sockets.send(link.socket, &self.input);

@@ -1,13 +1,14 @@
 //! The link on which the sidecar asks one address for its node's state.
 
+use gateway::NodeState;
 use gateway::report::{Field, lines};
-use gateway::{NodeState, resumption::STATE};
+use gateway::resumption::{Condition, STATE};
 use group::PeerClock;
 
 use crate::buffer::Buffer;
 use crate::frames::{self, Scanner};
 use crate::request::push_control;
-use crate::sockets::{Owner, Socket, Sockets};
+use crate::sockets::{Action, Owner, Socket, Sockets};
 
 /// An answer is late after this time, and its node is silent after the second.
 const LATE_US: u64 = 100_000;
@@ -142,10 +143,11 @@ impl Probe {
                 }
                 (Some(_), _) => {}
                 // A node says this before it closes a link without a login.
-                (None, _) if frame.starts_with(b"-NOAUTH Authentication took") => {}
+                (None, _) if Condition::of(&frame) == Some(Condition::LateLogin) => {}
                 (None, Some(state)) => {
                     link.has_answered = true;
-                    let run = self.run().unwrap_or(*last_run + 1);
+                    let same = self.heard.as_ref().filter(|it| it.0.id == state.id);
+                    let run = same.map_or(*last_run + 1, |it| it.1);
                     *last_run = run.max(*last_run);
                     self.clock = state.clock_us.map(|it| PeerClock::new(it, now_us));
                     self.heard = Some((state, run));
@@ -167,6 +169,19 @@ impl Probe {
             return self.fail(reason, now_us);
         }
         (self.awaited_us, self.doubts) = (None, 1);
+    }
+
+    /// Dials again if the node answers but does not serve, and prefers another address of its name.
+    pub(super) fn try_other_node(&mut self, sockets: &mut Sockets, now_us: u64) {
+        let is_useless = |it: &NodeState| !it.is_available || it.leader == 0;
+        if let Some(link) = &self.link
+            && self.awaited_us.is_none()
+            && self.state(now_us).is_some_and(is_useless)
+        {
+            sockets.actions.push_back(Action::Avoid(link.socket));
+            self.hang_up(sockets);
+            self.doubts = 1;
+        }
     }
 
     pub(super) fn hang_up(&mut self, sockets: &mut Sockets) {
@@ -258,14 +273,6 @@ impl Probe {
 
 /// Returns `None` if the node cannot serve.
 fn state_of(frame: &[u8]) -> Option<NodeState> {
-    // A node of an earlier release shows only that it lives. A sidecar's error has another name,
-    // so no sidecar becomes its own node.
-    let is_old = frame.starts_with(b"-ERR unknown command '@state'");
-    let text = match is_old || frame.starts_with(b"-NOAUTH") {
-        true => {
-            "id:1\nleader:1\navailable:1\nplain:1\nobstacle:the nodes run a release before 0.8.0"
-        }
-        false => str::from_utf8(frames::split_bulk(frame)?.0).ok()?,
-    };
+    let text = str::from_utf8(frames::split_bulk(frame)?.0).ok()?;
     NodeState::read("", &lines(text))
 }

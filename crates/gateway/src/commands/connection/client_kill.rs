@@ -35,7 +35,8 @@ fn select(node: &Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(ClientId, 
 fn disconnect(node: &mut Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(ClientId, u64)> {
     let fitting = select(node, filter, caller);
     for &(client, _) in &fitting {
-        let has_sidecar = node.session(client).attachment.is_some();
+        let session = node.session(client);
+        let has_sidecar = session.has_sidecar || session.attachment.is_some();
         match client == caller {
             true => node.gateway.sessions.quit(client),
             false if has_sidecar => node.gateway.sessions.close_with(client, &Notice::Killed),

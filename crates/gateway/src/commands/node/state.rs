@@ -6,6 +6,7 @@ use crate::client::ClientId;
 use crate::commands::facts::{endpoint, is_plain};
 use crate::node::Node;
 use crate::record;
+use crate::resumption::Obstacle;
 
 /// A node is slow if its requests wait for this long.
 const SLOW_US: u64 = 1_000_000;
@@ -36,17 +37,17 @@ record! {
     /// A reading of the node's monotonic clock, for the deadlines of requests.
     "clock" pub clock_us: Option<u64> = Some(node.gateway.now.mono_us);
     /// The reason why the cluster opens no sessions.
-    "obstacle" pub obstacle: Option<String> = node.session_obstacle().map(Into::into);
+    "obstacle" pub obstacle: Option<Obstacle> = node.session_obstacle();
     /// The members' addresses for clients. Only a client that has logged in gets them.
     "member_" pub members: BTreeMap<u64, String> = members(node, client);
 }
 
 impl Node<'_> {
-    pub(crate) fn session_obstacle(&self) -> Option<&'static str> {
+    pub(crate) fn session_obstacle(&self) -> Option<Obstacle> {
         if self.group.store().shards().is_sharded() {
-            Some("the cluster has shards")
+            Some(Obstacle::Shards)
         } else if self.group.machine().feature_level() < levels::SESSIONS {
-            Some("the cluster is below feature level 10")
+            Some(Obstacle::Level)
         } else {
             None
         }

@@ -35,7 +35,7 @@ impl Collector for SidecarCollector {
             Gauge sidecar_degraded: status.obstacle.is_some(),
             /// Connected clients
             Gauge sidecar_clients: status.client_count,
-            /// Bytes of the requests and replies that the sidecar holds
+            /// Bytes that the sidecar has allocated for requests and replies
             Gauge sidecar_buffered_bytes: status.buffered_bytes,
         }
         let each = |read: fn(&NodeStatus) -> bool| {
@@ -57,7 +57,7 @@ fn counters(encoder: &mut DescriptorEncoder<'_>, counts: &Counts) -> fmt::Result
     figures! { encoder,
         /// Clients that were accepted
         Counter sidecar_clients_accepted: counts.clients_accepted,
-        /// Clients that were refused because of maxclients
+        /// Clients that were refused because of maxclients or maxmemory
         Counter sidecar_clients_refused: counts.clients_refused,
         /// Clients that were disconnected because of maxmemory
         Counter sidecar_clients_evicted: counts.clients_evicted,

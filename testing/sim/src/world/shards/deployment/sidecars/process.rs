@@ -81,7 +81,7 @@ impl Process {
         }
         for socket in Vec::from_iter(self.links.keys().copied()) {
             while let Some(&number) = self.links.get(&socket)
-                && self.sidecar.wants_input(socket)
+                && self.sidecar.input_room(now_us, socket) > 0
                 && let Some(news) = links.next_news(number, now_us)
             {
                 match news {
@@ -102,7 +102,9 @@ impl Process {
             self.sidecar.finished(now_us, socket);
         }
         for socket in Vec::from_iter(self.pipes.keys().copied()) {
-            if !self.pipes[&socket].requests.is_empty() && self.sidecar.wants_input(socket) {
+            if !self.pipes[&socket].requests.is_empty()
+                && self.sidecar.input_room(now_us, socket) > 0
+            {
                 let bytes = std::mem::take(&mut self.pipe(socket).requests);
                 self.read(socket, &bytes, now_us);
             }
@@ -153,6 +155,8 @@ impl Process {
                 Action::Flush(socket) => self.flush(links, socket, now_us),
                 // Each turn asks again.
                 Action::Resume(_) => {}
+                // Each name has one address.
+                Action::Avoid(_) => {}
                 Action::Finish(socket) => {
                     if let Some(number) = self.links.get(&socket) {
                         links.link(*number).must_finish = true;
