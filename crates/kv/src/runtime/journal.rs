@@ -3,6 +3,9 @@
 //! Before a key changes for the first time, the journal keeps its entry: a clone shares the value.
 //! A flushed database is kept whole. So the journal never holds more than one old version of anything.
 //! Events and messages wait in the journal, because no client may see a write that is undone.
+//!
+//! A change copies the nodes that the old form shares, so either form ends as garbage. The write pays for
+//! that: it ends only when it has freed garbage in proportion to its copies.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,6 +22,13 @@ const FREED_NODES_MAX: usize = 10_000;
 
 /// A commit frees nothing while less garbage waits, so a single deletion stays quick.
 const WAITING_PARTS_MAX: usize = 2;
+
+/// The nodes that a write frees for each leaf that it has copied. A new score copies three leaves with their parents,
+/// and freeing a parent visits each of its 31 children.
+const NODES_PER_COPIED_LEAF: usize = 512;
+
+/// Freeing this many nodes takes about as long as delivering an effect.
+const NODES_PER_ITEM: usize = 8;
 
 const DATABASES: usize = SYSTEM_DATABASE as usize + 1;
 
@@ -56,6 +66,8 @@ pub(crate) struct Journal {
     /// The part of that size in values that spill whole. They share no bale with their successors.
     rewritten_bytes: u64,
     pub(super) copies: Copies,
+    /// The nodes of garbage that the write has freed for its copies.
+    paid_nodes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -88,6 +100,7 @@ impl Journal {
             old_value_bytes: 0,
             rewritten_bytes: 0,
             copies: Copies::default(),
+            paid_nodes: 0,
         }
     }
 
@@ -177,7 +190,7 @@ impl Journal {
         count: usize,
     ) -> bool {
         let mut nodes_left = FREED_NODES_MAX;
-        for _ in 0..count {
+        for done in 0..count {
             match self.held.pop_front() {
                 Some(Held::Event(event, database, key)) => effects.key_event(event, database, &key),
                 Some(Held::Message(sharded, channel, message)) => {
@@ -185,7 +198,7 @@ impl Journal {
                 }
                 None => {
                     let Some(old) = self.old.last_mut() else {
-                        return true;
+                        return self.pay_for_copies(databases, count - done);
                     };
                     // The garbage of any database is freed alike.
                     if let Some(flushed) = old.flushed.take() {
@@ -219,12 +232,12 @@ impl Journal {
                 self.origins.swap(number, origin);
             }
         }
-        for _ in 0..count {
+        for done in 0..count {
             if self.held.pop_back().is_some() {
                 continue;
             }
             let Some(number) = self.old.len().checked_sub(1) else {
-                return true;
+                return self.pay_for_copies(databases, count - done);
             };
             let (old, database) = (&mut self.old[number], &mut databases[number]);
             if let Some(flushed) = old.flushed.take() {
@@ -263,6 +276,18 @@ impl Journal {
     /// Returns true if users, settings, scripts, functions or indexes may have changed.
     pub(crate) fn has_system_changes(&self) -> bool {
         self.has_system_changes
+    }
+
+    /// Frees garbage for the time of `count` items. Returns true once the write has paid, or no garbage is left.
+    fn pay_for_copies(&mut self, databases: &mut [Database], count: usize) -> bool {
+        let owed_nodes =
+            self.copies.leaf_count() as usize * NODES_PER_COPIED_LEAF - self.paid_nodes;
+        let nodes = owed_nodes.min(count.saturating_mul(NODES_PER_ITEM));
+        self.paid_nodes += nodes;
+        let mut nodes_left = nodes;
+        let is_left =
+            nodes > 0 && (databases.iter_mut()).any(|it| it.free_garbage(&mut nodes_left));
+        nodes == owed_nodes || !is_left
     }
 
     /// Counts a change of a database, and returns its old contents.

@@ -90,6 +90,11 @@ impl Copies {
         last_bytes * u64::from(added_bytes > 0)
     }
 
+    /// Returns the number of leaves that the unit has copied.
+    pub(crate) fn leaf_count(&self) -> u64 {
+        self.bytes / LEAF_BYTES
+    }
+
     /// Ends a command. Returns the part of the room that the copies take so far.
     pub(super) fn end_command(&self) -> u64 {
         self.command_count.update(|count| count + 1);
