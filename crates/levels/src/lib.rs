@@ -346,3 +346,6 @@ pub const DELETIONS: u32 = 11;
 
 /// The default of `pipeline-order` is `full`, and so is the meaning of `wakes`.
 pub const FULL_ORDER: u32 = 11;
+
+/// A single command that removes elements keeps no old form of a value whose copy might not fit. It runs to its end.
+pub const FINAL_REMOVALS: u32 = 11;

@@ -516,6 +516,7 @@ impl<'a> WriteContext<'a> {
         let mut is_gone = Ok(false);
         task.repeat_until(range, steps::CHANGE, |part| {
             self.state.expect_elements(part.end - start);
+            self.expect_steps(key, (end - start) as u64 * steps::CHANGE);
             is_gone = self.update(key, out, |value: &mut T| {
                 let is_last = part.end == end;
                 let is_changed = change(value, part);
@@ -530,6 +531,12 @@ impl<'a> WriteContext<'a> {
             is_gone.unwrap_or(true)
         });
         is_gone.map(|_| ())
+    }
+
+    /// See [`State::expect_steps`].
+    #[inline]
+    pub(crate) fn expect_steps(&self, key: &[u8], steps: u64) {
+        self.state.expect_steps(self.database, key, steps);
     }
 
     /// Runs a whole command of the form `NAME key element...`. Replies the number of elements for which `change`

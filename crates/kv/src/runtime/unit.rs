@@ -1,6 +1,6 @@
 //! The *unit* that is being applied: a command, a transaction or a script. It is kept or undone whole.
 
-use super::budget::{Budget, Estimate, Limit};
+use super::budget::{Budget, Estimate, Limit, only_removes};
 use super::command::CommandSpec;
 use super::context::Effects;
 use super::feeds;
@@ -24,6 +24,8 @@ pub(crate) struct Unit {
     changed_count: usize,
     /// True during a transaction. Nothing waits, and nobody is served before its end.
     is_transaction: bool,
+    /// True if the running command only removes data. It is set only while there is a journal.
+    only_removes: bool,
 }
 
 impl Unit {
@@ -31,6 +33,11 @@ impl Unit {
     #[inline]
     pub(super) fn journal(&mut self) -> Option<&mut Journal> {
         self.journal.as_deref_mut()
+    }
+
+    /// Returns true if the unit runs to its end, so that its journal needs no old values.
+    fn is_final(&self) -> bool {
+        self.budget.as_ref().is_some_and(Budget::is_lifted)
     }
 
     /// Returns true during a transaction, and while the unit can be undone.
@@ -97,6 +104,7 @@ impl State {
 
     /// Puts back what the unit has changed. Returns false if that takes another turn.
     pub(crate) fn undo(&mut self, may_pause: bool) -> bool {
+        assert!(!self.unit.is_final(), "a final removal was stopped");
         let Some(journal) = &mut self.unit.journal else {
             return true;
         };
@@ -124,6 +132,9 @@ impl State {
         let (Some(budget), Some(journal)) = (&self.unit.budget, &self.unit.journal) else {
             return Ok(());
         };
+        if budget.is_lifted() {
+            return Ok(());
+        }
         let feeds_give_way = feeds::give_way(self.feature_level());
         let sizes = (self.data_bytes(), self.feeds.staged_bytes(), feeds_give_way);
         budget.check(sizes, journal, is_single)?;
@@ -140,7 +151,9 @@ impl State {
     /// Notes a key that is about to change, if the write can be undone.
     #[inline]
     pub(crate) fn note_change(&mut self, number: u8, key: &[u8]) {
-        if let Some(journal) = &mut self.unit.journal
+        if self.unit.journal.is_some()
+            && !self.unit.is_final()
+            && let Some(journal) = &mut self.unit.journal
             && let Some(entry) = journal.note(number, &self.databases[usize::from(number)], key)
             && let Some(budget) = &self.unit.budget
         {
@@ -153,6 +166,7 @@ impl State {
     pub(crate) fn note_update(&mut self, number: u8, key: &[u8]) {
         if self.unit.journal.is_some()
             && self.feature_level() >= levels::JOURNAL_COPIES
+            && !self.unit.is_final()
             && let Some(journal) = &mut self.unit.journal
         {
             journal.note_update(number, &self.databases[usize::from(number)], key);
@@ -164,6 +178,25 @@ impl State {
     pub(crate) fn begin_command(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
         if let Some(journal) = self.unit.journal() {
             journal.copies.begin_command(spec, args.len());
+            self.unit.only_removes = only_removes(spec);
+        }
+    }
+
+    /// Announces that the running command changes only this key, and takes about `steps` for that. It must be
+    /// called within a loop of the command's task. See [`Budget::lift_for_removal`].
+    #[inline]
+    pub(crate) fn expect_steps(&self, number: u8, key: &[u8], steps: u64) {
+        let unit = &self.unit;
+        if let (Some(budget), Some(journal)) = (&unit.budget, &unit.journal)
+            && unit.only_removes
+            && journal.change_count() == 0
+            && !unit.is_transaction
+            && !self.is_in_script()
+            && self.feature_level() >= levels::FINAL_REMOVALS
+            && !loans::has_growth_cap(self)
+            && let Some(entry) = self.database(number).raw(key)
+        {
+            budget.lift_for_removal(steps, entry.value.data_bytes() as u64);
         }
     }
 

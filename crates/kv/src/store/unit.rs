@@ -94,7 +94,7 @@ impl Store {
             }
             return true;
         }
-        self.end_limited(spec, is_metered.then_some(start), ended)
+        self.end_limited(spec, is_metered, ended)
     }
 
     /// Returns the meter at the start of the current command.
@@ -112,21 +112,21 @@ impl Store {
     fn end_limited(
         &mut self,
         spec: &CommandSpec,
-        start: Option<Meter>,
+        is_metered: bool,
         ended: Result<Meter, meter::Resource>,
     ) -> bool {
         let Some(budget) = self.state.budget() else {
             return true;
         };
-        let Some(start) = start else {
+        if !is_metered {
             return !self.state.work().take_stop();
-        };
+        }
         let steps = match ended {
             Ok(_) if self.state.is_paused() => return true,
             Ok(end) => {
                 budget.spend_bytes(end);
                 self.state.work().count_bytes(budget.command_bytes(end));
-                end.steps_since(start)
+                end.steps_since(budget.command_start())
             }
             Err(_) => budget.steps_left(),
         };

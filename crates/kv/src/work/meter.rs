@@ -55,6 +55,9 @@ impl Meter {
     /// Any limit is below this, and no command takes enough to bring [`Meter::UNLIMITED`] down to it.
     const LIMIT_MAX: i64 = 1 << 61;
 
+    /// A lifted meter has this much more. That is above any limit, and far below [`Meter::UNLIMITED`].
+    const LIFT: i64 = 2 * Self::LIMIT_MAX;
+
     pub(crate) fn new(steps: u64, bytes: u64) -> Meter {
         let [steps, bytes] = [steps, bytes].map(|it| it.min(Self::LIMIT_MAX as u64) as i64);
         Meter { steps, bytes }
@@ -63,6 +66,26 @@ impl Meter {
     /// Replaces the steps.
     pub(crate) fn with_steps(self, steps: u64) -> Meter {
         Meter::new(steps, self.bytes as u64)
+    }
+
+    /// Returns a meter that goes on counting from this limited one, but never stops its command.
+    pub(crate) fn lifted(self) -> Meter {
+        Meter {
+            steps: self.steps + Self::LIFT,
+            bytes: self.bytes + Self::LIFT,
+        }
+    }
+
+    pub(crate) fn is_lifted(self) -> bool {
+        (Self::LIMIT_MAX + 1..=Self::LIMIT_MAX + Self::LIFT).contains(&self.bytes)
+    }
+
+    pub(crate) fn has_steps(self, steps: u64) -> bool {
+        u64::try_from(self.steps).is_ok_and(|left| left >= steps)
+    }
+
+    pub(crate) fn has_bytes(self, bytes: u64) -> bool {
+        u64::try_from(self.bytes).is_ok_and(|left| left >= bytes)
     }
 
     /// Returns the meter of the running command.

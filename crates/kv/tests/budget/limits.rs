@@ -238,28 +238,83 @@ fn the_old_values_of_a_script_must_fit_into_the_free_memory_from_level_10() {
 }
 
 #[test]
-fn one_deletion_stops_before_it_has_copied_more_than_the_free_memory() {
-    let each = |body: &str| format!("for i = 1, 100000 do redis.call({body}) end");
-    let list = each("'rpush', 'big', i % 3 == 0 and 'x' or string.rep('y', 900)");
-    let ranking = each("'zadd', 'big', i % 97, i .. string.rep('y', 300)");
-    for (fill, large, small) in [
-        (list, "lrem big 0 x", "lrem big 5000 x"),
-        (
-            ranking,
-            "zremrangebyrank big 0 29999",
-            "zremrangebyrank big 0 4999",
-        ),
+fn one_deletion_frees_a_full_node_without_a_copy_of_its_value() {
+    let each = |body: &str| format!("for i = 1, 15000 do redis.call({body}) end");
+    let long = "i .. string.rep('y', 1800)";
+    let list = each(&format!("'rpush', 'big', i % 9 > 0 and 'x' or {long}"));
+    let list = format!("{list} {}", each(&format!("'rpush', 'big', {long}, 'x'")));
+    let ranking = each("'zadd', 'big', i % 97, i .. string.rep('y', 900)");
+    let set = each(&format!("'sadd', 'big', {long}"));
+    let hash = each(&format!("'hset', 'big', i, {long}"));
+    let stream = each(&format!("'xadd', 'big', i, 'f', {long}"));
+    let stream = format!("{stream} redis.call('xgroup', 'create', 'big', 'g', '$')");
+    let few = "for i = 1, 6 do redis.call('zadd', 'big', i, i .. string.rep('y', 4e6)) end";
+    let names = Vec::from_iter((1..=14_000).map(|it| it.to_string())).join(" ");
+    let hdel = format!("hdel big {names}");
+    let xdelex = format!("xdelex big delref ids 14000 {names}");
+    for (fill, line, failed_before) in [
+        (&list[..], "lrem big 0 x", true),
+        (&ranking, "zremrangebyscore big -inf 90", true),
+        (few, "zremrangebyrank big 0 0", true),
+        (&set, "spop big 14000", true),
+        (&hash, &hdel, true),
+        (&stream, &xdelex, true),
+        (&stream, "xtrim big maxlen 100 acked", false),
     ] {
+        let name = &line[..line.len().min(20)];
         let mut replica = replica("command-bytes-max 1gb");
-        assert_eq!(eval(&mut replica, &fill), "$-1|");
-        replica.set_room(20_000_000);
-        let (bytes, meter) = (replica.store.data_bytes(), Meter::start());
-        let reply = replica.run(large);
-        let peak_bytes = meter.peak_bytes();
-        assert!(peak_bytes < 40_000_000, "{small}: {peak_bytes}");
-        assert!(reply.contains("(the free memory of a node)"), "{small}");
-        assert_eq!(replica.store.data_bytes(), bytes);
-        assert!(!replica.run(small).starts_with('-'), "{small}");
+        assert_eq!(eval(&mut replica, fill), "$-1|");
+        // With a feed, even a command that names its elements has a budget.
+        let feed = "QUORATE FEED CREATE feed MATCH big VALUES 1kb";
+        assert_eq!(replica.run(feed), "+OK|");
+        replica.steps_per_turn = 20_000;
+        replica.set_room(0);
+        let bytes = replica.store.data_bytes();
+        if failed_before {
+            replica.store.set_feature_level(10);
+            let reply = replica.run(line);
+            assert!(reply.contains("(the free memory of a node)"), "{name}");
+            assert_eq!(replica.store.data_bytes(), bytes);
+            replica.store.set_feature_level(kv::FEATURE_LEVEL);
+        }
+        let meter = Meter::start();
+        let reply = replica.run(line);
+        assert!(!reply.starts_with('-'), "{name}: {reply}");
+        let peak_bytes = meter.peak_bytes().saturating_sub(5 * reply.len() as u64);
+        assert!(peak_bytes < 4_000_000, "{name}: {peak_bytes}");
+        assert!(replica.store.data_bytes() < bytes - 50_000, "{name}");
+    }
+}
+
+#[test]
+fn a_full_node_still_undoes_a_deletion_beyond_its_steps_or_in_a_script() {
+    let mut replica = replica("command-bytes-max 1gb");
+    let fill = "for i = 1, 15000 do redis.call('zadd', 'big', i, i .. string.rep('y', 300)) end";
+    assert_eq!(eval(&mut replica, fill), "$-1|");
+    replica.run("QUORATE SET command-steps-max 100000");
+    replica.set_room(0);
+    let reply = replica.run("ZREMRANGEBYRANK big 0 9999");
+    assert!(reply.ends_with(NO_EFFECT), "{reply}");
+    let script = "redis.call('zremrangebyrank', 'big', 0, 99) while true do end";
+    assert!(eval(&mut replica, script).ends_with(NO_EFFECT));
+    replica.expect(&[("ZCARD big", ":15000|")]);
+}
+
+#[test]
+fn a_script_frees_the_old_or_the_new_forms_that_it_has_made() {
+    let mut replica = replica("command-bytes-max 1gb");
+    let fill = "for i = 1, 15000 do redis.call('zadd', 'big', i, i .. string.rep('y', 900)) end";
+    assert_eq!(eval(&mut replica, fill), "$-1|");
+    replica.run("QUORATE SET command-steps-max 3000000");
+    let change = "for i = 1, 15000, 10 do \
+        redis.call('zincrby', 'big', 1, i .. string.rep('y', 900)) end";
+    for end in ["", "while true do string.rep('x', 1e6) end"] {
+        for steps_per_turn in [u64::MAX, 5_000] {
+            replica.steps_per_turn = steps_per_turn;
+            let reply = eval(&mut replica, &format!("{change} {end}"));
+            assert_eq!(reply.ends_with(NO_EFFECT), !end.is_empty(), "{reply}");
+            assert_eq!(replica.store.allocations().garbage_count, 0, "{end}");
+        }
     }
 }
 

@@ -56,7 +56,7 @@ impl Estimate {
     pub(crate) fn of(state: &State, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Estimate {
         match spec.bound {
             // A journal would take more memory than the deletion frees.
-            Bound::Arguments if args.len() >= MANY_ARGUMENTS_MIN && only_removes(state, spec) => {
+            Bound::Arguments if args.len() >= MANY_ARGUMENTS_MIN && stores_nothing(state, spec) => {
                 Estimate {
                     bytes: 0,
                     ..Estimate::of_arguments(args)
@@ -191,10 +191,13 @@ impl Estimate {
 
 /// Returns true if a command stores nothing, not even a wait or an entry of a feed.
 #[cold]
-fn only_removes(state: &State, spec: &CommandSpec) -> bool {
-    state.feature_level() >= levels::JOURNAL_COPIES
-        && state.feeds.is_empty()
-        && spec.growth() == Growth::ByFlag
+fn stores_nothing(state: &State, spec: &CommandSpec) -> bool {
+    state.feature_level() >= levels::JOURNAL_COPIES && state.feeds.is_empty() && only_removes(spec)
+}
+
+/// Returns true if a write adds no data and never waits.
+pub(crate) fn only_removes(spec: &CommandSpec) -> bool {
+    spec.growth() == Growth::ByFlag
         && !spec.flags.contains(CommandFlags::DENYOOM)
         && !spec.flags.contains(CommandFlags::BLOCKING)
 }

@@ -11,6 +11,9 @@
 //! `command-bytes-max` plus the size of the distinct keys that it reads. `maxmemory` lowers that limit.
 //! Its real memory must also fit into the members' room, and so must the zeros and copies that it promises.
 //! That memory includes the journal's records, and the [`copies`] of values whose old forms it keeps.
+//!
+//! A single removal must work on a full node, where those copies have no room. If its steps fit, its budget is
+//! [lifted](Budget::lift_for_removal) before its first change. It then runs to its end, and keeps no old form.
 
 mod copies;
 mod estimate;
@@ -29,7 +32,7 @@ use crate::work::{Meter, Resource, meter};
 
 pub(crate) use self::copies::{Copies, KeyCopies};
 pub use self::estimate::Estimate;
-pub(crate) use self::estimate::argument_steps;
+pub(crate) use self::estimate::{argument_steps, only_removes};
 
 /// The bytes that a unit may use however low `maxmemory` is.
 const BYTES_UNDER_MAXMEMORY_MIN: u64 = 64 << 20;
@@ -40,6 +43,9 @@ const SLACK_BYTES_MIN: u64 = 16 << 20;
 
 /// One write may take the data beyond `maxmemory` by this fraction of it.
 const SLACK_PARTS: u64 = 4;
+
+/// A removal that can be undone is charged less than this multiple of its value, for copies and rebuilt trees.
+const REMOVAL_BYTES_FACTOR: u64 = 4;
 
 /// Reading a smaller value does not enlarge the budget.
 const CREDITED_BYTES_MIN: usize = 1 << 10;
@@ -309,6 +315,24 @@ impl Budget {
     /// Returns the meter with which the current command began.
     pub(crate) fn command_start(&self) -> Meter {
         self.command_start.get()
+    }
+
+    /// Lets the running command go to its end, if it has `steps` left but might lack the bytes to keep the old form of
+    /// its value. The command must be the whole unit, only remove from that value, and have changed nothing yet.
+    pub(super) fn lift_for_removal(&self, steps: u64, value_bytes: u64) {
+        let meter = Meter::current();
+        if meter::is_limited()
+            && meter.has_steps(steps)
+            && !meter.has_bytes(value_bytes * REMOVAL_BYTES_FACTOR)
+        {
+            self.command_start.update(Meter::lifted);
+            meter.lifted().install();
+        }
+    }
+
+    /// Returns true if nothing may stop the unit any more.
+    pub(super) fn is_lifted(&self) -> bool {
+        self.command_start().is_lifted()
     }
 
     /// Checks a write after one of its commands. A single command that adds no data always passes,

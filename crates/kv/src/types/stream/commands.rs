@@ -165,8 +165,10 @@ pub(super) fn xtrim(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut En
         Options::parse(&args[2..], false, repeats_redis(context))
     );
     if let Some(trim) = options.visiting_trim() {
-        or_return!(context.lookup::<Stream>(args[1], out));
+        let stream = or_return!(context.lookup::<Stream>(args[1], out));
+        let steps = stream.map_or(0, |it| it.len() as u64 * trim.1.steps_each(it));
         let (mut task, mut trimming) = context.task::<Trimming>();
+        task.once(|| context.expect_steps(args[1], steps));
         trimming.run(context, &mut task, args[1], trim);
         if let Some(trimming) = task.finish(context.work(), trimming) {
             out.integer(trimming.count as i64);

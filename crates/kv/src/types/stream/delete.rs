@@ -77,6 +77,7 @@ fn delete(
     let request = or_reply!(out, Request::parse(options));
     let group = name.and_then(|name| Some(stream?.groups().get(name)?.number));
     let is_missing = stream.is_none() || group.is_some() != name.is_some();
+    let steps_each = stream.map_or(0, |it| request.references.steps_each(it));
     let (mut task, (mut ids, mut has_deleted)) = context.task::<(Vec<StreamId>, bool)>();
     if !is_missing {
         let parse = |id: &&[u8]| StreamId::parse(id, 0).map(|id| ids.push(id));
@@ -90,6 +91,7 @@ fn delete(
         if is_missing {
             return part.for_each(|_| out.integer(NOT_FOUND));
         }
+        context.expect_steps(key, request.ids.len() as u64 * steps_each);
         let (mut removed, mut acknowledged) = (Removed::default(), Vec::new());
         context.try_update(key, |stream: &mut Stream| {
             for &id in &ids[part] {

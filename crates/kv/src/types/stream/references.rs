@@ -33,6 +33,15 @@ impl References {
         }
     }
 
+    /// Estimates the steps of removing one entry.
+    pub(super) fn steps_each(self, stream: &Stream) -> u64 {
+        let group_count = match self {
+            References::Kept => 0,
+            References::Deleted | References::Awaited => stream.groups().len() as u64,
+        };
+        steps::CHANGE + group_count * steps::LOOKUP
+    }
+
     /// Prepares the removal of an entry. Returns false if the entry must stay.
     pub(super) fn settle(self, stream: &mut Stream, id: StreamId, removed: &mut Removed) -> bool {
         match self {

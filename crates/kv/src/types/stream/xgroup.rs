@@ -254,6 +254,7 @@ pub(super) fn delete_consumer(
             .len()
     });
     task.repeat(0..count, steps::CHANGE, |part| {
+        context.expect_steps(args[2], count as u64 * steps::CHANGE);
         context.try_update(args[2], |stream: &mut Stream| {
             stream
                 .groups_mut()

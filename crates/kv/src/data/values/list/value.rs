@@ -18,7 +18,7 @@ use crate::data::tree::{Backlog, Builder, Items, Strip, StripRange, Tree, TreeIt
 use crate::data::values::DataType;
 use crate::data::{Garbage, KeyEvent, Pool, Skew};
 use crate::spill::Spill;
-use crate::work::{Task, meter, mirror, steps};
+use crate::work::{Meter, Task, meter, mirror, steps};
 
 /// The size above which a list of several elements becomes a tree. It bounds the bytes that a
 /// change copies.
@@ -160,7 +160,10 @@ impl List {
 
     /// Removes the elements at some indexes, which are in ascending order.
     pub(crate) fn remove_each(&mut self, indexes: &[usize]) -> Garbage {
-        if indexes.len() <= REMOVED_ALONE_MAX.max(self.len() / REBUILT_FROM) {
+        // No limit would stop a rebuild under a lifted meter, and the kept elements may be large.
+        if indexes.len() <= REMOVED_ALONE_MAX.max(self.len() / REBUILT_FROM)
+            || Meter::current().is_lifted()
+        {
             for index in indexes.iter().rev() {
                 // One element leaves no garbage worth a queue.
                 drop(self.remove(*index..*index + 1));

@@ -16,7 +16,7 @@ use crate::data::tree::{
 use crate::data::values::DataType;
 use crate::data::values::member::{charge_hash, is_same_member, member_hash};
 use crate::data::{Garbage, Pool, Skew};
-use crate::work::Task;
+use crate::work::{Meter, Task};
 
 /// The limits of a small sorted set, which are Redis's defaults. A larger one is two trees.
 pub(super) const SMALL_MEMBERS_MAX: usize = 128;
@@ -348,7 +348,8 @@ impl Trees {
         /// A rebuild costs as much as removing this fraction of the elements one by one.
         const REBUILT_FROM: usize = 8;
         let mut garbage = Garbage::default();
-        if range.len() > self.by_score.len() / REBUILT_FROM {
+        // No limit would stop a rebuild under a lifted meter, and the kept members may be large.
+        if range.len() > self.by_score.len() / REBUILT_FROM && !Meter::current().is_lifted() {
             let last = range.end - 1;
             if let (Some(first), Some(last)) =
                 (self.by_score.at(range.start), self.by_score.at(last))
