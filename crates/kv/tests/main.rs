@@ -23,6 +23,7 @@ mod json_payloads;
 mod keys;
 mod levels;
 mod long_commands;
+mod long_elements;
 mod matrix;
 mod memory;
 mod newer_options;

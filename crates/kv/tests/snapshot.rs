@@ -325,9 +325,9 @@ fn what_cannot_be_is_refused() {
     never[10..18].fill(0);
     assert_eq!(refused(&never), LoadError::Version { version: 0 });
     let mut newer = good.clone();
-    newer[0] = 5;
+    newer[0] = 6;
     let error = refused(&newer);
-    let (version, known) = (5, 4);
+    let (version, known) = (6, 5);
     assert_eq!(error, LoadError::NewerVersion { version, known });
     assert!(error.is_newer() && !out_of_order.is_newer());
     let compressed = LoadError::UnknownCompression { compression: 9 };

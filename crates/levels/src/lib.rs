@@ -349,3 +349,6 @@ pub const FULL_ORDER: u32 = 11;
 
 /// A single command that removes elements keeps no old form of a value whose copy might not fit. It runs to its end.
 pub const FINAL_REMOVALS: u32 = 11;
+
+/// Snapshots cut a long element into blocks of encoding 5. A move between lists shares it, and is charged no bytes.
+pub const LONG_ELEMENTS: u32 = 11;

@@ -19,7 +19,7 @@ static TABLE: kv::CommandTable = kv::DATA_COMMANDS.extended(&[&[
     command(500, "subscribe", -2).flags(&[flag::NOSCRIPT]),
 ]]);
 
-const SECRET: [u8; 16] = *b"0123456789abcdef";
+pub const SECRET: [u8; 16] = *b"0123456789abcdef";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Published {

@@ -400,6 +400,7 @@ impl Group {
             is_compacting,
             views: self.view_readings(indexes.building_count > 0),
             filled_bytes_min: store.filled_bytes_min(),
+            longest_element_bytes: store.longest_element_bytes(),
             index_bytes: indexes.bytes,
             wanted_bytes: indexes.wanted_bytes,
             queued_bytes: indexes.queued_bytes,

@@ -16,6 +16,7 @@ mod events;
 mod expiries;
 mod garbage;
 pub(crate) mod keyspace;
+pub(crate) mod longest;
 mod noted;
 mod pool;
 mod random;

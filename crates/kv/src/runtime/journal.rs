@@ -280,11 +280,13 @@ impl Journal {
 
     /// Frees garbage for the time of `count` items. Returns true once the write has paid, or no garbage is left.
     fn pay_for_copies(&mut self, databases: &mut [Database], count: usize) -> bool {
-        let owed_nodes = self.copies.leaf_count() as usize * NODES_PER_COPIED_LEAF - self.paid_nodes;
+        let owed_nodes =
+            self.copies.leaf_count() as usize * NODES_PER_COPIED_LEAF - self.paid_nodes;
         let nodes = owed_nodes.min(count.saturating_mul(NODES_PER_ITEM));
         self.paid_nodes += nodes;
         let mut nodes_left = nodes;
-        let is_left = nodes > 0 && (databases.iter_mut()).any(|it| it.free_garbage(&mut nodes_left));
+        let is_left =
+            nodes > 0 && (databases.iter_mut()).any(|it| it.free_garbage(&mut nodes_left));
         nodes == owed_nodes || !is_left
     }
 

@@ -137,6 +137,11 @@ impl Store {
         self.state.filled_bytes_min()
     }
 
+    /// Returns at least the size of the longest element of a collection, or 0 if all have less than a few MiB.
+    pub fn longest_element_bytes(&self) -> u64 {
+        (self.longest.bytes() as u64).min(self.data_bytes())
+    }
+
     /// Returns the last measurement in the log. With `spill yes`, its `data_bytes` is lower once the bytes
     /// that cannot spill use up the room.
     #[inline]

@@ -47,6 +47,7 @@ use self::spilling::Sweeper;
 use self::unit::Ending;
 use self::waits::WaitIndex;
 use crate::commands::DATA_COMMANDS;
+use crate::data::longest::LongestElement;
 use crate::data::{Allocator, Database, DefragPass, Key, KeyEvent, rolling, state_hash};
 use crate::runtime::users::HiddenDatabases;
 use crate::runtime::{CommandTable, Local, State, empty_databases};
@@ -98,6 +99,7 @@ pub struct Store {
     repacker: repacking::Repacker,
     /// True if the last transaction that has begun has a write.
     has_transaction_write: bool,
+    longest: LongestElement,
 }
 
 impl Store {
@@ -137,6 +139,7 @@ impl Store {
             is_catching_up: true,
             repacker: repacking::Repacker::default(),
             has_transaction_write: false,
+            longest: LongestElement::default(),
         };
         store.index_waits();
         store.index_sessions();
@@ -232,6 +235,7 @@ impl Store {
             (level, self.setting(&SPILL) != 0, self.baled_bytes() > 0),
             self.state.views.open(frozen.collect()),
             self.state.absence.deletions.encode().into(),
+            self.longest.freeze(),
         )
     }
 

@@ -12,6 +12,9 @@ use crate::packed::{ListpackBuilder, Packed};
 const NODE_BYTES_MAX: usize = 4096;
 const NODE_ENTRIES_MAX: usize = 100;
 
+/// The most bytes that a listpack adds to a name and its value.
+const FRAME_BYTES: usize = 20;
+
 /// The flag of an entry that has the field names of its node.
 const HAS_NODES_NAMES: i64 = 2;
 
@@ -195,7 +198,9 @@ fn nodes<T: Deref<Target = [u8]>>(
 fn pack<T: Deref<Target = [u8]>>(node: &[Entry<T>]) -> Vec<u8> {
     let (first_id, first_fields) = &node[0];
     let names = || first_fields.iter().map(|(name, _)| &**name);
-    let mut out = ListpackBuilder::default();
+    let fields = node.iter().flat_map(|(_, fields)| fields);
+    let bytes: usize = fields.map(|it| it.0.len() + it.1.len() + FRAME_BYTES).sum();
+    let mut out = ListpackBuilder::with_capacity(bytes + NODE_BYTES_MAX);
     // The counts of live entries, deleted entries and shared names, then the names and a zero.
     for count in [node.len(), 0, first_fields.len()] {
         out.push(Packed::Integer(count as i64));
@@ -223,5 +228,5 @@ fn pack<T: Deref<Target = [u8]>>(node: &[Entry<T>]) -> Vec<u8> {
         let own_count = if shares_names { count } else { 2 * count + 1 };
         out.push(Packed::Integer(head.len() as i64 + own_count));
     }
-    ListpackBuilder::default().finish_behind(out)
+    out.finish_behind(ListpackBuilder::default())
 }

@@ -106,6 +106,12 @@ pub(crate) struct Builder {
 }
 
 impl Builder {
+    /// Creates a builder whose listpack needs no second allocation up to this size.
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
+        let elements = Vec::with_capacity(bytes);
+        Builder { elements, count: 0 }
+    }
+
     pub(crate) fn push(&mut self, element: Packed<'_>) {
         let start = self.elements.len();
         push_element(element, &mut self.elements);
@@ -120,14 +126,16 @@ impl Builder {
     }
 
     /// Returns a listpack with another builder's elements followed by this one's.
-    pub(crate) fn finish_behind(self, mut first: Builder) -> Vec<u8> {
-        first.elements.extend(self.elements);
-        let length = first.elements.len() + 7;
-        let mut out = Vec::with_capacity(length);
-        out.extend(u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
+    pub(crate) fn finish_behind(self, first: Builder) -> Vec<u8> {
+        let length = first.elements.len() + self.elements.len() + 7;
+        let length = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
         let count = u16::try_from(first.count + self.count).unwrap_or(COUNT_UNKNOWN);
-        out.extend(count.to_le_bytes());
-        out.extend(first.elements);
+        let head = [&length[..], &count.to_le_bytes(), &first.elements].concat();
+        // The elements stay in their allocation, because one of them may be long.
+        let (element_bytes, mut out) = (self.elements.len(), self.elements);
+        out.resize(head.len() + element_bytes, 0);
+        out.copy_within(..element_bytes, head.len());
+        out[..head.len()].copy_from_slice(&head);
         out.push(END);
         out
     }

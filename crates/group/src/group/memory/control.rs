@@ -243,11 +243,15 @@ impl Control {
             ),
             false => (0, spilled_bytes),
         };
+        // A quarter of the reserve goes towards a copy of the longest element.
+        let copy_bytes =
+            (readings.longest_element_bytes).saturating_sub(sample.reserve_bytes() / 4);
         Holdings {
             data_bytes: situation.data_bytes,
             evictable_bytes: situation.evictable_bytes.unwrap_or(0),
             promised_bytes: (readings.filled_bytes_min)
-                .saturating_sub(held_bytes.saturating_add(spilled_bytes)),
+                .saturating_sub(held_bytes.saturating_add(spilled_bytes))
+                .saturating_add(copy_bytes),
             wanted_bytes: readings.wanted_bytes,
             queued_bytes: readings.queued_bytes,
             is_compacting: readings.is_compacting,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::baled::bale_levels;
 use super::inner::{CHILDREN_MAX, Inner};
 use super::layout::Layout;
-use super::leaf::{self, LEAF_RECORDS_MAX};
+use super::leaf::{self, LEAF_RECORDS_MAX, WIDE_RECORDS_MAX};
 use super::node::{Child, Node};
 use super::share::Sharer;
 use super::strip::Strip;
@@ -31,6 +31,8 @@ use crate::work::meter;
 pub struct Builder<L: Layout> {
     /// The records of the next leaf.
     records: Vec<u8>,
+    /// The next leaf instead, if it has one long element.
+    long: Option<Strip<L>>,
     sum: Sum,
     /// The offset of the last record.
     last: usize,
@@ -53,7 +55,8 @@ impl<L: Layout<Order = ByKey>> Builder<L> {
     /// # Errors
     /// If its key is not greater than that of the last one. The builder is as it was.
     pub fn push(&mut self, element: L::Element<'_>) -> Result<(), OutOfOrder> {
-        if let Some((last, _)) = record::split_first(&self.records[self.last..])
+        let records = self.long.as_ref().map_or(&self.records[..], Strip::records);
+        if let Some((last, _)) = record::split_first(&records[self.last..])
             && L::compare(last, L::key(element)).is_ge()
         {
             return Err(OutOfOrder);
@@ -75,6 +78,7 @@ impl<L: Layout> Builder<L> {
     pub fn new() -> Self {
         Builder {
             records: Vec::with_capacity(LEAF_RECORDS_MAX),
+            long: None,
             sum: Sum::default(),
             last: 0,
             levels: Vec::new(),
@@ -159,10 +163,15 @@ impl<L: Layout> Builder<L> {
         let length = record::length::<L>(element);
         let size = record::size(length);
         meter::charge_stored(size);
-        if !leaf::takes::<L>(self.sum.count, self.records.len(), size) {
+        if !leaf::takes::<L>(self.sum.count, self.sum.bytes, size) {
             self.close_leaf();
         }
         self.last = self.records.len();
+        if size > WIDE_RECORDS_MAX {
+            let leaf = meter::free(|| Strip::of_element(element, size));
+            (self.sum, self.long) = (leaf.sum(), Some(leaf));
+            return;
+        }
         self.records.resize(self.last + size, 0);
         let record = record::put::<L>(element, length, &mut self.records[self.last..]);
         self.sum = self.sum.join::<L::Order>(Sum::of_record(record));
@@ -170,7 +179,8 @@ impl<L: Layout> Builder<L> {
 
     /// Makes a leaf of the records.
     fn close_leaf(&mut self) {
-        let leaf = Strip::of_records(&[&self.records], self.sum);
+        let leaf =
+            (self.long.take()).unwrap_or_else(|| Strip::of_records(&[&self.records], self.sum));
         self.add_child(0, Child::of_leaf(leaf));
         self.records.clear();
         self.sum = Sum::default();
@@ -191,6 +201,10 @@ impl<L: Layout> Builder<L> {
 
 impl<L: Layout> From<&Strip<L>> for Tree<L> {
     fn from(strip: &Strip<L>) -> Self {
+        if strip.is_long_element() {
+            meter::charge_stored(strip.packed_bytes());
+            return Tree::of_root(Child::of_leaf(strip.clone()));
+        }
         let mut builder = Builder::new();
         record::each(strip.records()).for_each(|record| builder.add(L::read(record)));
         builder.finish()

@@ -236,7 +236,7 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Returns the leaf that holds `index`, and the element's index in it.
-    fn leaf_at(&self, index: usize) -> (&Strip<L>, usize) {
+    pub(crate) fn leaf_at(&self, index: usize) -> (&Strip<L>, usize) {
         let (mut node, mut index) = (&self.root.node, index);
         loop {
             match node {
@@ -367,6 +367,23 @@ impl<L: Layout<Order = ByPlace>> Tree<L> {
     /// Appends an element.
     pub fn push_back(&mut self, element: L::Element<'_>) {
         self.insert_at(self.len(), element);
+    }
+
+    /// Adds a [long element](Strip::is_long_element) at an end, and shares its memory. This charges nothing.
+    pub(crate) fn push_long(&mut self, is_back: bool, element: Strip<L>) {
+        assert!(element.is_long_element(), "the leaf would be too small");
+        let leaf = Child::of_leaf(element);
+        if self.is_empty() {
+            self.root = leaf;
+            return;
+        }
+        let end = if is_back { End::Back } else { End::Front };
+        let behind = self.root.push_leaf(end, leaf);
+        self.close_bales();
+        if let Some(behind) = behind {
+            let root = std::mem::replace(&mut self.root, Child::empty());
+            self.root = Child::of_tidied(Inner::new(vec![root, behind]));
+        }
     }
 
     /// Inserts an element so that `index` elements are before it.

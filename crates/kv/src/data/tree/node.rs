@@ -155,6 +155,25 @@ impl<L: Layout> Child<L> {
         (change, Vec::from_iter(behind.map(Child::of_tidied)))
     }
 
+    /// Adds a leaf at an end of a subtree that is not empty. Returns a new subtree that follows this one, if any.
+    pub(super) fn push_leaf(&mut self, end: End, leaf: Child<L>) -> Option<Child<L>> {
+        self.loosen();
+        let inner = match (&mut self.node, end) {
+            (Node::Leaf(_), End::Front) => return Some(std::mem::replace(self, leaf)),
+            (Node::Leaf(_), End::Back) => return Some(leaf),
+            (Node::Inner(inner), _) => Arc::make_mut(inner),
+            (Node::Baled(_), _) => unreachable!("the node is loose"),
+        };
+        let index = match end {
+            End::Front => 0,
+            End::Back => inner.children().len() - 1,
+        };
+        let behind = inner.change_child(index, |child| child.push_leaf(end, leaf));
+        let behind = inner.insert(index + 1, Vec::from_iter(behind), Some(end));
+        self.recount();
+        behind.map(Child::of_tidied)
+    }
+
     /// Removes a range of elements, not all. Subtrees that are removed whole go to `removed`.
     pub(super) fn remove_range(&mut self, range: Range<usize>, removed: &mut Vec<Node<L>>) {
         self.loosen();

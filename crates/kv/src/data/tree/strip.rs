@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use super::iter::{StripIter, StripRange};
 use super::layout::Layout;
-use super::leaf::LEAF_BYTES_MAX;
+use super::leaf::{LEAF_BYTES_MAX, WIDE_RECORDS_MAX};
 use super::record;
 use super::shrinking;
 use super::sum::{ByKey, Change, Sum};
 use crate::data::Pool;
 use crate::data::cache::{prefetch, prefetch_shared};
 use crate::data::defrag::{Defrag, Mover};
+use crate::data::longest;
 use crate::data::pool::{self, SHARED_BYTES_MIN};
 use crate::work::meter;
 
@@ -180,6 +181,11 @@ impl<L: Layout> Strip<L> {
             .first_chunk()
             .map(|used| u32::from_le_bytes(*used));
         used.unwrap_or(0) as usize
+    }
+
+    /// Returns true if the strip is one element, and that is too long to share a leaf with any other.
+    pub(crate) fn is_long_element(&self) -> bool {
+        self.len() == 1 && self.packed_bytes() > WIDE_RECORDS_MAX
     }
 
     /// Prefetches the head and the first elements.
@@ -574,11 +580,19 @@ fn write_head(bytes: &mut [u8], used: usize, sum: Sum) {
 /// Zeroed bytes for a head and `record_bytes` of records, or some more.
 fn allocate(record_bytes: usize) -> Arc<[u8]> {
     static ZEROS: [u8; 4096] = [0; 4096];
+    const COPIED_BYTES_MAX: usize = 16 << 20;
     let length = size_class(COUNTS_BYTES + HEAD_BYTES + record_bytes) - COUNTS_BYTES;
     match ZEROS.get(..length) {
         // Copying zeros is the fastest way to an `Arc` of many.
         Some(zeros) => zeros.into(),
-        None => vec![0; length].into(),
+        None => {
+            longest::note(length);
+            match length {
+                ..=COPIED_BYTES_MAX => vec![0; length].into(),
+                // A vector would double the memory for a moment.
+                _ => std::iter::repeat_n(0, length).collect(),
+            }
+        }
     }
 }
 

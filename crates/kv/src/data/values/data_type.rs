@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::hash::Hasher;
 
 use super::Value;
+use super::piece::Output;
 use crate::data::{Garbage, Pool, Skew};
 use crate::work::Task;
 
@@ -91,7 +92,7 @@ pub(crate) trait DataType: Variant + Clone + Default {
 
     /// Appends a snapshot piece of about `bytes_max` bytes, with at least one element. `mark` is
     /// the position to start at, initially 0. Returns the next mark, or `None` at the end.
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64>;
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64>;
 
     /// Returns the number of elements, or 1 for a type without elements.
     fn element_count(&self) -> usize;

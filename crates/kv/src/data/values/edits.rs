@@ -78,6 +78,9 @@ pub(crate) struct Edits {
 }
 
 impl Edits {
+    /// Edits beyond this size are not copied.
+    const LONG_BYTES: usize = 1 << 20;
+
     pub(super) fn push(&mut self, tag: u8, numbers: &[u64], strings: &[&[u8]]) {
         debug_assert!(numbers.len() <= NUMBERS_MAX && strings.len() <= STRINGS_MAX);
         let shape = (numbers.len() << 4) | strings.len();
@@ -85,10 +88,27 @@ impl Edits {
         for number in numbers {
             piece::put_number(*number, &mut self.bytes);
         }
+        let string_bytes: usize = strings.iter().map(|it| it.len()).sum();
+        if string_bytes > Self::LONG_BYTES {
+            // The spare room takes the neighbouring edits, so the long one is never copied again.
+            self.bytes.reserve_exact(string_bytes + string_bytes / 4);
+        }
         for string in strings {
             piece::put_bytes(string, &mut self.bytes);
         }
         self.count += 1;
+    }
+
+    /// Appends the edits to `out`. Long ones keep their allocation, and the earlier bytes move into it.
+    pub(crate) fn append_to(self, out: &mut Vec<u8>) {
+        let length = self.bytes.len();
+        if length <= Self::LONG_BYTES.max(out.len()) {
+            return out.extend_from_slice(&self.bytes);
+        }
+        let earlier = std::mem::replace(out, self.bytes);
+        out.resize(earlier.len() + length, 0);
+        out.copy_within(..length, earlier.len());
+        out[..earlier.len()].copy_from_slice(&earlier);
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {

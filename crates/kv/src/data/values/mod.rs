@@ -18,7 +18,7 @@ pub(crate) mod list;
 mod member;
 mod new_value;
 mod packed;
-mod piece;
+pub(crate) mod piece;
 mod set;
 pub(crate) mod stream;
 mod string;
@@ -119,7 +119,12 @@ impl Value {
         each_type!(self, it => it.share(pool))
     }
 
-    pub(crate) fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    pub(crate) fn encode(
+        &self,
+        mark: u64,
+        bytes_max: usize,
+        out: &mut impl piece::Output,
+    ) -> Option<u64> {
         each_type!(self, it => it.encode(mark, bytes_max, out))
     }
 

@@ -2,11 +2,77 @@
 //!
 //! A number takes seven bits of each byte, the lowest first; the highest bit says that more follow.
 
+use std::ops::Range;
+
 use super::data_type::MalformedPiece;
+
+/// Takes the bytes of a piece.
+pub(crate) trait Output {
+    fn push(&mut self, byte: u8);
+
+    fn extend_from_slice(&mut self, bytes: &[u8]);
+
+    /// Returns a count that grows by one with each byte.
+    fn len(&self) -> usize;
+}
+
+impl Output for Vec<u8> {
+    #[inline]
+    fn push(&mut self, byte: u8) {
+        Vec::push(self, byte);
+    }
+
+    #[inline]
+    fn extend_from_slice(&mut self, bytes: &[u8]) {
+        Vec::extend_from_slice(self, bytes);
+    }
+
+    #[inline]
+    fn len(&self) -> usize {
+        Vec::len(self)
+    }
+}
+
+/// An output that keeps only a range of a piece, and counts the other bytes without copying them.
+pub(crate) struct Excerpt<'a> {
+    out: &'a mut Vec<u8>,
+    kept: Range<usize>,
+    length: usize,
+}
+
+impl<'a> Excerpt<'a> {
+    pub(crate) fn new(out: &'a mut Vec<u8>, kept: Range<usize>) -> Self {
+        let length = 0;
+        Excerpt { out, kept, length }
+    }
+}
+
+impl Output for Excerpt<'_> {
+    #[inline]
+    fn push(&mut self, byte: u8) {
+        if self.length >= self.kept.start && self.length < self.kept.end {
+            self.out.push(byte);
+        }
+        self.length += 1;
+    }
+
+    #[inline]
+    fn extend_from_slice(&mut self, bytes: &[u8]) {
+        let from = self.kept.start.saturating_sub(self.length).min(bytes.len());
+        let to = self.kept.end.saturating_sub(self.length).min(bytes.len());
+        self.out.extend_from_slice(&bytes[from..to]);
+        self.length += bytes.len();
+    }
+
+    #[inline]
+    fn len(&self) -> usize {
+        self.length
+    }
+}
 
 /// Appends a number.
 #[inline]
-pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
+pub(crate) fn put_number(mut number: u64, out: &mut impl Output) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -15,19 +81,19 @@ pub(crate) fn put_number(mut number: u64, out: &mut Vec<u8>) {
 }
 
 /// Appends length-prefixed bytes.
-pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn put_bytes(bytes: &[u8], out: &mut impl Output) {
     put_number(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
 
 /// Appends elements until they have `bytes_max` bytes. `mark` is the index of the first. Returns
 /// the index of the next, if any are left.
-pub(crate) fn put_elements<T>(
+pub(crate) fn put_elements<T, O: Output>(
     elements: impl Iterator<Item = T>,
     mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
-    put: impl Fn(T, &mut Vec<u8>),
+    out: &mut O,
+    put: impl Fn(T, &mut O),
 ) -> Option<u64> {
     let (start, mut next) = (out.len(), mark);
     let mut elements = elements.peekable();

@@ -119,6 +119,8 @@ impl Store {
         copy.returned = end;
         if end == copy.encoded.len() {
             copy.encoded.clear();
+            // A long element has left its size behind.
+            copy.encoded.shrink_to(bytes_max.saturating_mul(2));
             (copy.returned, copy.edit_count) = (0, 0);
         }
         let end = is_at_end.then(|| copy.end_round());
@@ -262,8 +264,8 @@ impl RangeCopy {
         // The last item may have no edits, since the expiry may be the only change.
         if is_done || edits.count() > 0 {
             let (kind, out) = (new.kind(), &mut self.encoded);
-            push_edits(&it.key, kind, it.expire_at, edits.bytes(), out);
             self.edit_count += edits.count();
+            push_edits(&it.key, kind, it.expire_at, edits, out);
         }
         Some(is_done)
     }

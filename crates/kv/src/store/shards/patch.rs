@@ -16,6 +16,7 @@
 
 use std::num::NonZeroU64;
 
+use crate::data::values::Edits;
 use crate::data::{
     Database, Entry, EntryRef, Garbage, Key, MalformedPiece, Pool, Value, ValueDecoder,
 };
@@ -71,7 +72,7 @@ pub(super) fn push_edits(
     key: &[u8],
     kind: u8,
     expire_at: Option<u64>,
-    edits: &[u8],
+    edits: Edits,
     out: &mut Vec<u8>,
 ) {
     push_item(out, |out| {
@@ -79,7 +80,7 @@ pub(super) fn push_edits(
         out.extend(expire_at.unwrap_or(0).to_le_bytes());
         out.extend((key.len() as u32).to_le_bytes());
         out.extend_from_slice(key);
-        out.extend_from_slice(edits);
+        edits.append_to(out);
         EDITS
     });
 }

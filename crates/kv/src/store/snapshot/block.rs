@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::num::NonZeroU64;
 
 use super::loader::LoadError;
+use crate::data::values::piece::{Excerpt, Output as _};
 use crate::data::{
     Compressor, Entry, EntryRef, INPUT_BYTES_MAX, Key, MalformedPiece, Pool, Value, ValueDecoder,
     decompress,
@@ -13,6 +14,12 @@ use crate::system::TRANSIT_DATABASE;
 /// A block is closed once it reaches this size. It can exceed it by one piece, or in encoding 1 by
 /// one entry.
 pub const BLOCK_BYTES_TARGET: usize = 64 << 10;
+
+/// A longer piece is cut into fragments of this size, from [`levels::LONG_ELEMENTS`] on.
+const FRAGMENT_BYTES: usize = 1 << 20;
+
+/// A fragment makes a reader reserve at most this multiple of its bytes, whatever length it announces.
+const RESERVED_FACTOR: usize = 1 << 10;
 
 pub(super) const HEADER_BYTES: usize = 8;
 
@@ -44,11 +51,13 @@ pub(crate) enum Encoding {
     Three = 3,
     /// The block has a part of the record of deletions, instead of entries.
     Four = 4,
+    /// The block has a fragment of a long piece, and nothing else.
+    Five = 5,
 }
 
 impl Encoding {
     /// The newest encoding that this release reads.
-    pub(super) const NEWEST: Encoding = Encoding::Four;
+    pub(super) const NEWEST: Encoding = Encoding::Five;
 
     /// The encoding that all members of a cluster at this feature level can read.
     pub(crate) fn of_level(feature_level: u32, spills: bool) -> Self {
@@ -60,10 +69,33 @@ impl Encoding {
     }
 }
 
+/// The position at which an entry continues in the next block.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Mark {
+    /// The type's own mark of the next piece.
+    pub(super) piece: u64,
+    /// Exists if that piece goes into fragments.
+    pub(super) cut: Option<Cut>,
+}
+
+/// The progress of a long piece. It is encoded again for each fragment, so no block holds its element whole.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cut {
+    /// The limit with which the piece is encoded.
+    bytes_max: usize,
+    pub(super) length: usize,
+    /// The bytes in earlier fragments.
+    offset: usize,
+}
+
 /// A block that is being written.
 #[derive(Debug)]
 pub(super) struct BlockWriter {
     encoding: Encoding,
+    /// True if long pieces go into fragments.
+    cuts: bool,
+    /// True if the block has a fragment, or the next one does.
+    is_closed: bool,
     bytes: Vec<u8>,
     /// The number of entries that begin in this block.
     entry_count: u32,
@@ -71,20 +103,22 @@ pub(super) struct BlockWriter {
 
 impl BlockWriter {
     /// Starts a block. `continues` is true if it begins with the rest of the previous block's entry.
-    pub(super) fn new(encoding: Encoding, database: u8, continues: bool) -> Self {
+    pub(super) fn new((encoding, cuts): (Encoding, bool), database: u8, continues: bool) -> Self {
         let mut bytes = Vec::with_capacity(BLOCK_BYTES_TARGET + (BLOCK_BYTES_TARGET / 16));
         let flags = if continues { BLOCK_CONTINUES } else { 0 };
         bytes.extend([encoding as u8, database, COMPRESSION_NONE, flags]);
         bytes.extend(0_u32.to_le_bytes());
         BlockWriter {
             encoding,
+            cuts,
+            is_closed: false,
             bytes,
             entry_count: 0,
         }
     }
 
     /// Adds an entry, or the rest of it from `mark` on. Returns the mark of what is left for the next block.
-    pub(super) fn push(&mut self, entry: EntryRef<'_>, mark: Option<u64>) -> Option<u64> {
+    pub(super) fn push(&mut self, entry: EntryRef<'_>, mark: Option<Mark>) -> Option<Mark> {
         if let (Some(cold), None) = (entry.value.cold(), mark)
             && cold.with_piece(|piece| self.push_whole(entry, cold.kind(), piece))
         {
@@ -94,13 +128,16 @@ impl BlockWriter {
         if mark.is_none() {
             self.begin_entry(entry, value.kind());
         }
-        let mut mark = mark.unwrap_or(0);
+        let mut mark = mark.unwrap_or_default();
+        if let Some(cut) = mark.cut {
+            return self.push_fragment(&value, mark.piece, cut);
+        }
         loop {
             let bytes_max = match self.encoding {
                 Encoding::One => usize::MAX,
                 _ => BLOCK_BYTES_TARGET.saturating_sub(self.bytes.len()).max(1),
             };
-            mark = self.push_piece(&value, mark, bytes_max)?;
+            mark = self.push_piece(&value, mark.piece, bytes_max)?;
             if self.is_full() {
                 return Some(mark);
             }
@@ -135,22 +172,60 @@ impl BlockWriter {
     }
 
     /// Appends a length-prefixed piece. Returns the mark of the next piece, if any.
-    fn push_piece(&mut self, value: &Value, mark: u64, bytes_max: usize) -> Option<u64> {
+    fn push_piece(&mut self, value: &Value, piece: u64, bytes_max: usize) -> Option<Mark> {
         if self.encoding == Encoding::One && value.kind() == KIND_INTEGER {
-            return value.encode(mark, bytes_max, &mut self.bytes);
+            return Mark::of(value.encode(piece, bytes_max, &mut self.bytes));
         }
-        let length_at = self.bytes.len();
         self.bytes.extend([0; 4]);
-        let next = value.encode(mark, bytes_max, &mut self.bytes);
-        let more = if next.is_some() { MORE_FOLLOWS } else { 0 };
-        // No element of a value is longer than 512 MiB, and a piece exceeds `bytes_max` by one at most.
-        let length = (self.bytes.len() - length_at - 4) as u32;
-        self.bytes[length_at..length_at + 4].copy_from_slice(&(length | more).to_le_bytes());
+        let start = self.bytes.len();
+        let next = if self.cuts && value.data_bytes() > FRAGMENT_BYTES {
+            let mut excerpt = Excerpt::new(&mut self.bytes, 0..FRAGMENT_BYTES);
+            let next = value.encode(piece, bytes_max, &mut excerpt);
+            match excerpt.len() {
+                ..=FRAGMENT_BYTES => Mark::of(next),
+                length => {
+                    // An empty piece keeps the entry open for the fragments.
+                    self.bytes.truncate(start);
+                    self.is_closed = true;
+                    let cut = Some(Cut {
+                        bytes_max,
+                        length,
+                        offset: 0,
+                    });
+                    Some(Mark { piece, cut })
+                }
+            }
+        } else {
+            Mark::of(value.encode(piece, bytes_max, &mut self.bytes))
+        };
+        self.put_length(start, self.bytes.len() - start, next.is_some());
         next
     }
 
+    /// Makes this empty block the next fragment of a long piece.
+    fn push_fragment(&mut self, value: &Value, piece: u64, cut: Cut) -> Option<Mark> {
+        assert!(self.is_empty(), "a fragment has a block of its own");
+        (self.bytes[0], self.is_closed) = (Encoding::Five as u8, true);
+        self.bytes.extend([0; 4]);
+        let (start, offset) = (self.bytes.len(), cut.offset + FRAGMENT_BYTES);
+        self.bytes.reserve_exact(FRAGMENT_BYTES);
+        let mut excerpt = Excerpt::new(&mut self.bytes, cut.offset..offset);
+        let next = value.encode(piece, cut.bytes_max, &mut excerpt);
+        assert_eq!(excerpt.len(), cut.length, "a piece is always encoded alike");
+        self.put_length(start, cut.length, next.is_some());
+        let cut = (offset < cut.length).then_some(Cut { offset, ..cut });
+        cut.map_or(Mark::of(next), |_| Some(Mark { piece, cut }))
+    }
+
+    /// Fills in the length of the piece whose bytes begin at `start`.
+    fn put_length(&mut self, start: usize, length: usize, has_next: bool) {
+        let more = if has_next { MORE_FOLLOWS } else { 0 };
+        // No element of a value is longer than 512 MiB, and a piece exceeds its limit by one at most.
+        self.bytes[start - 4..start].copy_from_slice(&(length as u32 | more).to_le_bytes());
+    }
+
     pub(super) fn is_full(&self) -> bool {
-        self.bytes.len() >= BLOCK_BYTES_TARGET
+        self.is_closed || self.bytes.len() >= BLOCK_BYTES_TARGET
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -160,6 +235,12 @@ impl BlockWriter {
     pub(super) fn finish(mut self) -> Vec<u8> {
         self.bytes[4..8].copy_from_slice(&self.entry_count.to_le_bytes());
         self.bytes
+    }
+}
+
+impl Mark {
+    fn of(piece: Option<u64>) -> Option<Mark> {
+        piece.map(|piece| Mark { piece, cut: None })
     }
 }
 
@@ -231,9 +312,11 @@ impl DecodedBlock {
             entries_left: u32::from_le_bytes(count),
             open: None,
         };
-        let continuation = match flags {
-            0 => None,
-            BLOCK_CONTINUES => Some(reader.take_continuation()?),
+        let is_fragment = version == Encoding::Five as u8;
+        let continuation = match (flags, is_fragment) {
+            (0, false) => None,
+            (BLOCK_CONTINUES, true) => Some(reader.take_fragment()?),
+            (BLOCK_CONTINUES, false) => Some(reader.take_continuation()?),
             _ => return Err(LoadError::Malformed),
         };
         // The pool is the loader's, which shares these entries later.
@@ -277,8 +360,17 @@ impl DecodedBlock {
 #[derive(Debug)]
 pub(super) struct Continuation {
     pieces: Vec<u8>,
-    /// False if the entry goes on in the next block.
+    /// Exists if those bytes are a fragment. It is the length field of the whole piece.
+    whole_length: Option<u32>,
+    /// False if the entry may go on in the next block.
     pub(super) is_last: bool,
+}
+
+impl Continuation {
+    /// Returns the length of the piece that this is a fragment of, or else 0.
+    pub(super) fn cut_bytes(&self) -> usize {
+        (self.whole_length.unwrap_or(0) & !MORE_FOLLOWS) as usize
+    }
 }
 
 /// An entry whose value continues in the next block.
@@ -289,6 +381,8 @@ pub(super) struct OpenEntry {
     expire_at: Option<NonZeroU64>,
     kind: u8,
     value: ValueDecoder,
+    /// The length field and the first fragments of an incomplete piece.
+    fragments: Option<(u32, Vec<u8>)>,
 }
 
 impl OpenEntry {
@@ -300,6 +394,12 @@ impl OpenEntry {
         open: &mut Option<OpenEntry>,
         pool: &mut Pool,
     ) -> Result<Option<Entry>, LoadError> {
+        if let Some(length) = continuation.whole_length {
+            return self.add_fragment(length, &continuation.pieces, open, pool);
+        }
+        if self.fragments.is_some() {
+            return Err(LoadError::Malformed);
+        }
         let mut reader = BlockReader {
             is_first_encoding: false,
             rest: &continuation.pieces,
@@ -310,6 +410,55 @@ impl OpenEntry {
         *open = reader.open;
         Ok(entry)
     }
+
+    fn add_fragment(
+        mut self,
+        length: u32,
+        fragment: &[u8],
+        open: &mut Option<OpenEntry>,
+        pool: &mut Pool,
+    ) -> Result<Option<Entry>, LoadError> {
+        let piece_bytes = (length & !MORE_FOLLOWS) as usize;
+        let (first_length, mut piece) = self.fragments.take().unwrap_or_else(|| {
+            let bytes = piece_bytes.min(fragment.len().saturating_mul(RESERVED_FACTOR));
+            (length, Vec::with_capacity(bytes))
+        });
+        if first_length != length || piece.len() + fragment.len() > piece_bytes {
+            return Err(LoadError::Malformed);
+        }
+        piece.extend_from_slice(fragment);
+        if piece.len() < piece_bytes {
+            self.fragments = Some((length, piece));
+        } else if length & MORE_FOLLOWS == 0 {
+            return self.finish(&piece, pool).map(Some);
+        } else {
+            self.add_piece(&piece, pool)?;
+        }
+        *open = Some(self);
+        Ok(None)
+    }
+
+    /// Takes a piece that is not the last one.
+    #[inline]
+    fn add_piece(&mut self, piece: &[u8], pool: &mut Pool) -> Result<(), LoadError> {
+        self.value.piece(piece).map_err(malformed)?;
+        self.value.share(pool);
+        Ok(())
+    }
+
+    #[inline]
+    fn finish(self, last: &[u8], pool: &mut Pool) -> Result<Entry, LoadError> {
+        Ok(Entry {
+            key: self.key,
+            value: self.value.finish(last, pool).map_err(malformed)?.into(),
+            version: self.version,
+            expire_at: self.expire_at,
+        })
+    }
+}
+
+fn malformed(_: MalformedPiece) -> LoadError {
+    LoadError::Malformed
 }
 
 /// Reads the entries of an uncompressed block.
@@ -331,9 +480,23 @@ impl<'a> BlockReader<'a> {
             let is_last = length & MORE_FOLLOWS == 0;
             if is_last || self.rest.is_empty() {
                 let pieces = start[..start.len() - self.rest.len()].to_vec();
-                return Ok(Continuation { pieces, is_last });
+                return Ok(Continuation {
+                    pieces,
+                    whole_length: None,
+                    is_last,
+                });
             }
         }
+    }
+
+    /// Takes the whole block as a fragment.
+    fn take_fragment(&mut self) -> Result<Continuation, LoadError> {
+        let whole_length = Some(self.take_u32()?);
+        Ok(Continuation {
+            pieces: std::mem::take(&mut self.rest).to_vec(),
+            whole_length,
+            is_last: false,
+        })
     }
 
     fn begin_entry(&mut self) -> Result<OpenEntry, LoadError> {
@@ -354,6 +517,7 @@ impl<'a> BlockReader<'a> {
             expire_at,
             kind,
             value,
+            fragments: None,
         })
     }
 
@@ -363,7 +527,6 @@ impl<'a> BlockReader<'a> {
         mut entry: OpenEntry,
         pool: &mut Pool,
     ) -> Result<Option<Entry>, LoadError> {
-        let malformed = |_: MalformedPiece| LoadError::Malformed;
         let is_bare = self.is_first_encoding && entry.kind == KIND_INTEGER;
         loop {
             let length = if is_bare { 8 } else { self.take_u32()? };
@@ -371,15 +534,9 @@ impl<'a> BlockReader<'a> {
             let more = if follows { MORE_FOLLOWS } else { 0 };
             let piece = self.take_bytes(length ^ more)?;
             if !follows {
-                return Ok(Some(Entry {
-                    key: entry.key,
-                    value: entry.value.finish(piece, pool).map_err(malformed)?.into(),
-                    version: entry.version,
-                    expire_at: entry.expire_at,
-                }));
+                return entry.finish(piece, pool).map(Some);
             }
-            entry.value.piece(piece).map_err(malformed)?;
-            entry.value.share(pool);
+            entry.add_piece(piece, pool)?;
             if self.rest.is_empty() && self.entries_left == 0 {
                 self.open = Some(entry);
                 return Ok(None);

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::block::{BlockWriter, Encoding, block_of_deletions, compress};
+use super::block::{BlockWriter, Encoding, Mark, block_of_deletions, compress};
+use crate::data::longest::FrozenLongest;
 use crate::data::tree::AHEAD_BYTES;
 use crate::data::{
     Compressor, Entry, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, state_hash,
@@ -38,6 +39,7 @@ pub struct Frozen {
     view: View,
     /// The encoded record of deletions.
     deletions: Arc<[Vec<u8>]>,
+    longest: FrozenLongest,
 }
 
 impl Frozen {
@@ -47,6 +49,7 @@ impl Frozen {
         (feature_level, spills, has_bales): (u32, bool, bool),
         view: View,
         deletions: Arc<[Vec<u8>]>,
+        longest: FrozenLongest,
     ) -> Self {
         let key_count = view.with(|it| it.databases.iter().map(FrozenKeyspace::key_count).sum());
         Frozen {
@@ -58,6 +61,7 @@ impl Frozen {
             key_count: key_count.unwrap_or(0),
             view,
             deletions,
+            longest,
         }
     }
 
@@ -121,13 +125,15 @@ impl Frozen {
     /// Returns uncompressed blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for
     /// [`SnapshotLoader::block`](crate::SnapshotLoader::block) in the same order. At least one.
     pub fn blocks(self) -> Blocks {
-        let encoding = Encoding::of_level(self.feature_level, self.spills);
+        let cuts = self.feature_level >= levels::LONG_ELEMENTS;
+        let encoding = (Encoding::of_level(self.feature_level, self.spills), cuts);
         let encoder = BlockEncoder {
             block: Some(BlockWriter::new(encoding, 0, false)),
             encoding,
             compressor: None,
             saved_bytes: 0,
             mark: None,
+            longest_bytes: 0,
             keys_left: self.key_count(),
             has_bales: self.has_bales,
             window: Window::default(),
@@ -141,6 +147,7 @@ impl Frozen {
             view: self.view,
             encoder,
             deletions,
+            longest: self.longest,
         }
     }
 
@@ -185,6 +192,7 @@ pub struct Blocks {
     encoder: BlockEncoder,
     /// The contents of the blocks that follow the keys.
     deletions: VecDeque<Vec<u8>>,
+    longest: FrozenLongest,
 }
 
 impl Blocks {
@@ -213,11 +221,14 @@ impl Blocks {
 struct BlockEncoder {
     /// The block being filled, or `None` after the last.
     block: Option<BlockWriter>,
-    encoding: Encoding,
+    /// The encoding of entries, and true if long pieces go into fragments.
+    encoding: (Encoding, bool),
     compressor: Option<Compressor>,
     saved_bytes: u64,
     /// The position within the next entry, if it is partly encoded.
-    mark: Option<u64>,
+    mark: Option<Mark>,
+    /// The size of the longest block or piece so far.
+    longest_bytes: usize,
     keys_left: usize,
     has_bales: bool,
     window: Window,
@@ -239,7 +250,7 @@ impl BlockEncoder {
             && let ValueRef::Whole(value) = segment.entry(rest.rank).value
             && let Some(backlog) = value.backlog()
         {
-            backlog.fetch_pieces(self.mark.unwrap_or(0), AHEAD_BYTES, &mut fetch);
+            backlog.fetch_pieces(self.mark.map_or(0, |it| it.piece), AHEAD_BYTES, &mut fetch);
         }
         self.backlog_ahead = fetch;
     }
@@ -324,6 +335,11 @@ impl Iterator for Blocks {
             None => block_of_deletions(&self.deletions.pop_front()?),
         };
         self.view.lease().note_passed(block.len());
+        let cut_bytes = encoder.mark.and_then(|it| it.cut).map_or(0, |it| it.length);
+        encoder.longest_bytes = encoder.longest_bytes.max(block.len()).max(cut_bytes);
+        if encoder.block.is_none() {
+            self.longest.settle(encoder.longest_bytes);
+        }
         if let Some(compressor) = &mut encoder.compressor {
             let before = block.len();
             compress(&mut block, compressor);

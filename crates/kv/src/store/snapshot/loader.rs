@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use super::block::{DecodedBlock, OpenEntry};
+use super::block::{Continuation, DecodedBlock, OpenEntry};
 use super::gauge::{Gauge, MEASURED_BYTES};
 use super::section::{Keys, Section, SectionBuilder};
 use crate::data::keyspace::Sweep;
@@ -93,6 +93,8 @@ pub struct SnapshotLoader {
     gauge: Gauge,
     /// The database and the position of the first key that no sweep has passed.
     swept: (usize, Position),
+    /// The size of the longest section or piece so far.
+    longest_bytes: usize,
 }
 
 impl SnapshotLoader {
@@ -117,6 +119,7 @@ impl SnapshotLoader {
             spill,
             gauge: Gauge::default(),
             swept: (0, Position::FIRST),
+            longest_bytes: 0,
         }
     }
 
@@ -160,6 +163,8 @@ impl SnapshotLoader {
             self.close_database();
         }
         let bytes = section.uncompressed_bytes();
+        let cut_bytes = (section.continuation.as_ref()).map_or(0, Continuation::cut_bytes);
+        self.longest_bytes = self.longest_bytes.max(bytes).max(cut_bytes);
         let shortage = self.gauge.shortage(section.spills, bytes, &self.spill);
         if self.gauge.spills {
             self.pool = Pool::default();
@@ -200,6 +205,7 @@ impl SnapshotLoader {
             self.spill,
         );
         store.state.absence.deletions = self.deletions;
+        store.longest.include(self.longest_bytes);
         store.set_overflow(self.gauge.overflows);
         store
     }

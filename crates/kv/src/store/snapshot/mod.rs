@@ -14,7 +14,7 @@
 //!
 //! | bytes | field |
 //! | ---: | --- |
-//! | 1 | version of the encoding, 1 to 4 |
+//! | 1 | version of the encoding, 1 to 5 |
 //! | 1 | number of the database |
 //! | 1 | compression of the entries: 0 none, 1 [LZ4](crate::data::compression) |
 //! | 1 | flags: 1 when the block begins with the rest of the last entry of the block before |
@@ -47,6 +47,10 @@
 //! unless that is empty. Their headers name the transit database and no entries. Each has two 8-byte versions for each
 //! database: first those of the last loss of traces, and then those of the last swap. Traces follow, each with a
 //! 4-byte hash and an 8-byte version.
+//!
+//! From that level on, a piece of more than 1 MiB is cut, so that no writer, check or transfer holds a long element
+//! whole. Its entry's block ends with an empty piece. Blocks of encoding 5 follow, which continue that entry. Each has
+//! the 4-byte length field of the whole piece, and then its next *fragment* of up to 1 MiB.
 //!
 //! Encoding 1 is used below feature level 2. It has only strings, each in one piece, and no
 //! compression or block flags. An integer's piece has no length. Blocks are compressed only from

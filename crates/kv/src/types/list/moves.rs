@@ -29,19 +29,17 @@ pub(super) fn move_element(
     out: &mut Encoder<'_>,
 ) {
     let element = match context.lookup::<List>(source, out) {
-        Ok(Some(list)) => list
-            .at(at_end(list, from, 1).start)
-            .unwrap_or_default()
-            .to_vec(),
+        Ok(Some(list)) => list.moved_at(at_end(list, from, 1).start),
         Ok(None) => return out.null(),
         Err(Replied) => return,
     };
+    let pays_bytes = context.feature_level() < levels::LONG_ELEMENTS;
     if source == destination {
         // The key must not vanish in between, with its expiry.
         let moved = context.update(source, out, |list: &mut List| {
             let range = at_end(list, from, 1);
             let garbage = list.remove(range);
-            list.push(to, &element);
+            list.push_moved(to, &element, pays_bytes);
             (garbage, Some(to.pushed()))
         });
         let garbage = or_return!(moved);
@@ -49,7 +47,7 @@ pub(super) fn move_element(
         context.notify(from.popped(), source);
     } else {
         let pushed = context.update(destination, out, |list: &mut List| {
-            list.push(to, &element);
+            list.push_moved(to, &element, pays_bytes);
             ((), Some(to.pushed()))
         });
         if pushed.is_err() {
@@ -64,7 +62,7 @@ pub(super) fn move_element(
     context.propagate(|changes| {
         changes.command(&[b"LMOVE", source, destination, from.name(), to.name()]);
     });
-    out.bulk(&element);
+    out.bulk(element.bytes());
 }
 
 /// `LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]`: from the first list that is there.

@@ -5,6 +5,7 @@ use rdb::bloom::Header;
 use super::value::BloomValue;
 use crate::data::Pool;
 use crate::data::values::data_type::Decoder;
+use crate::data::values::piece::Output;
 use crate::data::values::{DataType, MalformedPiece, StringValue, piece};
 
 /// Appends the bits from `mark` on, at most `bytes_max` bytes of them.
@@ -12,7 +13,7 @@ pub(super) fn encode(
     filter: &BloomValue,
     mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
+    out: &mut impl Output,
 ) -> Option<u64> {
     if mark == 0 {
         piece::put_bytes(&filter.header().encode(), out);

@@ -10,6 +10,7 @@ use rdb::{Element, Writer};
 use super::encoding::{self, BloomDecoder};
 use super::sizes::{self, BYTES_MAX, Unmade};
 use crate::data::defrag::{Defrag, Mover, defrag_fields};
+use crate::data::values::piece::Output;
 use crate::data::values::{DataType, StringValue};
 use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::work::{Task, meter};
@@ -260,7 +261,7 @@ impl DataType for BloomValue {
         0
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(self, mark, bytes_max, out)
     }
 

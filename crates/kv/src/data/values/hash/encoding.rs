@@ -7,6 +7,7 @@ use crate::data::Pool;
 use crate::data::tree::{Builder, Fields, MemberScores};
 use crate::data::values::data_type::Decoder;
 use crate::data::values::member::member_hash;
+use crate::data::values::piece::Output;
 use crate::data::values::{MalformedPiece, piece};
 
 /// The forms of a hash.
@@ -20,7 +21,7 @@ pub(super) fn encode(
     hash: &HashValue,
     mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
+    out: &mut impl Output,
 ) -> Option<u64> {
     let fields = hash.range_untimed(mark as usize..hash.untimed_len());
     let times = hash.expiring().map(|expiring| &expiring.times);

@@ -14,6 +14,7 @@ use crate::data::defrag::{Defrag, Mover};
 use crate::data::tree::{Fields, Pairs, Spot, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
 use crate::data::values::member::{charge_hash, is_same_member, member_hash};
+use crate::data::values::piece::Output;
 use crate::data::{Garbage, Pool, Skew};
 use crate::work::{Task, meter, steps};
 
@@ -345,7 +346,7 @@ impl DataType for HashValue {
         }
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(self, mark, bytes_max, out)
     }
 

@@ -14,6 +14,7 @@ use super::value::JsonValue;
 use super::walk::{Event, Walk};
 use crate::data::Pool;
 use crate::data::values::data_type::Decoder;
+use crate::data::values::piece::Output;
 use crate::data::values::{MalformedPiece, piece};
 
 const NULL: u64 = 0;
@@ -37,7 +38,7 @@ pub(super) fn encode(
     root: &Json,
     mut mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
+    out: &mut impl Output,
 ) -> Option<u64> {
     let (mut walk, start) = (Walk::skipping(root, mark as usize), out.len());
     loop {
@@ -57,7 +58,7 @@ pub(super) fn encode(
 }
 
 /// Appends a value without its children.
-pub(super) fn put_value(value: &Json, out: &mut Vec<u8>) {
+pub(super) fn put_value(value: &Json, out: &mut impl Output) {
     let mut put = |numbers: &[u64]| numbers.iter().for_each(|it| piece::put_number(*it, out));
     match value {
         Json::Null => put(&[NULL]),
@@ -68,7 +69,7 @@ pub(super) fn put_value(value: &Json, out: &mut Vec<u8>) {
         Json::Unsigned(number) => put(&[NATURAL, *number]),
         Json::Float(number) => {
             put(&[FLOAT]);
-            out.extend(number.to_le_bytes());
+            out.extend_from_slice(&number.to_le_bytes());
         }
         Json::String(text) => {
             put(&[STRING]);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::sharing::KnownParts;
 use crate::data::defrag::{Defrag, Mover};
+use crate::data::longest;
 use crate::data::pool::hash_of;
 use crate::data::rolling::padded_words;
 
@@ -64,6 +65,7 @@ impl Text {
     }
 
     fn long(text: Box<str>) -> Text {
+        longest::note(text.len());
         let hash = hash_of(text.as_bytes());
         Text(Form::Long(Arc::new(Long { hash, text })))
     }

@@ -11,6 +11,7 @@ use super::print::{Format, print};
 use super::sequence::Element;
 use super::walk::{Event, Walk};
 use crate::data::defrag::defrag_fields;
+use crate::data::values::piece::Output;
 use crate::data::values::{DataType, piece};
 use crate::data::{Garbage, Pool, Skew};
 use crate::work::{Task, meter, steps};
@@ -126,7 +127,7 @@ impl DataType for JsonValue {
         0
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(self.root(), mark, bytes_max, out)
     }
 

@@ -6,10 +6,16 @@ use super::value::{End, List, SMALL_BYTES_MAX};
 use crate::data::Pool;
 use crate::data::tree::{Builder, Items};
 use crate::data::values::data_type::Decoder;
+use crate::data::values::piece::Output;
 use crate::data::values::{MalformedPiece, piece};
 
 /// Appends the elements from index `mark` on, until they have `bytes_max` bytes.
-pub(super) fn encode(list: &List, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+pub(super) fn encode(
+    list: &List,
+    mark: u64,
+    bytes_max: usize,
+    out: &mut impl Output,
+) -> Option<u64> {
     let elements = list.range(mark as usize..list.len());
     piece::put_elements(elements, mark, bytes_max, out, piece::put_bytes)
 }

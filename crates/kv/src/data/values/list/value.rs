@@ -16,6 +16,7 @@ use crate::data::count::COLLECTION_BYTES;
 use crate::data::defrag::{Defrag, Mover};
 use crate::data::tree::{Backlog, Builder, Items, Strip, StripRange, Tree, TreeIter};
 use crate::data::values::DataType;
+use crate::data::values::piece::Output;
 use crate::data::{Garbage, KeyEvent, Pool, Skew};
 use crate::spill::Spill;
 use crate::work::{Meter, Task, meter, mirror, steps};
@@ -101,6 +102,24 @@ impl End {
     }
 }
 
+/// A move shares an element of this size. Such an element is alone in its leaf or in its small list.
+const SHARED_BYTES_MIN: usize = 64 << 10;
+
+/// An element on its way from one list to another.
+pub(crate) enum Moving {
+    Copied(Vec<u8>),
+    Shared(Strip<Items>),
+}
+
+impl Moving {
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            Moving::Copied(bytes) => bytes,
+            Moving::Shared(leaf) => meter::free(|| leaf.at(0)).expect("it has an element"),
+        }
+    }
+}
+
 impl List {
     /// Adds an element at an end.
     pub(crate) fn push(&mut self, end: End, element: &[u8]) {
@@ -109,6 +128,21 @@ impl List {
             End::Right => self.len(),
         };
         self.insert(index, element);
+    }
+
+    /// Adds an element of any list at an end. Unless it `pays_bytes`, a shared element is charged like an empty one.
+    pub(crate) fn push_moved(&mut self, end: End, moved: &Moving, pays_bytes: bool) {
+        let Moving::Shared(leaf) = moved else {
+            return self.push(end, moved.bytes());
+        };
+        let element = moved.bytes();
+        self.change(element.len() * usize::from(pays_bytes), |list| {
+            list.prepare(element, list.len());
+            match list {
+                List::Small(strip) => *strip = leaf.clone(),
+                List::Large(tree) => Arc::make_mut(tree).push_long(end == End::Right, leaf.clone()),
+            }
+        });
     }
 
     /// Inserts an element so that `index` others are before it.
@@ -189,6 +223,16 @@ impl List {
             List::Large(tree) => tree.at(index),
         });
         element.inspect(|element| meter::charge_read(element.len()))
+    }
+
+    /// Returns the element at `index`, which is within the list, for [`List::push_moved`].
+    pub(crate) fn moved_at(&self, index: usize) -> Moving {
+        let element = self.at(index).unwrap_or_default();
+        match self {
+            _ if element.len() < SHARED_BYTES_MIN => Moving::Copied(element.to_vec()),
+            List::Small(strip) => Moving::Shared(strip.clone()),
+            List::Large(tree) => Moving::Shared(meter::free(|| tree.leaf_at(index).0.clone())),
+        }
     }
 
     /// The elements in a range of indexes, which is within the list.
@@ -399,7 +443,7 @@ impl DataType for List {
         0
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(&self.for_reader(), mark, bytes_max, out)
     }
 

@@ -7,6 +7,7 @@ use crate::data::Pool;
 use crate::data::tree::{Builder, Members, Strip};
 use crate::data::values::data_type::Decoder;
 use crate::data::values::member::member_hash;
+use crate::data::values::piece::Output;
 use crate::data::values::{DataType, MalformedPiece, piece};
 use crate::syntax::parse_integer;
 
@@ -20,7 +21,7 @@ pub(super) fn encode(
     set: &SetValue,
     mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
+    out: &mut impl Output,
 ) -> Option<u64> {
     let members = set.iter_from(mark as usize);
     piece::put_elements(members, mark, bytes_max, out, |member, out| {

@@ -13,6 +13,7 @@ use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::SHARED_BYTES_MIN;
 use crate::data::tree::{Items, Members, Strip, Tree};
 use crate::data::values::member::{is_same_member, member_hash};
+use crate::data::values::piece::Output;
 use crate::data::values::{DataType, capacity};
 use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::syntax::parse_integer;
@@ -406,7 +407,7 @@ impl DataType for SetValue {
         }
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(self, mark, bytes_max, out)
     }
 

@@ -12,6 +12,7 @@ use super::value::{Counters, Stream};
 use crate::data::Pool;
 use crate::data::tree::Builder;
 use crate::data::values::data_type::Decoder;
+use crate::data::values::piece::Output;
 use crate::data::values::{MalformedPiece, piece};
 
 /// The byte before each element.
@@ -46,7 +47,7 @@ pub(super) fn encode(
     stream: &Stream,
     mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
+    out: &mut impl Output,
 ) -> Option<u64> {
     let groups = stream.groups();
     let counters = (mark == 0).then(|| Element::Counters(stream.counters(), groups.last_number));
@@ -82,7 +83,7 @@ pub(super) fn encode(
     piece::put_elements(elements, mark, bytes_max, out, put)
 }
 
-fn put(element: Element<'_>, out: &mut Vec<u8>) {
+fn put(element: Element<'_>, out: &mut impl Output) {
     match element {
         Element::Counters(counters, last_number) => {
             out.push(tag::COUNTERS);
@@ -138,13 +139,13 @@ fn put(element: Element<'_>, out: &mut Vec<u8>) {
     }
 }
 
-fn put_id(id: StreamId, out: &mut Vec<u8>) {
+fn put_id(id: StreamId, out: &mut impl Output) {
     piece::put_number(id.time_ms(), out);
     piece::put_number(id.sequence(), out);
 }
 
 /// Appends an optional number. `None` and the greatest number are both written as 0.
-fn put_option(number: Option<u64>, out: &mut Vec<u8>) {
+fn put_option(number: Option<u64>, out: &mut impl Output) {
     piece::put_number(number.map_or(0, |number| number.wrapping_add(1)), out);
 }
 

@@ -17,6 +17,7 @@ use crate::data::count::COLLECTION_BYTES;
 use crate::data::defrag::defrag_fields;
 use crate::data::tree::{Backlog, Tree, TreeIter};
 use crate::data::values::DataType;
+use crate::data::values::piece::Output;
 use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::spill::{Bale, Spill};
 use crate::work::{Task, mirror, steps};
@@ -406,7 +407,7 @@ impl DataType for Stream {
         0
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(&self.for_reader(), mark, bytes_max, out)
     }
 

@@ -4,6 +4,7 @@ use super::value::StringValue;
 use crate::data::Pool;
 use crate::data::values::MalformedPiece;
 use crate::data::values::data_type::Decoder;
+use crate::data::values::piece::Output;
 
 /// The forms of a string.
 pub(super) const FORM_INTEGER: u8 = 1;
@@ -15,10 +16,10 @@ pub(super) fn encode(
     string: &StringValue,
     mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
+    out: &mut impl Output,
 ) -> Option<u64> {
     if let Some(integer) = string.as_integer() {
-        out.extend(integer.to_le_bytes());
+        out.extend_from_slice(&integer.to_le_bytes());
         return None;
     }
     let start = mark as usize;

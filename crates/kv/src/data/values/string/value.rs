@@ -20,6 +20,7 @@ use super::rope::{CHUNK_BYTES, Rope};
 use crate::data::cache::prefetch_shared;
 use crate::data::defrag::{Defrag, Mover};
 use crate::data::pool::SHARED_BYTES_MIN;
+use crate::data::values::piece::Output;
 use crate::data::values::{Buffer, DataType, Packing, capacity};
 use crate::data::{Garbage, Pool, Skew, rolling};
 use crate::syntax::{integer_text_len, parse_integer};
@@ -497,7 +498,7 @@ impl DataType for StringValue {
         }
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(self, mark, bytes_max, out)
     }
 

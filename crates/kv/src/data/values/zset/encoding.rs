@@ -6,6 +6,7 @@ use super::value::{Repr, SMALL_BYTES_MAX, SMALL_MEMBERS_MAX, Trees, ZSetValue};
 use crate::data::Pool;
 use crate::data::tree::{Builder, Scores};
 use crate::data::values::data_type::Decoder;
+use crate::data::values::piece::Output;
 use crate::data::values::{MalformedPiece, piece};
 
 /// The forms of a sorted set.
@@ -17,7 +18,7 @@ pub(super) fn encode(
     zset: &ZSetValue,
     mark: u64,
     bytes_max: usize,
-    out: &mut Vec<u8>,
+    out: &mut impl Output,
 ) -> Option<u64> {
     let members = zset.range(mark as usize..zset.len());
     piece::put_elements(members, mark, bytes_max, out, |(member, score), out| {

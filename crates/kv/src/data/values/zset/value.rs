@@ -15,6 +15,7 @@ use crate::data::tree::{
 };
 use crate::data::values::DataType;
 use crate::data::values::member::{charge_hash, is_same_member, member_hash};
+use crate::data::values::piece::Output;
 use crate::data::{Garbage, Pool, Skew};
 use crate::work::{Meter, Task};
 
@@ -488,7 +489,7 @@ impl DataType for ZSetValue {
         }
     }
 
-    fn encode(&self, mark: u64, bytes_max: usize, out: &mut Vec<u8>) -> Option<u64> {
+    fn encode(&self, mark: u64, bytes_max: usize, out: &mut impl Output) -> Option<u64> {
         encoding::encode(self, mark, bytes_max, out)
     }
 
