@@ -7,6 +7,7 @@
 //! 2. Beyond that, a connection reads only while it is small. Ordinary requests thus pass a broadcast or a bulk load.
 //! 3. The others queue for the *turn*. Its holder reads to the end of its frame, which then leaves.
 //!
+//! A frame of known length starts only if all of it fits, and large frames leave a reserve to the small connections.
 //! A reply frees its request, so replies never queue behind requests.
 
 use std::collections::VecDeque;
@@ -34,6 +35,14 @@ pub(crate) struct Charge {
     pub(crate) flow_bytes: [usize; 2],
     /// The largest copy that its next event may make, when a buffer grows or a whole frame is passed on.
     pub(crate) copy_bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fit {
+    Now,
+    /// Other connections must free memory first.
+    Later,
+    Never,
 }
 
 #[derive(Debug)]
@@ -111,14 +120,19 @@ impl Budget {
         lacking_bytes: Option<usize>,
     ) -> usize {
         let (lane, bytes) = (self.lane(flow), charge.flow_bytes[flow as usize]);
-        let has_turn = lane.turn.is_some_and(|it| it.slot == slot) && self.can_grow(charge);
+        let has_turn = lane.turn.is_some_and(|it| it.slot == slot)
+            && self.fit(charge, lacking_bytes) == Fit::Now;
         let is_alone = lane.excess_bytes - charge.excess_bytes(flow) < self.capacity() / 8;
+        // The small connections must leave room for the frame that a turn completes.
+        let excess_bytes = self.lanes[0].excess_bytes + self.lanes[1].excess_bytes;
+        let has_small_room = self.buffered_bytes - excess_bytes < self.capacity() / 2
+            && self.buffered_bytes + READ_BYTES < self.capacity();
         match lacking_bytes {
             _ if has_turn && is_alone && !self.is_used_up() => READ_BYTES,
             // The start of its next frame must leave it small.
             Some(lacking_bytes) if has_turn => lacking_bytes.clamp(SMALL_BYTES / 2, READ_BYTES),
-            _ if self.is_used_up() => 0,
-            _ => SMALL_BYTES.saturating_sub(bytes),
+            _ if has_small_room => SMALL_BYTES.saturating_sub(bytes),
+            _ => 0,
         }
     }
 
@@ -135,17 +149,27 @@ impl Budget {
         self.lane(flow).excess_bytes >= self.capacity() / 8 || self.is_used_up()
     }
 
-    /// Returns true if only the holders of the turns may read.
     #[inline]
     pub(crate) fn is_used_up(&self) -> bool {
         self.buffered_bytes >= self.capacity() / 4 * 3
     }
 
-    /// Returns false if a connection must wait until others have freed memory. Waiting is useless for one that would
-    /// not fit alone, so that one reads on, and exceeds the limit.
-    pub(crate) fn can_grow(&self, charge: &Charge) -> bool {
-        let fits = |bytes: usize| bytes + charge.copy_bytes + 2 * READ_BYTES <= self.capacity();
-        fits(self.buffered_bytes) || !fits(charge.buffered_bytes())
+    /// Judges whether a connection can complete its frame, and make a copy of it.
+    pub(crate) fn fit(&self, charge: &Charge, lacking_bytes: Option<usize>) -> Fit {
+        let rest_bytes = lacking_bytes.unwrap_or(0).min(self.bytes_max) + READ_BYTES;
+        let more_bytes = charge.copy_bytes + 2 * rest_bytes;
+        let (own_bytes, capacity) = (charge.buffered_bytes() + more_bytes, self.capacity());
+        let unreserved = capacity - capacity / 16;
+        let limit = if own_bytes > unreserved {
+            capacity
+        } else {
+            unreserved
+        };
+        match self.buffered_bytes + more_bytes <= limit {
+            true => Fit::Now,
+            false if own_bytes <= capacity => Fit::Later,
+            false => Fit::Never,
+        }
     }
 
     #[inline]
@@ -175,7 +199,7 @@ impl Charge {
     }
 
     #[inline]
-    fn excess_bytes(&self, flow: Flow) -> usize {
+    pub(crate) fn excess_bytes(&self, flow: Flow) -> usize {
         self.flow_bytes[flow as usize].saturating_sub(SMALL_BYTES)
     }
 }

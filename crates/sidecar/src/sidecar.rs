@@ -59,6 +59,8 @@ pub struct Sidecar {
     connections: Vec<Option<Box<Connection>>>,
     free_slots: Vec<usize>,
     clients_max: usize,
+    /// The time since which a frame waits for memory that nobody frees.
+    stuck_us: Option<u64>,
     ticked_us: u64,
     next_tick_us: u64,
     checked_us: u64,
@@ -91,6 +93,7 @@ impl Sidecar {
             connections: Vec::new(),
             free_slots: Vec::new(),
             clients_max: options.clients_max,
+            stuck_us: None,
             ticked_us: now_us,
             next_tick_us: now_us,
             checked_us: now_us,
@@ -246,6 +249,7 @@ impl Sidecar {
         if now_us >= self.checked_us + check_us {
             self.context.pool.forget_stale(now_us);
             self.check_all();
+            self.relieve();
             FLOWS.into_iter().for_each(|it| self.check_turn(it));
         }
         let interval_us = self.context.nodes.interval_us(now_us).min(TICK_US_MAX);

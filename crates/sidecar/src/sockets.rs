@@ -27,7 +27,7 @@ impl Socket {
 pub enum Action {
     /// Dials a node's `HOST:PORT`. Reports `connected` after the TLS handshake, or else `closed`.
     Connect(Socket, String),
-    /// Writes the socket's output, now and whenever the socket takes more.
+    /// Writes the socket's output, now and whenever the socket takes more. A client's full socket is tried too.
     Flush(Socket),
     /// Reads the socket again, after `input_room` has returned 0.
     Resume(Socket),

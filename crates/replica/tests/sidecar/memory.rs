@@ -108,6 +108,44 @@ fn only_clients_that_do_not_read_are_disconnected() {
 }
 
 #[test]
+fn slow_readers_stay_connected_and_hold_up_no_smaller_reply() {
+    let bed = &mut one_node();
+    let value = "v".repeat(500_000);
+    bed.direct(&format!("SET k {value}; SET small {}", &value[..20_000]));
+    let (slow, other) = ([(); 6].map(|()| bed.connect()), writer(bed));
+    for app in slow {
+        set_deaf(bed, app, true);
+        offer(bed, app, "GET k");
+    }
+    for _ in 0..8 {
+        bed.run_ms(1_000);
+        for app in slow {
+            let byte = bed.shell.sidecar.output(app).first().copied();
+            (bed.shell.sidecar).written(bed.now_us(), app, usize::from(byte.is_some()));
+            (bed.shell.apps.get_mut(&app).expect("a client").received).extend(byte);
+        }
+        let began_us = bed.now_us();
+        offer(bed, other, "GET small");
+        assert_eq!(bed.take(other, 1).len(), 20_000);
+        assert!(bed.now_us() < began_us + 1_000_000);
+    }
+    slow.iter().for_each(|it| set_deaf(bed, *it, false));
+    slow.iter()
+        .for_each(|it| assert!(bed.take(*it, 1) == value));
+    check_end(bed, 0);
+}
+
+#[test]
+fn a_request_that_can_never_fit_is_refused_before_it_has_arrived() {
+    let bed = &mut one_node();
+    let app = writer(bed);
+    offer(bed, app, &format!("SET k {}", "v".repeat(LIMIT)));
+    assert!(bed.take(app, 1).starts_with("-OOM "));
+    assert!(bed.shell.peak_bytes < LIMIT / 2, "{}", bed.shell.peak_bytes);
+    check_end(bed, 1);
+}
+
+#[test]
 fn a_client_that_stops_within_a_request_holds_up_no_other() {
     let bed = &mut one_node();
     let request = format!("EXISTS {}", "v".repeat(400_000));

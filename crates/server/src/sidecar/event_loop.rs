@@ -334,7 +334,10 @@ impl EventLoop {
     fn act(&mut self) {
         while let Some(action) = self.sidecar.next_action() {
             match action {
-                Action::Flush(socket) => self.schedule(socket, true),
+                Action::Flush(socket) => {
+                    (find(&mut self.streams, socket).into_iter()).for_each(Stream::retry_client);
+                    self.schedule(socket, true);
+                }
                 Action::Connect(socket, address) => self.dialler.start(socket, &address),
                 Action::Resume(socket) => {
                     (find(&mut self.streams, socket).into_iter()).for_each(|it| it.set_held(false));

@@ -230,6 +230,12 @@ impl Stream {
         self.must_finish = true;
     }
 
+    /// Lets the next write try a client's socket, although it has reported no room.
+    #[inline]
+    pub(super) fn retry_client(&mut self) {
+        self.is_writable |= self.route.is_none();
+    }
+
     pub(super) fn avoid_route(&self) {
         self.route.iter().for_each(|it| it.works.set(false));
     }

@@ -1,10 +1,10 @@
 //! Tells the [budget](crate::budget) what a connection holds, and decides whether its sockets are read.
 
 use super::{Connection, QUEUED_BYTES_MAX, Stage};
-use crate::budget::{Charge, Flow};
+use crate::budget::{Charge, Fit, Flow};
 use crate::context::Context;
 use crate::request::Request;
-use crate::sockets::{Socket, Sockets};
+use crate::sockets::{Action, Socket, Sockets};
 
 /// The bytes of unanswered requests from which the client is held back. A round trip carries that much.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -67,15 +67,22 @@ impl Connection {
     }
 
     /// Leaves the queue of a flow. Returns true if it can use the turn.
-    pub(crate) fn leave_queue(&mut self, flow: Flow, sockets: &Sockets) -> bool {
+    pub(crate) fn leave_queue(&mut self, flow: Flow, context: &Context) -> bool {
+        let sockets = &context.sockets;
         std::mem::take(&mut self.is_queued[flow as usize])
             && self.source(flow).is_some_and(|it| sockets.is_held(it))
             && self.wants_input(flow, sockets)
-            && self.lacking_bytes(flow, sockets).is_some()
+            && self.fit(flow, context) == Some(Fit::Now)
+    }
+
+    /// Judges whether the rest of its frame fits. Returns `None` if it has a whole frame.
+    pub(crate) fn fit(&self, flow: Flow, context: &Context) -> Option<Fit> {
+        let lacking_bytes = self.lacking_bytes(flow, &context.sockets)?;
+        Some(context.budget.fit(&self.charge, Some(lacking_bytes)))
     }
 
     /// Returns the least bytes that must arrive in a flow before it can free memory, or `None` if it has a whole frame.
-    pub(crate) fn lacking_bytes(&self, flow: Flow, sockets: &Sockets) -> Option<usize> {
+    fn lacking_bytes(&self, flow: Flow, sockets: &Sockets) -> Option<usize> {
         let link = self.link.as_ref();
         match flow {
             Flow::Requests => {
@@ -104,10 +111,17 @@ impl Connection {
         self.unread_us.take_if(|_| socket == self.client);
     }
 
-    /// Returns true if the client has left its output unread for long. Call it at each check.
-    pub(crate) fn is_deaf(&mut self, context: &Context) -> bool {
-        !context.sockets.output(self.client).is_empty()
-            && context.now_us >= *self.unread_us.get_or_insert(context.now_us) + UNREAD_US
+    /// Returns `None` if the client has all its output, and otherwise true if it has taken none for long.
+    pub(crate) fn is_deaf(&mut self, context: &mut Context) -> Option<bool> {
+        if context.sockets.output(self.client).is_empty() {
+            return None;
+        }
+        // A full socket reports room only after megabytes have left, which takes a slow reader many seconds.
+        context
+            .sockets
+            .actions
+            .push_back(Action::Flush(self.client));
+        Some(context.now_us >= *self.unread_us.get_or_insert(context.now_us) + UNREAD_US)
     }
 
     /// Returns true if it would take input while memory is plentiful.
