@@ -28,7 +28,7 @@ use crate::session::{ReplyEnd, Sessions};
 use crate::stats::Stats;
 
 use self::copies::CopyCounts;
-use self::held::HeldPops;
+use self::held::HeldLine;
 use self::keys::KeyWaits;
 use self::lanes::LanePops;
 use self::queries::QueryWaits;
@@ -41,7 +41,7 @@ pub use self::receipt::RECEIPT_BYTES_MAX;
 pub(crate) struct BlockedClients {
     pub(crate) keys: KeyWaits,
     pub(crate) lanes: LanePops,
-    pub(crate) held: HeldPops,
+    pub(crate) held: HeldLine,
     /// The buffer for the encoded receipt.
     receipt: Vec<u8>,
     pub(crate) streams: StreamWaits,
@@ -57,7 +57,7 @@ impl BlockedClients {
         BlockedClients {
             keys: KeyWaits::new(config),
             lanes: LanePops::new(config.incarnation),
-            held: HeldPops::default(),
+            held: HeldLine::default(),
             receipt: Vec::new(),
             streams: StreamWaits::default(),
             copies: CopyCounts::default(),
@@ -126,9 +126,9 @@ impl BlockedClients {
 
     /// Ends the wait of a client that leaves, also in the log.
     pub(crate) fn abandon(&mut self, sessions: &mut Sessions, client: ClientId) {
-        self.held.remove(held::HeldPop::Request(client));
+        self.held.remove(held::Held::Request(client));
         if let Some(Blocked::Keys(wait)) = self.release(sessions, client) {
-            self.held.remove(held::HeldPop::Claim(wait));
+            self.held.remove(held::Held::Claim(wait));
             self.keys.leave(wait);
         }
     }

@@ -124,7 +124,7 @@ impl Node<'_> {
 
     /// Continues with the clients that were woken, and sends the reads that found an expired key to the log.
     pub fn run_runnable(&mut self) {
-        self.serve_held_pops();
+        self.serve_held();
         // Clients that are woken meanwhile wait for the next round.
         for _ in 0..self.gateway.sessions.runnable().len() {
             if let Some(client) = self.gateway.sessions.take_runnable() {

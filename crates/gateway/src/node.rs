@@ -667,7 +667,7 @@ impl<'a> Node<'a> {
             .set_sample(sample, &gateway.sessions.account);
     }
 
-    /// Sets the limits that follow the free memory, and makes room for reads and pops that have waited too long.
+    /// Sets the limits that follow the free memory, and makes room for the requests that have waited too long.
     pub(crate) fn limit_output(&mut self) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let room = gateway.output_room;
@@ -684,7 +684,7 @@ impl<'a> Node<'a> {
         let starved_us =
             (gateway.reads.starved_us(now_us)).max(gateway.blocked.held.starved_us(now_us));
         if starved_us > gateway.timeout_us() {
-            let reason = "other clients' reads or pops wait for room within maxmemory-clients";
+            let reason = "other clients' requests wait for room within maxmemory-clients";
             let bytes_max = gateway.sessions.account.short_bytes();
             gateway.sessions.evict(bytes_max, reason);
         }

@@ -167,7 +167,7 @@ impl Gateway {
     #[inline]
     pub fn has_work_besides_reads(&self) -> bool {
         !self.sessions.runnable().is_empty()
-            || self.has_room_for_held_pop()
+            || self.has_room_for_held()
             || self.sessions.has_cut()
             || self.attached.has_work(&self.sessions)
             || self.all_shards.has_work()

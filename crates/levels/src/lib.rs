@@ -317,7 +317,8 @@ pub const FOUNDED_PLAIN: u32 = 11;
 /// Every blocking pop waits for its client's node to confirm it, whatever `confirm-blocking-pops` has been set to.
 pub const CONFIRMED_POPS: u32 = 11;
 
-/// A relay puts back the elements of a blocking pop whose reply was too large.
+/// A shard withholds a relayed pop whose reply would not fit, and a relay puts back the elements of a blocking pop
+/// whose reply was too large.
 pub const RETURNED_POPS: u32 = 11;
 
 /// After a failover or a replacement, two shards reconcile their loans without waiting for the later one's time.
@@ -350,5 +351,8 @@ pub const FULL_ORDER: u32 = 11;
 /// A single command that removes elements keeps no old form of a value whose copy might not fit. It runs to its end.
 pub const FINAL_REMOVALS: u32 = 11;
 
-/// Snapshots cut a long element into blocks of encoding 5. A move between lists shares it, and is charged no bytes.
+/// Snapshots cut a long element into blocks of encoding 5. A move between lists, and a blocking pop, is charged no bytes for it.
 pub const LONG_ELEMENTS: u32 = 11;
+
+/// Replicas keep the reply to a sidecar's transaction that also has commands on its connection, such as `SELECT`.
+pub const MIXED_REPLIES: u32 = 11;

@@ -1,7 +1,8 @@
-//! The line of the pops whose replies have no room in the [account](crate::session::account).
+//! The line of the pops and the replays whose output has no room in the [account](crate::session::account).
 //!
 //! A reply of the log cannot wait, so a pop waits before it enters the log. The claim of a served wait does the
 //! same, and its elements stay in the state meanwhile. Each pop that goes on gets a *promise* of room for its reply.
+//! After a failure, all subscribers of the sidecars ask for their missed messages at once, so those replays wait too.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,18 +11,18 @@ use kv::WaitId;
 use crate::client::ClientId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum HeldPop {
+pub(crate) enum Held {
     /// The client's next request.
     Request(ClientId),
     Claim(WaitId),
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct HeldPops {
+pub(crate) struct HeldLine {
     /// The oldest comes first.
-    line: VecDeque<HeldPop>,
-    /// Invariant: exactly the pops of the line.
-    members: BTreeSet<HeldPop>,
+    line: VecDeque<Held>,
+    /// Invariant: exactly the members of the line.
+    members: BTreeSet<Held>,
     /// The time since which none of them has gone on.
     since_us: u64,
     /// The client that has just left the line, and so may pass it.
@@ -30,26 +31,26 @@ pub(crate) struct HeldPops {
     pub(crate) relayed_bytes: usize,
 }
 
-impl HeldPops {
-    /// Adds a pop at the end, unless it has its place.
-    pub(crate) fn push(&mut self, pop: HeldPop, now_us: u64) {
+impl HeldLine {
+    /// Adds a request or a claim at the end, unless it has its place.
+    pub(crate) fn push(&mut self, held: Held, now_us: u64) {
         if self.line.is_empty() {
             self.since_us = now_us;
         }
-        if self.members.insert(pop) {
-            self.line.push_back(pop);
+        if self.members.insert(held) {
+            self.line.push_back(held);
         }
     }
 
-    pub(crate) fn take_first(&mut self, now_us: u64) -> Option<HeldPop> {
+    pub(crate) fn take_first(&mut self, now_us: u64) -> Option<Held> {
         self.since_us = now_us;
         (self.line.pop_front()).inspect(|it| _ = self.members.remove(it))
     }
 
     #[inline]
-    pub(crate) fn remove(&mut self, pop: HeldPop) {
-        if !self.is_empty() && self.members.remove(&pop) {
-            self.line.retain(|it| *it != pop);
+    pub(crate) fn remove(&mut self, held: Held) {
+        if !self.is_empty() && self.members.remove(&held) {
+            self.line.retain(|it| *it != held);
         }
     }
 
@@ -58,11 +59,11 @@ impl HeldPops {
         self.line.is_empty()
     }
 
-    pub(crate) fn has(&self, pop: HeldPop) -> bool {
-        self.members.contains(&pop)
+    pub(crate) fn has(&self, held: Held) -> bool {
+        self.members.contains(&held)
     }
 
-    /// Returns the time for which pops have waited for room in vain.
+    /// Returns the time for which the line has waited for room in vain.
     pub(crate) fn starved_us(&self, now_us: u64) -> u64 {
         match self.is_empty() {
             true => 0,

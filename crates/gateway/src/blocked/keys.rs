@@ -24,7 +24,7 @@ use crate::session::account::{FREE_BYTES, Message};
 use crate::session::blocked::{Blocked, Deadline};
 
 use super::cut::UnlistedPops;
-use super::held::HeldPop;
+use super::held::Held;
 use super::pops::Pops;
 use super::{BlockedClients, Blocking};
 
@@ -407,7 +407,7 @@ impl Blocking<'_> {
         }
         // After a snapshot, `claims` must have only those that the log may have got.
         self.blocked.keys.claims.remove(&wait);
-        (self.blocked.held).push(HeldPop::Claim(wait), self.now.mono_us);
+        (self.blocked.held).push(Held::Claim(wait), self.now.mono_us);
     }
 
     /// Writes a claim that has waited for room, unless its wait has ended or was dropped meanwhile.

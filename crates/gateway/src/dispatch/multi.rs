@@ -129,8 +129,8 @@ impl Node<'_> {
     }
 
     pub(super) fn start_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        let session = self.session(client);
-        let Some(multi) = session.multi() else {
+        let level = self.group.store().feature_level();
+        let Some(multi) = self.session(client).multi() else {
             return self.reply_error(client, run, transaction::EXEC_WITHOUT_MULTI.as_bytes());
         };
         if multi.aborted {
@@ -138,7 +138,7 @@ impl Node<'_> {
             return self.discard_if(taken, client, b"exec");
         }
         let (has_write, is_portable, solo) =
-            (multi.write_count > 0, multi.is_portable(), multi.solo);
+            (multi.write_count > 0, multi.is_portable(level), multi.solo);
         if let Some(error) = self.group.refusal() {
             let taken = self.reply_error(client, run, error.as_bytes());
             return self.discard_if(taken, client, b"exec");
@@ -194,7 +194,8 @@ impl Node<'_> {
             return Taken::Yes;
         }
         self.target_log(run);
-        let is_kept = multi.is_portable() && self.is_numbered(client);
+        let level = self.group.store().feature_level();
+        let is_kept = multi.is_portable(level) && self.is_numbered(client);
         self.name_request(client, is_kept);
         self.gateway.promise(promised_bytes);
         let gathering = self.gateway.outbox.gathering();

@@ -6,7 +6,7 @@ use group::entry::command::Reader;
 use kv::{CommandSpec, PopForecast};
 
 use super::{Run, Taken};
-use crate::blocked::held::HeldPop;
+use crate::blocked::held::Held;
 use crate::client::ClientId;
 use crate::commands::COMMANDS;
 use crate::errors;
@@ -14,13 +14,20 @@ use crate::node::{Gateway, Node};
 use crate::session::account::FREE_BYTES;
 
 impl Gateway {
-    /// Returns true if the first held pop may go on. Reads that have waited longer come first.
+    /// Returns true if the first of the line may go on. Reads that have waited longer come first.
     #[inline]
-    pub(crate) fn has_room_for_held_pop(&self) -> bool {
+    pub(crate) fn has_room_for_held(&self) -> bool {
         let (held, now_us) = (&self.blocked.held, self.now.mono_us);
         !held.is_empty()
             && !self.sessions.account.is_short()
             && held.starved_us(now_us) >= self.reads.starved_us(now_us)
+    }
+
+    /// Returns true if a client may make large output now, without passing any that waits for room.
+    pub(super) fn has_room_for(&self, client: ClientId) -> bool {
+        let held = &self.blocked.held;
+        (held.served == Some(client) || (held.is_empty() && !self.reads.has_starved()))
+            && !self.sessions.account.is_short()
     }
 
     /// Keeps room for the replies to the open batch's newest record.
@@ -40,22 +47,22 @@ impl Gateway {
 }
 
 impl Node<'_> {
-    /// Lets held pops go on while the account has room.
+    /// Lets the line go on while the account has room.
     #[inline]
-    pub(super) fn serve_held_pops(&mut self) {
-        while self.gateway.has_room_for_held_pop() {
+    pub(super) fn serve_held(&mut self) {
+        while self.gateway.has_room_for_held() {
             match self
                 .gateway
                 .blocked
                 .held
                 .take_first(self.gateway.now.mono_us)
             {
-                Some(HeldPop::Request(client)) => {
+                Some(Held::Request(client)) => {
                     self.gateway.blocked.held.served = Some(client);
                     self.advance(client, &[]);
                     self.gateway.blocked.held.served = None;
                 }
-                Some(HeldPop::Claim(wait)) => self.blocking().write_held_claim(wait),
+                Some(Held::Claim(wait)) => self.blocking().write_held_claim(wait),
                 None => {}
             }
         }
@@ -89,16 +96,14 @@ impl Node<'_> {
         forecast: PopForecast,
     ) -> ControlFlow<Taken, usize> {
         let gateway = &mut *self.gateway;
-        let (account, held) = (&gateway.sessions.account, &gateway.blocked.held);
+        let account = &gateway.sessions.account;
         let bytes = forecast.room_bytes.min(account.bytes_max);
         run.popped_bytes = run.popped_bytes.saturating_add(bytes);
         if run.popped_bytes <= FREE_BYTES {
-            gateway.blocked.held.remove(HeldPop::Request(client));
+            gateway.blocked.held.remove(Held::Request(client));
             return Continue(0);
         }
-        let is_first =
-            held.served == Some(client) || (held.is_empty() && !gateway.reads.has_starved());
-        let has_room = is_first && !account.is_short();
+        let has_room = gateway.has_room_for(client);
         let never_fits = forecast.removed_bytes > gateway.reply_bytes_max().min(account.bytes_max);
         if never_fits && !self.session(client).reply_mode.silences_next() {
             // The client's earlier writes may change the key.
@@ -115,7 +120,7 @@ impl Node<'_> {
             return Break(self.wait_for_room(client, run));
         }
         let gateway = &mut *self.gateway;
-        (gateway.blocked.held).push(HeldPop::Request(client), gateway.now.mono_us);
+        (gateway.blocked.held).push(Held::Request(client), gateway.now.mono_us);
         // Other nodes may empty the key meanwhile.
         gateway.sessions.stall(client);
         Break(Taken::No)

@@ -7,6 +7,7 @@ use resp::{Encoder, Protocol};
 
 use super::multi::leaves_queue;
 use super::{Run, Size, Taken, find_command};
+use crate::blocked::held::Held;
 use crate::client::{ClientId, ClientPort};
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::{COMMANDS, NodeState};
@@ -14,6 +15,8 @@ use crate::node::Node;
 use crate::report::written;
 use crate::resumption::kept::Fate;
 use crate::resumption::{self as words, Attachment, Deadline, Notice, Position, REFUSAL};
+use crate::session::Multi;
+use crate::session::account::FREE_BYTES;
 
 const REPLY_LOST: &str = "UNCERTAIN the node that had the command has failed, and this node does not \
     have its reply; the command may or may not have taken effect";
@@ -230,7 +233,7 @@ impl Node<'_> {
             (words::REPLAY, &[index, ordinal, skipped]) if attachment.is_held => {
                 let is_own = index > Store::opening_index(attachment.session);
                 let from = Some(Position { index, ordinal }).filter(|_| is_own);
-                self.replay_messages(client, from, skipped);
+                return Some(self.replay_messages(client, from, skipped));
             }
             _ => return None,
         }
@@ -354,6 +357,7 @@ impl Node<'_> {
         let is_aborted = is_exec && multi.is_some_and(|it| it.aborted);
         let is_denied = (is_exec && multi.is_none_or(|it| it.is_denied))
             || self.lacks_rights(client, spec, args);
+        let has_local_commands = is_exec && multi.is_some_and(Multi::has_local_commands);
         let taken = match (self.gateway.kept.fate(id, number), is_denied) {
             (Fate::Refused, _) if is_denied || is_aborted => return None,
             (Fate::Refused, _) => self.reply_error(client, run, NEVER_RAN.as_bytes()),
@@ -363,6 +367,9 @@ impl Node<'_> {
             }
             (Fate::Answered(reply), _) => {
                 let reply = reply.to_vec();
+                if has_local_commands {
+                    return Some(self.complete_kept_exec(client, run, &reply));
+                }
                 self.reply_literal(client, run, &reply)
             }
         };
@@ -370,6 +377,16 @@ impl Node<'_> {
             self.session(client).end_transaction();
         }
         Some(taken)
+    }
+
+    /// Answers a repeated `EXEC` whose kept reply has only the commands on data. The others run now.
+    fn complete_kept_exec(&mut self, client: ClientId, run: &Run, reply: &[u8]) -> Taken {
+        if !self.is_alone(client, run) {
+            return Taken::No;
+        }
+        let (multi, _) = self.session(client).end_transaction();
+        self.complete_exec(client, &multi, reply);
+        Taken::Yes
     }
 
     /// Returns true if the user may not run a request, or a command of its transaction.
@@ -388,29 +405,39 @@ impl Node<'_> {
             })
     }
 
-    /// Ends `@hold` with the messages that the client has missed, or refuses for good.
-    fn replay_messages(&mut self, client: ClientId, from: Option<Position>, skipped: u64) {
-        let (bytes_max, is_sharded) = (
-            self.gateway.reply_bytes_max(),
-            self.group.store().shards().is_sharded(),
-        );
+    /// Ends `@hold` with the messages that the client has missed, or refuses for good. Many of them wait for room.
+    fn replay_messages(&mut self, client: ClientId, from: Option<Position>, skipped: u64) -> Taken {
+        let is_sharded = self.group.store().shards().is_sharded();
+        let (gateway, place) = (&mut *self.gateway, Held::Request(client));
+        let has_room = gateway.has_room_for(client);
+        let session = gateway.sessions.find(client);
+        let Some(session) = session.filter(|_| !gateway.blocked.held.has(place)) else {
+            return Taken::No;
+        };
+        let bytes_max = match has_room {
+            true => gateway.reply_bytes_max(),
+            false => FREE_BYTES,
+        };
+        let mut bytes = Vec::new();
+        let messages = &mut Encoder::limited(&mut bytes, session.protocol, bytes_max);
+        let pubsub = &gateway.watchers.pubsub;
+        let is_known =
+            !is_sharded && from.is_some_and(|it| pubsub.replay(session, it, skipped, messages));
+        let is_whole = is_known && !messages.is_cut();
+        if is_known && !is_whole && !has_room {
+            gateway.blocked.held.push(place, gateway.now.mono_us);
+            return Taken::No;
+        }
         self.reply_now(client, None, |node, out| {
-            let gateway = &mut *node.gateway;
-            let Some(session) = gateway.sessions.find_mut(client) else {
-                return;
-            };
-            let mut bytes = Vec::new();
-            let messages = &mut Encoder::limited(&mut bytes, session.protocol, bytes_max);
-            let pubsub = &gateway.watchers.pubsub;
-            let is_whole = from.is_some_and(|it| pubsub.replay(session, it, skipped, messages));
-            if !is_whole || messages.is_cut() || is_sharded {
+            if !is_whole {
                 return out.error(format!("{REFUSAL} this node lacks the missed messages"));
             }
             out.ok();
             out.raw(&bytes);
-            if let Some(attachment) = &mut session.attachment {
+            if let Some(attachment) = &mut node.session(client).attachment {
                 attachment.is_held = false;
             }
         });
+        Taken::Yes
     }
 }

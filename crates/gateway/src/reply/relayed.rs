@@ -55,7 +55,8 @@ impl Runner<'_> {
 }
 
 impl Node<'_> {
-    /// Answers a relayed EXEC that has session commands. The shard has run the others, and these run now.
+    /// Answers an EXEC that has session commands, from the reply to its others. Another shard has made that reply, or
+    /// this node has kept it for a sidecar. The session commands run now.
     pub(crate) fn complete_exec(&mut self, client: ClientId, multi: &Multi, reply: &[u8]) {
         let Some(session) = self.gateway.sessions.find_mut(client) else {
             return;

@@ -43,9 +43,14 @@ pub(crate) struct Multi {
 }
 
 impl Multi {
-    /// Returns true if every replica can make the transaction's reply.
-    pub(crate) fn is_portable(&self) -> bool {
-        !self.has_session && !self.has_search && !self.has_unwatch
+    /// Returns true if every replica can answer the transaction when its sidecar repeats it.
+    pub(crate) fn is_portable(&self, feature_level: u32) -> bool {
+        !self.has_search && (!self.has_local_commands() || feature_level >= levels::MIXED_REPLIES)
+    }
+
+    /// Returns true if only the client's node runs some of its commands, such as PING.
+    pub(crate) fn has_local_commands(&self) -> bool {
+        self.has_session || self.has_unwatch
     }
 }
 

@@ -1,6 +1,6 @@
 //! The shell's calls about connections and the host, which the replica passes on unchanged.
 
-use crate::blocked::held::HeldPop;
+use crate::blocked::held::Held;
 use crate::client::{ClientId, ClientInfo, ClientState};
 use crate::node::{Gateway, Node};
 use crate::report::Deferred;
@@ -129,7 +129,7 @@ impl Gateway {
         };
         let account = &self.sessions.account;
         // A worker that leaves while its pop waits for room must take no job.
-        let is_held = || self.blocked.held.has(HeldPop::Request(client)) && session.may_block();
+        let is_held = || self.blocked.held.has(Held::Request(client)) && session.may_block();
         ClientState {
             read_ahead_room_bytes: match session.is_authenticated() {
                 true => account.read_ahead_room_bytes(session.input.read_ahead_bytes),

@@ -53,16 +53,7 @@ fn without_a_majority_requests_get_errors_after_four_seconds() {
 fn a_reply_that_no_node_has_is_uncertain_and_its_write_runs_once() {
     let bed = &mut Bed::new();
     let app = writer(bed);
-    lose_replies(bed, app, "MULTI; INCR n; PING; EXEC; INCR n", Fault::Kill);
-    let replies = bed.take(app, 5);
-    assert!(
-        codes(&replies) == ["-UNCERTAIN"] && replies.ends_with("; 2"),
-        "{replies}"
-    );
-    bed.recover();
-    bed.await_choice();
-    assert_eq!(bed.ask(app, "INCR n"), "3");
-
+    assert_eq!(bed.ask(app, "INCRBY n 3"), "3");
     lose_replies(bed, app, "INCR n", Fault::Cut);
     for id in 1..=3 {
         let client = bed.world().client(id);
@@ -73,6 +64,28 @@ fn a_reply_that_no_node_has_is_uncertain_and_its_write_runs_once() {
     assert_eq!(codes(&bed.take(app, 1)), ["-UNCERTAIN"]);
     assert_eq!(bed.ask(app, "INCR n"), "5");
     assert_eq!(bed.counts().sessions_opened, 1, "the snapshots have it");
+}
+
+#[test]
+fn a_transaction_with_commands_on_its_connection_outlasts_its_node() {
+    for fault in [Fault::Cut, Fault::HalfOpen, Fault::Kill] {
+        let bed = &mut Bed::new();
+        let app = writer(bed);
+        let queue = "MULTI; PING; INCR n; SELECT 2; ECHO e; UNWATCH; INCRBY n 5; GET n";
+        bed.ask(app, &format!("WATCH k; {queue}"));
+        lose_replies(bed, app, "EXEC", fault);
+        assert_eq!(bed.take(app, 1), "[PONG 1 OK e OK 5 5]", "{fault:?}");
+        assert_eq!(bed.counts().requests_repeated, 1, "{fault:?}");
+        assert_eq!(bed.ask(app, "INCR n; SELECT 0; GET n"), "6; OK; 1");
+        bed.recover();
+        bed.await_choice();
+
+        bed.ask(app, &format!("WATCH k; {queue}"));
+        bed.direct("SET k changed");
+        lose_replies(bed, app, "EXEC", fault);
+        assert_eq!(bed.take(app, 1), "nil", "{fault:?}");
+        assert_eq!(bed.ask(app, "GET n"), "1");
+    }
 }
 
 #[test]

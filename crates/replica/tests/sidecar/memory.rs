@@ -206,3 +206,22 @@ fn a_client_that_does_not_fit_is_refused() {
     bed.leave(idle[0]);
     assert!(bed.shell.sidecar.client_connected().is_some());
 }
+
+#[test]
+fn the_missed_messages_of_many_subscribers_wait_for_room_at_their_node() {
+    let bed = &mut Bed::around(World::ready_for_large_entries(1));
+    bed.direct("CONFIG SET maxmemory-clients 600kb");
+    let subscribers = Vec::from_iter((0..40).map(|_| bed.connect()));
+    (subscribers.iter()).for_each(|it| _ = bed.ask(*it, "SUBSCRIBE c"));
+    bed.run_ms(200);
+    let (message, publisher) = ("m".repeat(5_000), bed.world().client(1));
+    bed.strike(Fault::Cut);
+    for _ in 0..20 {
+        bed.world().show(publisher, &["PUBLISH", "c", &message]);
+    }
+    for app in subscribers {
+        let messages = bed.take(app, 20).replace(&message, "M");
+        assert_eq!(messages, ["[message c M]"; 20].join("; "));
+    }
+    assert_eq!(bed.counts().links_lost, 40, "the node has cut no link");
+}

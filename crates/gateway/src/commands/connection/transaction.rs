@@ -133,13 +133,21 @@ pub(crate) fn push_writes(batch: &mut Vec<u8>, multi: &Multi, watches: &[Watch])
     });
 }
 
-/// Like [`push_writes`], with the reads, so that every replica can make the reply.
+/// Like [`push_writes`], with the reads, so that every replica can make the replies that depend on the data.
 pub(crate) fn push_all(batch: &mut Vec<u8>, multi: &Multi, watches: &[Watch]) {
-    push_transaction(batch, watches, multi.count);
-    batch.extend_from_slice(&multi.commands);
+    if !multi.has_local_commands() {
+        push_transaction(batch, watches, multi.count);
+        return batch.extend_from_slice(&multi.commands);
+    }
+    let mut on_data = Vec::new();
+    for_each(multi, |kind, bytes| {
+        on_data.extend(matches!(kind, Kind::Read | Kind::Write).then_some(bytes));
+    });
+    push_transaction(batch, watches, on_data.len() as u32);
+    on_data.iter().for_each(|it| batch.extend_from_slice(it));
 }
 
-fn for_each(multi: &Multi, mut visit: impl FnMut(Kind, &[u8])) {
+fn for_each<'a>(multi: &'a Multi, mut visit: impl FnMut(Kind, &'a [u8])) {
     let mut reader = Reader::new(&multi.commands);
     while !reader.is_at_end() {
         let start = reader.position();
