@@ -1,6 +1,6 @@
-//! Bounds the size of a store's longest element, so that its node can keep room for one copy.
+//! Bounds the size of a store's longest element, so that its node can keep room for its copies.
 //!
-//! An element of a collection is one allocation. A load, a move of its slot and a few commands copy it for a moment,
+//! An element of a collection is one allocation. A load, a move of its slot, a pop and other commands copy it for a moment,
 //! however full the node has become since the element arrived.
 //!
 //! The bound rises when a long element is allocated, and falls when a snapshot has seen all elements. It is not

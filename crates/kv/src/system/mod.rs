@@ -29,7 +29,7 @@ pub(crate) use self::feed::{FeedDefinition, MergedFeed, SourceFeed, tagged_strea
 pub use self::heat::HeatChange;
 pub use self::lines::{LineChange, Lines};
 pub use self::notifications::Notifications;
-pub(crate) use self::parcel::{ELEMENT_BYTES, Moved, Parcel, Popped, PoppedMembers};
+pub(crate) use self::parcel::{Moved, Parcel, Popped, PoppedMembers};
 pub(crate) use self::policy::{Order, Policy};
 pub use self::relief::Relief;
 pub use self::room::{MEMORY_ROOM_LEVEL, MemoryRoom};

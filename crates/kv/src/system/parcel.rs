@@ -4,6 +4,7 @@ use resp::Encoder;
 
 use super::fields::{Fields, push_bytes};
 use crate::data::values::{list, zset};
+use crate::work::meter;
 
 /// The elements, by the type of their key.
 #[derive(Debug)]
@@ -14,7 +15,10 @@ pub(crate) enum Parcel {
 }
 
 /// The bytes that an element of a parcel takes, apart from its text.
-pub(crate) const ELEMENT_BYTES: usize = 48;
+const ELEMENT_BYTES: usize = 48;
+
+/// The size from which a parcel's first such element is charged no bytes.
+const LONG_BYTES_MIN: usize = 1 << 20;
 
 /// The type tags in a record. Never change or reuse one.
 const LIST: u8 = 1;
@@ -22,6 +26,23 @@ const SORTED_SET: u8 = 2;
 const MOVED: u8 = 3;
 
 impl Parcel {
+    /// Charges the copy of an element that follows those of the `earlier` lengths. Nodes keep
+    /// [room](crate::data::longest) for one long element, which could otherwise block its queue on a full node.
+    #[inline]
+    pub(crate) fn charge_element(
+        level: u32,
+        bytes: usize,
+        mut earlier: impl Iterator<Item = usize>,
+    ) {
+        let has_room = bytes >= LONG_BYTES_MIN
+            && level >= levels::LONG_ELEMENTS
+            && earlier.all(|it| it < LONG_BYTES_MIN);
+        match has_room {
+            true => meter::charge(bytes / meter::STORED_BYTES_PER_STEP),
+            false => meter::charge_stored(ELEMENT_BYTES + bytes),
+        }
+    }
+
     /// Writes the elements as a reply.
     pub(crate) fn reply(&self, out: &mut Encoder<'_>) {
         match self {

@@ -9,6 +9,7 @@
 
 mod bytes;
 mod copies;
+mod long_elements;
 mod planted;
 
 use kv::{CommandSpec, Group};
@@ -41,6 +42,11 @@ fn no_write_makes_a_feed_store_values_in_a_full_store() {
 fn no_write_adds_more_than_a_lease_foresees() {
     let plan = Plan::new(160, 2).only(|spec| spec.is_write());
     assert_none(&bytes::check_foreseen(&plan));
+}
+
+#[test]
+fn a_full_node_copies_a_long_element_at_most_twice_and_can_remove_it() {
+    assert_none(&long_elements::check(&Plan::new(16, 3)));
 }
 
 #[test]

@@ -25,6 +25,10 @@ use super::reports::Reports;
 use super::standby::Shortage;
 use super::views::Views;
 
+/// A node keeps room for this many copies of its longest element. A blocking pop makes three, but a reply may take only
+/// a quarter of the free memory. With less room, a long job would block its queue on a full node.
+const LONG_ELEMENT_COPIES: u64 = 5;
+
 /// The longest time between two samples.
 pub(super) const SAMPLE_INTERVAL_US: u64 = 1_000_000;
 
@@ -243,9 +247,9 @@ impl Control {
             ),
             false => (0, spilled_bytes),
         };
-        // A quarter of the reserve goes towards a copy of the longest element.
-        let copy_bytes =
-            (readings.longest_element_bytes).saturating_sub(sample.reserve_bytes() / 4);
+        // The reserve holds the copies of an element that has a quarter of its size.
+        let copy_bytes = LONG_ELEMENT_COPIES
+            * (readings.longest_element_bytes).saturating_sub(sample.reserve_bytes() / 4);
         Holdings {
             data_bytes: situation.data_bytes,
             evictable_bytes: situation.evictable_bytes.unwrap_or(0),

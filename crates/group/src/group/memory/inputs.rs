@@ -88,7 +88,7 @@ pub(super) struct Readings {
     pub(super) views: ViewReadings,
     /// The least memory that the data takes once its zeros and copies are written.
     pub(super) filled_bytes_min: u64,
-    /// The size of the longest element of a collection. A load copies it once.
+    /// The size of the longest element of a collection.
     pub(super) longest_element_bytes: u64,
     /// The memory of the indexes, including the changes that wait for them.
     pub(super) index_bytes: u64,

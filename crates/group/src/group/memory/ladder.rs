@@ -62,7 +62,7 @@ pub(super) struct Holdings {
     pub(super) data_bytes: u64,
     /// The part of the data that the policy may evict.
     pub(super) evictable_bytes: u64,
-    /// The memory that zeros and copies will take when they are written, and that a copy of the longest element needs.
+    /// The memory that zeros and copies will take when they are written, and that copies of the longest element need.
     pub(super) promised_bytes: u64,
     /// The memory that unloaded indexes wait for.
     pub(super) wanted_bytes: u64,

@@ -192,14 +192,15 @@ impl Estimate {
 /// Returns true if a command stores nothing, not even a wait or an entry of a feed.
 #[cold]
 fn stores_nothing(state: &State, spec: &CommandSpec) -> bool {
-    state.feature_level() >= levels::JOURNAL_COPIES && state.feeds.is_empty() && only_removes(spec)
+    state.feature_level() >= levels::JOURNAL_COPIES
+        && state.feeds.is_empty()
+        && only_removes(spec)
+        && !spec.flags.contains(CommandFlags::BLOCKING)
 }
 
-/// Returns true if a write adds no data and never waits.
+/// Returns true if a write adds no data, apart from its wait.
 pub(crate) fn only_removes(spec: &CommandSpec) -> bool {
-    spec.growth() == Growth::ByFlag
-        && !spec.flags.contains(CommandFlags::DENYOOM)
-        && !spec.flags.contains(CommandFlags::BLOCKING)
+    spec.growth() == Growth::ByFlag && !spec.flags.contains(CommandFlags::DENYOOM)
 }
 
 /// Returns true if a SET may read the whole old value, which its bound does not cover.

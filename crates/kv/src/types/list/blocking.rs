@@ -11,8 +11,7 @@ use crate::data::values::list::End;
 use crate::data::{List, Variant as _};
 use crate::runtime::{Replied, WriteContext};
 use crate::syntax::{errors, or_reply, or_return, parse_mpop, parse_timeout};
-use crate::system::{ELEMENT_BYTES, Parcel, Popped};
-use crate::work::meter;
+use crate::system::{Parcel, Popped};
 
 /// `BLPOP key [key ...] timeout`
 pub(super) fn blpop(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -47,13 +46,14 @@ fn take(
     until_ms: u64,
     out: &mut Encoder<'_>,
 ) {
+    let level = context.feature_level();
     for &key in &args[keys.clone()] {
         let list = or_return!(lookup(context, key, out));
         let Some(list) = list else { continue };
         let range = at_end(list, end, count.unwrap_or(1));
         let (mut task, mut elements) = context.task::<Vec<Vec<u8>>>();
         let take = |element: &[u8]| {
-            meter::charge_stored(ELEMENT_BYTES + element.len());
+            Parcel::charge_element(level, element.len(), elements.iter().map(Vec::len));
             elements.push(element.to_vec());
         };
         list.walk(&mut task, range.clone(), end == End::Right, take);

@@ -9,8 +9,7 @@ use crate::data::values::zset::End;
 use crate::data::{KeyEvent, Variant as _, ZSetValue};
 use crate::runtime::WriteContext;
 use crate::syntax::{or_reply, or_return, parse_mpop, parse_timeout};
-use crate::system::{ELEMENT_BYTES, Parcel, PoppedMembers};
-use crate::work::meter;
+use crate::system::{Parcel, PoppedMembers};
 
 /// `BZPOPMIN key [key ...] timeout`
 pub(super) fn bzpopmin(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
@@ -45,6 +44,7 @@ fn take(
     until_ms: u64,
     out: &mut Encoder<'_>,
 ) {
+    let level = context.feature_level();
     for &key in &args[keys.clone()] {
         // Another type is an error for a new request, but a waiting client ignores it.
         let zset = match context.is_serving() {
@@ -52,10 +52,11 @@ fn take(
             false => or_return!(context.lookup::<ZSetValue>(key, out)),
         };
         let Some(zset) = zset else { continue };
-        let (mut task, (mut removal, mut members)) = context.task::<(Removal, Vec<_>)>();
+        let (mut task, (mut removal, mut members)) =
+            context.task::<(Removal, Vec<(Vec<u8>, f64)>)>();
         task.once(|| removal = Removal::new(zset, end.places(zset, count.unwrap_or(1))));
         let take = |(member, score): (&[u8], f64)| {
-            meter::charge_stored(ELEMENT_BYTES + member.len());
+            Parcel::charge_element(level, member.len(), members.iter().map(|it| it.0.len()));
             members.push((member.to_vec(), score));
         };
         task.walk(

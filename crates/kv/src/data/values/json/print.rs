@@ -10,6 +10,9 @@ use crate::work::{Quantum, meter};
 /// The bytes that a step escapes and copies.
 const BYTES_PER_STEP: usize = 24;
 
+/// A longer string must not make its text double.
+const RESERVED_BYTES_MIN: usize = 1 << 20;
+
 /// The white space of JSON.GET. The default is none.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Format<'a> {
@@ -74,6 +77,11 @@ pub(super) fn print(event: Event<'_>, depth: usize, format: Format<'_>, out: &mu
                     out.extend_from_slice(format.space);
                 }
             }
+            if let Json::String(text) = child.value
+                && text.as_bytes().len() > RESERVED_BYTES_MIN
+            {
+                reserve(text.as_bytes().len(), out);
+            }
             print_value(child.value, &mut |part| out.extend_from_slice(part));
         }
         Event::End {
@@ -88,6 +96,13 @@ pub(super) fn print(event: Event<'_>, depth: usize, format: Format<'_>, out: &mu
     }
     meter::charge(2 + (out.len() - start) / BYTES_PER_STEP);
     meter::charge_bytes(out.len() - start - charged);
+}
+
+/// Judges a long string before its copy, and makes room for it and the text around it.
+#[cold]
+fn reserve(bytes: usize, out: &mut Vec<u8>) {
+    meter::require_bytes(bytes);
+    out.reserve(bytes + bytes / 8);
 }
 
 impl Json {
