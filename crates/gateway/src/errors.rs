@@ -114,9 +114,7 @@ fn gave_up(code: &str, waited_ms: u64, cause: &str, effect: &str) -> String {
 /// Returns the error that replaces a reply if this node lacks memory for it.
 pub(crate) fn reply_too_large(has_written: bool) -> &'static str {
     match has_written {
-        false => {
-            "OOM the reply is too large for this node's memory, nothing was written; ask for less at a time"
-        }
+        false => kv::REPLY_TOO_LARGE,
         true => {
             "ERR the command took effect, but its reply is too large for this node's memory; ask for less at a time"
         }

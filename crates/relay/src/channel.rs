@@ -194,6 +194,8 @@ pub(crate) enum Control {
     Clock(u64),
     /// The lane's next batch may enter the log only before this time on [that clock](group::PeerClock).
     Deadline(u64),
+    /// The most bytes of replies to one of the lane's batches for which the relay's node has memory.
+    ReplyLimit(u64),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -269,10 +271,13 @@ impl Channel {
     }
 
     pub(crate) fn push(&mut self, connection: u64, control: &Control) {
-        if let Control::ToIntake(ToIntake::Batch { record, .. }) = control
-            && record.len() >= LARGE_FRAME_BYTES
-        {
-            self.out.reserve(record.len() + LARGE_FRAME_BYTES);
+        let bytes = match control {
+            Control::ToIntake(ToIntake::Batch { record, .. }) => record.len(),
+            Control::ToLane(ToLane::Report(report)) => report.0.memory(),
+            _ => 0,
+        };
+        if bytes >= LARGE_FRAME_BYTES {
+            self.out.reserve(bytes + LARGE_FRAME_BYTES);
         }
         let start = self.out.len();
         self.push_frame(connection, CONTROL, &[]);

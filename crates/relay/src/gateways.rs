@@ -97,6 +97,8 @@ pub(crate) struct Gateways {
     avoided: BTreeMap<String, u64>,
     /// The relay's zone, or empty.
     pub(crate) zone: String,
+    /// The size of the largest reply for which the relay's node has memory.
+    pub(crate) reply_bytes_max: usize,
     /// The peer addresses of nodes in other zones, each with the end of its time.
     far: BTreeMap<String, u64>,
     chosen: BTreeMap<ShardId, u64>,
@@ -110,6 +112,7 @@ pub(crate) struct Gateways {
 impl Gateways {
     pub(crate) fn new(random: u64) -> Self {
         Gateways {
+            reply_bytes_max: usize::MAX,
             channels: BTreeMap::new(),
             avoided: BTreeMap::new(),
             zone: String::new(),

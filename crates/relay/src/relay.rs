@@ -591,6 +591,8 @@ impl<K: Copy + Ord> Relay<K> {
             }
             self.advance(place, row, sessions);
         }
+        // A report is copied as it arrives, so a write's reply needs more memory here than at its own shard.
+        self.shared.gateways.reply_bytes_max = sessions.reply_bytes_max() / 4 * 3;
         self.shared.lanes.poll(place, &mut self.shared.gateways);
         self.has_notes = self.shared.lanes.has_hopeful_notes(place.now_us);
         self.shared.gateways.transmit(place, &mut self.packets);

@@ -5,6 +5,7 @@
 //! delivered or returned the elements, because its next incarnation needs them after a kill.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use group::entry::relayed::{Head, Relayed, Style};
 use kv::{Pop, PopId, WaitEvent, WaitId};
@@ -39,8 +40,8 @@ pub struct Reports {
 #[derive(Debug, Default)]
 struct Kept {
     /// The received reports that concern pops, with only those events.
-    pops: VecDeque<Report>,
-    unconfirmed: VecDeque<Report>,
+    pops: VecDeque<Arc<Report>>,
+    unconfirmed: VecDeque<Arc<Report>>,
     bytes: usize,
     /// The last unconfirmed report that was dropped.
     lost_index: u64,
@@ -143,7 +144,7 @@ impl Reports {
             (report.index, report.time_ms) = (index, time_ms);
             let (kept, bytes) = (self.relays.entry(gateway).or_default(), report.memory());
             (kept.bytes, self.bytes) = (kept.bytes + bytes, self.bytes + bytes);
-            kept.unconfirmed.push_back(report);
+            kept.unconfirmed.push_back(report.into());
         }
         self.trim(bytes_max, |kept| !kept.has_intake);
     }
@@ -196,7 +197,7 @@ impl Reports {
     }
 
     /// Returns a relay's reports after an index.
-    pub(crate) fn after(&self, gateway: u64, index: u64) -> impl Iterator<Item = &Report> {
+    pub(crate) fn after(&self, gateway: u64, index: u64) -> impl Iterator<Item = &Arc<Report>> {
         let kept = self.relays.get(&gateway).into_iter();
         let lists = kept.flat_map(|it| [&it.pops, &it.unconfirmed]);
         lists.flat_map(move |list| list.range(list.partition_point(|it| it.index <= index)..))
@@ -224,15 +225,16 @@ impl Kept {
     fn confirm(&mut self, head: &Head) {
         self.settled = self.settled.max(head.settled);
         while (self.unconfirmed.front()).is_some_and(|it| it.index <= head.received)
-            && let Some(mut report) = self.unconfirmed.pop_front()
+            && let Some(report) = self.unconfirmed.pop_front()
         {
             self.bytes -= report.memory();
             let is_pop = |it: &Event| matches!(it, Event::Popped { .. } | Event::Returned { .. });
             if report.events.iter().any(is_pop) {
+                let mut report = Arc::unwrap_or_clone(report);
                 (report.events).retain(|it| is_pop(it) || matches!(it, Event::Batch { .. }));
                 (report.replies, report.ends) = (Vec::new(), Vec::new());
                 self.bytes += report.memory();
-                self.pops.push_back(report);
+                self.pops.push_back(report.into());
             }
         }
         while (self.pops.front()).is_some_and(|it| PopId::end_of_entry(it.index) <= head.settled) {
@@ -247,7 +249,7 @@ impl Kept {
             self.lost_index = report.index;
             Some(report)
         });
-        self.bytes -= oldest.as_ref().map_or(0, Report::memory);
+        self.bytes -= oldest.as_ref().map_or(0, |it| it.memory());
         oldest.is_some()
     }
 }

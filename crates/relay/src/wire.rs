@@ -1,5 +1,8 @@
 //! The messages between a lane and its intake. They travel in the frames of a channel.
 
+use std::io;
+use std::sync::Arc;
+
 use borsh::{BorshDeserialize, BorshSerialize};
 
 /// The way in which an endpoint takes writes. It is the first frame of a channel, and comes again when it changes.
@@ -37,7 +40,7 @@ pub(crate) enum ToIntake {
 
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) enum ToLane {
-    Report(Report),
+    Report(SharedReport),
     /// The lane has all reports up to this index. It answers a `Resume` without an index.
     Through(u64),
     /// The node runs a long command. The batches wait for that, and not for a majority.
@@ -61,6 +64,22 @@ pub(crate) struct Report {
     /// The replies to the records of the relay's batch, one after the other, and the end of each.
     pub(crate) replies: Vec<u8>,
     pub(crate) ends: Vec<u64>,
+}
+
+/// A report that is sent without a copy of its replies. Its bytes are those of a [`Report`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SharedReport(pub(crate) Arc<Report>);
+
+impl BorshSerialize for SharedReport {
+    fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
+        Report::serialize(&self.0, writer)
+    }
+}
+
+impl BorshDeserialize for SharedReport {
+    fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
+        Report::deserialize_reader(reader).map(|it| SharedReport(it.into()))
+    }
 }
 
 /// `record` counts the records of the entry's batch from 0. `wait` and `pop` are positions of the log.

@@ -190,6 +190,9 @@ fn a_pop_whose_reply_can_never_fit_takes_nothing() {
         assert!(reply.starts_with("-OOM the reply is too large"), "{reply}");
     }
     assert_eq!(ask(&mut world, admin, "LLEN jobs"), "12");
+    ask(&mut world, admin, "SETRANGE report 400000 x");
+    assert!(ask(&mut world, admin, "GETDEL report").starts_with("-OOM"));
+    assert_eq!(ask(&mut world, admin, "STRLEN report"), "400001");
 }
 
 fn limited_bed() -> Bed {
@@ -260,7 +263,13 @@ fn a_session_whose_reply_is_cut_pops_again() {
 
 #[test]
 fn relayed_pops_lose_no_job() {
-    for (group, pop) in [(1, "RPOP KEY"), (1, "BRPOP KEY 0"), (2, "BRPOP KEY 0")] {
+    for (group, pop) in [
+        (1, "RPOP KEY"),
+        (1, "BRPOP KEY 0"),
+        (2, "BRPOP KEY 0"),
+        (2, "RPOP KEY"),
+        (2, "LMPOP 1 KEY LEFT"),
+    ] {
         let mut shards = Shards::resting(2, 1);
         let key = key_of(&mut shards, group);
         let (pop, admin) = (pop.replace("KEY", &key), Plain::new(&mut shards, 1));
@@ -271,14 +280,14 @@ fn relayed_pops_lose_no_job() {
         shards.run_ms(200);
         let workers = Vec::from_iter((0..JOB_COUNT).map(|_| Plain::new(&mut shards, 1)));
         workers.iter().for_each(|it| it.send(&mut shards, &pop));
-        let ask_until_served = |worker: &Plain| {
-            let mut reply = worker.reply(&mut shards);
+        let mut replies = Vec::from_iter(workers.iter().map(|it| it.reply(&mut shards)));
+        shards.run_ms(100);
+        for (worker, reply) in workers.iter().zip(&mut replies) {
             // The relay learns the size of another shard's jobs only from the first replies.
-            if group == 2 && reply.starts_with("-OOM the reply is too large") {
-                reply = worker.ask(&mut shards, &pop);
+            if group == 2 && reply.starts_with("-OOM") && reply.contains("nothing was written") {
+                *reply = worker.ask(&mut shards, &pop);
             }
-            reply
-        };
-        assert_each_job_once(&Vec::from_iter(workers.iter().map(ask_until_served)), &pop);
+        }
+        assert_each_job_once(&replies, &format!("{pop} in shard {group}"));
     }
 }

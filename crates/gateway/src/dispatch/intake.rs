@@ -43,13 +43,27 @@ impl Log for Node<'_> {
         }
     }
 
-    fn log(&mut self, session: ClientId, record: &[u8], deadline_us: Option<u64>) -> u64 {
+    fn log(
+        &mut self,
+        session: ClientId,
+        record: &[u8],
+        deadline_us: Option<u64>,
+        reply_bytes_max: usize,
+    ) -> u64 {
+        if let Some(session) = self.gateway.sessions.find_mut(session) {
+            session.inner_mut().reply_bytes_max = Some(reply_bytes_max);
+        }
+        let (promised_bytes, changed) = self.admit_relayed_pops(record, reply_bytes_max);
         let (now_us, timeout_us) = (self.gateway.now.mono_us, self.gateway.timeout_us());
         let outbox = &mut self.gateway.outbox;
         outbox.close_batch(now_us, timeout_us);
         let gathering = outbox.gathering();
         gathering.limit_us = deadline_us;
-        gathering.records().extend_from_slice(record);
+        gathering
+            .records()
+            .extend_from_slice(changed.as_deref().unwrap_or(record));
+        gathering.promised_bytes = promised_bytes;
+        self.gateway.sessions.account.promised_bytes += promised_bytes;
         gathering.plan.name(session, now_us);
         outbox.close_batch(now_us, timeout_us);
         outbox.end()

@@ -2,8 +2,10 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use group::entry::command::Reader;
-use kv::{CommandSpec, PopForecast};
+use group::entry::batch::with_withheld;
+use group::entry::command::{Command, Reader};
+use group::entry::relayed::Relayed;
+use kv::{CommandFlags, CommandSpec, PopForecast};
 
 use super::{Run, Taken};
 use crate::blocked::held::Held;
@@ -86,6 +88,56 @@ impl Node<'_> {
             room_bytes: sum.room_bytes.saturating_add(it.room_bytes),
             removed_bytes: sum.removed_bytes.max(it.removed_bytes),
         })
+    }
+
+    /// Withholds the pops of a relayed batch whose replies would not fit into this node or into the relay's. They cannot
+    /// wait, because that would hold up all writes of the relay. Returns the bytes to promise, and the changed record.
+    pub(super) fn admit_relayed_pops(
+        &self,
+        record: &[u8],
+        relay_bytes_max: usize,
+    ) -> (usize, Option<Vec<u8>>) {
+        let (store, account) = (self.group.store(), &self.gateway.sessions.account);
+        let relayed = Relayed::decode(record);
+        let Some(relayed) = relayed.filter(|_| store.feature_level() >= levels::RETURNED_POPS)
+        else {
+            return (0, None);
+        };
+        let bytes_max = (account
+            .bytes_max
+            .saturating_sub(account.bytes() + account.promised_bytes))
+        .min(self.gateway.reply_bytes_max())
+        .min(relay_bytes_max)
+        .max(FREE_BYTES);
+        let mut promised_bytes = 0;
+        let batch = with_withheld(relayed.batch, |commands| {
+            let (mut room_bytes, mut removed_bytes) = (0, 0);
+            for Command { id, db, args } in commands {
+                if let Some(spec) = COMMANDS.by_id(*id).filter(|it| it.may_pop())
+                    && spec.accepts_argument_count(args.len())
+                    && let Some(forecast) = store.forecast_pop(spec, *db, args)
+                {
+                    // The report of a blocking pop also has the record that can put its elements back.
+                    let is_blocking = usize::from(spec.flags.contains(CommandFlags::BLOCKING));
+                    room_bytes += forecast.room_bytes * (1 + is_blocking);
+                    // The limit on one reply has a margin, which holds half of that record.
+                    removed_bytes =
+                        removed_bytes.max(forecast.removed_bytes * (2 + is_blocking) / 2);
+                }
+            }
+            let is_withheld = removed_bytes > bytes_max
+                || (room_bytes > FREE_BYTES
+                    && promised_bytes > 0
+                    && promised_bytes + room_bytes > bytes_max);
+            if !is_withheld && room_bytes > FREE_BYTES {
+                promised_bytes += room_bytes;
+            }
+            is_withheld
+        });
+        (
+            promised_bytes.min(bytes_max),
+            batch.map(|it| relayed.head.record(&it)),
+        )
     }
 
     /// Returns the bytes to promise for a pop. Breaks if the pop must wait, or is refused.

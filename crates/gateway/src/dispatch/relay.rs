@@ -171,6 +171,10 @@ impl Node<'_> {
         if forecast.room_bytes == 0 {
             forecast.room_bytes = self.gateway.blocked.held.relayed_bytes;
         }
+        // The report of a blocking pop has its elements twice.
+        if spec.flags.contains(CommandFlags::BLOCKING) {
+            forecast.room_bytes *= 2;
+        }
         let bytes = self.admit_pop(client, run, forecast)?;
         let taken = self.start_relayed((client, run), spec, args, form);
         if taken == Taken::Yes {

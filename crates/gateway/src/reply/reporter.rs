@@ -42,7 +42,12 @@ impl Gateway {
         let counted = plan.and_then(|plan| plan.first_client().zip(plan.arrived_us));
         let account = &self.sessions.account;
         let room_bytes = match counted {
-            Some(_) => account.bytes_max.saturating_sub(account.bytes()),
+            Some((client, _)) => {
+                let inner = self.sessions.find(client).and_then(|it| it.inner());
+                let relay_bytes_max = inner.and_then(|it| it.reply_bytes_max);
+                (account.bytes_max.saturating_sub(account.bytes()))
+                    .min(relay_bytes_max.unwrap_or(usize::MAX))
+            }
             None => self.kept_bytes_max(),
         };
         self.relayed_replies = RelayedReplies {

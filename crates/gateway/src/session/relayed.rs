@@ -68,6 +68,8 @@ pub(crate) struct Inner {
     /// True if the relay wants to confirm the next read, and the stamp of the last such read.
     pub(crate) stamps_read: bool,
     pub(crate) read_stamp: Option<Box<kv::ReadStamp>>,
+    /// The most bytes of replies to one batch for which the relay's node has memory.
+    pub(crate) reply_bytes_max: Option<usize>,
 }
 
 /// The slots or keys that a relay wants of a read, and the note on the reply once that is made.

@@ -147,6 +147,8 @@ impl Node<'_> {
         }
         let gateway = &mut *self.gateway;
         (gateway.blocked.lanes).follow(relay, place, &gateway.sessions);
+        // A reply that has arrived must not count again as the bytes of its channel.
+        gateway.sessions.account.channel_bytes = relay.held_bytes() + endpoint.held_bytes();
         let packets = relay.poll(place, gateway);
         (gateway.blocked.lanes).follow(relay, place, &gateway.sessions);
         for (address, packet) in packets {

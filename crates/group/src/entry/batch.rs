@@ -372,6 +372,37 @@ pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec
     (copied > 0).then(|| [&copy, &batch[copied..]].concat())
 }
 
+/// Returns a copy of a relayed batch in which some records only reply with an error, or `None` if it has no such record.
+/// `withholds` gets the commands of each record in turn.
+pub fn with_withheld(
+    batch: &[u8],
+    mut withholds: impl FnMut(&[Command<'_>]) -> bool,
+) -> Option<Vec<u8>> {
+    let (_, mut reader) = BatchReader::open(batch).ok()?;
+    let (mut copy, mut copied, mut commands) = (Vec::new(), 0, Vec::new());
+    while !reader.reader.is_at_end() {
+        // Later records may rely on this one's caller.
+        reader.read_caller().ok()?;
+        let start = reader.position();
+        commands.clear();
+        match reader.next_head().ok()? {
+            None => commands.push(reader.reader.command().ok()?),
+            Some((_, writes)) => {
+                for _ in 0..writes {
+                    commands.push(reader.next_command().ok()?);
+                }
+            }
+        }
+        if withholds(&commands) {
+            let args = WaitNote::Withheld.to_args();
+            copy.extend_from_slice(&batch[copied..start]);
+            push_command(&mut copy, WAIT_NOTE, 0, args.iter().map(Vec::as_slice));
+            copied = reader.position();
+        }
+    }
+    (copied > 0).then(|| [&copy, &batch[copied..]].concat())
+}
+
 /// Returns a copy of a batch with only its notes, or `None` if it has no other record.
 ///
 /// The copy takes the place of a batch that is too late. It uses up the number, so later batches can follow at once.

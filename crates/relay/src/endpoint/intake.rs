@@ -10,7 +10,7 @@ use raft::NodeId;
 
 use crate::channel::{Channel, Control};
 use crate::reports::Reports;
-use crate::wire::{Gap, ToLane};
+use crate::wire::{Gap, Report, SharedReport, ToLane};
 
 use super::Sessions;
 
@@ -35,8 +35,15 @@ pub trait Log: Sessions {
     fn judge(&self, batch: &[u8]) -> Verdict;
 
     /// Sends a record to the log, in a batch of its own. Its commands are counted for `session`.
-    /// The node gives it up unless it enters the log before `deadline_us`. Returns a mark for [`Log::has_ended`].
-    fn log(&mut self, session: Self::Id, record: &[u8], deadline_us: Option<u64>) -> u64;
+    /// The node gives it up unless it enters the log before `deadline_us`. Its replies may have `reply_bytes_max`.
+    /// Returns a mark for [`Log::has_ended`].
+    fn log(
+        &mut self,
+        session: Self::Id,
+        record: &[u8],
+        deadline_us: Option<u64>,
+        reply_bytes_max: usize,
+    ) -> u64;
 
     /// Returns true if the node has applied that record, or has given it up.
     fn has_ended(&self, mark: u64) -> bool;
@@ -64,6 +71,8 @@ pub(crate) struct Intake<S> {
     queue: VecDeque<Queued>,
     /// The deadline of the record that comes next.
     pub(crate) next_deadline_us: Option<u64>,
+    /// See [`Control::ReplyLimit`].
+    pub(crate) reply_bytes_max: usize,
     /// The refused batch. Later ones are dropped until it comes again.
     refused: Option<u64>,
     /// The sequence and the mark of each record that is on its way into the log.
@@ -80,6 +89,7 @@ impl<S: Copy> Intake<S> {
             sent_index: after,
             queue: VecDeque::new(),
             next_deadline_us: None,
+            reply_bytes_max: usize::MAX,
             refused: None,
             logged: VecDeque::new(),
             working_us: 0,
@@ -156,7 +166,7 @@ impl<S: Copy> Intake<S> {
                 let waits = store.waits_of(self.gateway);
                 let dropped = store.dropped_waits_of(self.gateway);
                 send(ToLane::Gap(Gap {
-                    reports: kept.cloned().collect(),
+                    reports: kept.map(|it| Report::clone(it)).collect(),
                     index,
                     sequence: self.applied_sequence(group),
                     waits: waits.map(|(wait, is_aside)| (wait.0, is_aside)).collect(),
@@ -164,7 +174,7 @@ impl<S: Copy> Intake<S> {
                 }));
             }
             sent => {
-                kept.for_each(|report| send(ToLane::Report(report.clone())));
+                kept.for_each(|report| send(ToLane::Report(SharedReport(report.clone()))));
                 if sent.is_none() {
                     send(ToLane::Through(index));
                 }
@@ -200,7 +210,8 @@ impl<S: Copy> Intake<S> {
                         send(ToLane::Refused { sequence, error });
                     }
                     Verdict::Log | Verdict::Refuse(_) => {
-                        let mark = node.log(self.session, record, *deadline_us);
+                        let mark =
+                            node.log(self.session, record, *deadline_us, self.reply_bytes_max);
                         self.logged.push_back((sequence, mark));
                     }
                 }

@@ -98,6 +98,10 @@ impl<S: Copy> Inbound<S> {
             Frame::Control(Control::Deadline(deadline_us)) => {
                 self.intakes.get_mut(&connection)?.next_deadline_us = Some(deadline_us);
             }
+            Frame::Control(Control::ReplyLimit(bytes)) => {
+                let bytes = bytes.try_into().unwrap_or(usize::MAX);
+                self.intakes.get_mut(&connection)?.reply_bytes_max = bytes;
+            }
             Frame::Control(Control::Close) if self.intakes.contains_key(&connection) => {
                 node.close(self.intakes.remove(&connection)?.session);
             }

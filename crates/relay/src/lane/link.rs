@@ -29,6 +29,8 @@ pub(super) struct Intake {
     address: String,
     /// The number of the lane's first batches that this node has been sent.
     pub(super) sent_count: usize,
+    /// The last [`Control::ReplyLimit`] that it has been sent.
+    pub(super) reply_bytes_max: u64,
     /// The last time at which the node was fit, and at which bytes of a large message moved.
     fit_us: u64,
     moved_us: u64,
@@ -235,6 +237,7 @@ impl<K: Copy + Ord> Lane<K> {
             connection,
             address: address.to_owned(),
             sent_count: 0,
+            reply_bytes_max: u64::MAX,
             fit_us: now_us,
             moved_us: now_us,
             moved_bytes: 0,

@@ -340,6 +340,7 @@ impl<K: Copy + Ord> Lane<K> {
         let (Some(intake), Some(received)) = (&mut self.link.intake, self.received) else {
             return;
         };
+        let reply_bytes_max = far.reply_bytes_max as u64;
         let Some(outbound) = far.get(intake.channel) else {
             return;
         };
@@ -347,6 +348,10 @@ impl<K: Copy + Ord> Lane<K> {
             if terms.identity == self.terms.identity && terms.leader.is_some());
         if !is_led || intake.sent_count == self.batches.len() {
             return;
+        }
+        if reply_bytes_max.abs_diff(intake.reply_bytes_max) > reply_bytes_max / 16 {
+            intake.reply_bytes_max = reply_bytes_max;
+            (outbound.channel).push(intake.connection, &Control::ReplyLimit(reply_bytes_max));
         }
         let end = PopId::end_of_entry(received);
         let unsettled = out.unsettled.get(&self.terms.identity);

@@ -1,6 +1,7 @@
 //! Takes the messages of a lane's intake: reports, gaps and refusals.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use group::entry::batch::BatchHeader;
@@ -24,7 +25,9 @@ impl<K: Copy + Ord> Lane<K> {
         out: &mut Outcomes<K>,
     ) {
         match message {
-            ToLane::Report(report) => self.take_report(report, place, has_client, out),
+            ToLane::Report(report) => {
+                self.take_report(Arc::unwrap_or_clone(report.0), place, has_client, out);
+            }
             ToLane::Through(index) => self.received = Some(index),
             ToLane::Gap(gap) => {
                 if !self.is_harmless(&gap) && self.look_elsewhere(place, far) {

@@ -3,6 +3,9 @@
 use crate::runtime::PopId;
 use crate::system::{Parcel, Record, SubscriberCount, WaitId};
 
+/// The error of a request that has no effect, and whose reply does not fit into a node's memory.
+pub const REPLY_TOO_LARGE: &str = "OOM the reply is too large for this node's memory, nothing was written; ask for less at a time";
+
 /// A statement about clients that wait for keys or messages. A note that names a wait counts only if the client's node wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WaitNote {
@@ -31,6 +34,8 @@ pub enum WaitNote {
         replaces: bool,
         counts: Vec<SubscriberCount>,
     },
+    /// Takes the place of a relayed pop whose reply would not fit, and replies with that error. Needs feature level 11.
+    Withheld,
 }
 
 /// The reply to a client that CLIENT UNBLOCK frees.
@@ -72,6 +77,7 @@ impl WaitNote {
             WaitNote::Subscribers { replaces, counts } => {
                 (9, u64::from(*replaces), SubscriberCount::encode_all(counts))
             }
+            WaitNote::Withheld => (10, 0, Vec::new()),
         };
         [vec![kind], number.to_le_bytes().to_vec(), rest]
     }
@@ -96,6 +102,7 @@ impl WaitNote {
                 replaces: number != 0,
                 counts: SubscriberCount::decode_all(rest)?,
             },
+            [10] => WaitNote::Withheld,
             _ => return None,
         })
     }
@@ -119,6 +126,7 @@ mod tests {
             WaitNote::Gone(3, 7),
             WaitNote::Discard(wait),
             WaitNote::Removed(3),
+            WaitNote::Withheld,
             WaitNote::Subscribers {
                 replaces: true,
                 counts: vec![SubscriberCount {
@@ -134,7 +142,7 @@ mod tests {
             assert_eq!(WaitNote::of_args(&args), Some(note));
             assert_eq!(WaitNote::of_args(&args[..2]), None);
         }
-        assert_eq!(WaitNote::of_args(&[&[10], &[0; 8], b""]), None);
+        assert_eq!(WaitNote::of_args(&[&[11], &[0; 8], b""]), None);
         assert_eq!(WaitNote::of_args(&[&[9], &[0; 8], &[3; 9]]), None);
         assert_eq!(WaitNote::of_args(&[&[0], &[0; 7], b""]), None);
     }

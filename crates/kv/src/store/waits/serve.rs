@@ -174,6 +174,7 @@ impl Store {
             WaitNote::Discard(wait) => self.discard(self.state.waits.gateway, wait),
             WaitNote::Removed(gateway) => self.discard_all(gateway),
             WaitNote::Subscribers { replaces, counts } => self.set_subscribers(replaces, counts),
+            WaitNote::Withheld => out.error(super::REPLY_TOO_LARGE),
         }
         self.serve_waits(effects);
     }

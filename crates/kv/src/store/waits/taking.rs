@@ -43,6 +43,7 @@ impl<'a> Taking<'a> {
         let (keys, is_from_last, count) = match spec.name {
             "lpop" | "zpopmin" | "spop" => (first, false, count()?),
             "rpop" | "zpopmax" => (first, true, count()?),
+            "getdel" => (first, false, 1),
             "blpop" | "bzpopmin" => (all, false, 1),
             "brpop" | "bzpopmax" => (all, true, 1),
             "lmpop" | "zmpop" => parse_mpop(&args[1..], is_last).ok()?,

@@ -179,7 +179,7 @@ impl<'a> Waits<'a> {
             WaitNote::Discard(id) => {
                 self.dropped.remove(&id.0);
             }
-            WaitNote::Removed(_) | WaitNote::Subscribers { .. } => {}
+            WaitNote::Removed(_) | WaitNote::Subscribers { .. } | WaitNote::Withheld => {}
             WaitNote::Unblock(..) => {
                 return wrong(
                     "nothing from nowhere",
