@@ -37,6 +37,7 @@ mod largest;
 mod latency;
 mod linearizable;
 mod live_repair;
+mod long_elements;
 mod member_machine;
 mod membership;
 mod memory;

@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod memory;
 mod restart;
 mod settings;
 mod tls;
@@ -13,15 +14,15 @@ use harness::{Cluster, Connection, Running, Signal, free_ports, quorate, signal,
 use crate::one_history::http_get;
 
 /// A running sidecar with an admin port.
-struct Sidecar {
+pub(crate) struct Sidecar {
     process: Running,
-    port: u16,
+    pub(crate) port: u16,
     admin_port: u16,
 }
 
 impl Sidecar {
     /// Starts a sidecar that knows all nodes, and waits until it is ready.
-    fn before(cluster: &Cluster, flags: &[&str]) -> Sidecar {
+    pub(crate) fn before(cluster: &Cluster, flags: &[&str]) -> Sidecar {
         let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| local(it.port)));
         let sidecar = Sidecar::start(&nodes.join(","), flags);
         sidecar.await_readiness("HTTP/1.1 200");
@@ -63,7 +64,7 @@ impl Sidecar {
     }
 
     /// Returns a metric by its name after `quorate_sidecar_`, with its labels.
-    fn metric(&self, name: &str) -> Option<u64> {
+    pub(crate) fn metric(&self, name: &str) -> Option<u64> {
         let start = format!("quorate_sidecar_{name} ");
         let page = http_get(self.admin_port, "/metrics")?;
         (page.lines()).find_map(|it| it.strip_prefix(&start)?.parse().ok())
@@ -76,7 +77,7 @@ impl Sidecar {
     }
 
     /// Waits until the sidecar has a metric of a node at 1. `kind` is `usable` or `chosen`.
-    fn await_node(&self, kind: &str, port: u16) {
+    pub(crate) fn await_node(&self, kind: &str, port: u16) {
         self.await_metric(&format!("node_{kind}{{address=\"{}\"}}", local(port)), 1);
     }
 }

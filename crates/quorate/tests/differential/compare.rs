@@ -2,6 +2,9 @@
 
 use resp::Value;
 
+/// The time by which one server may run a command later. A failover delays it, and the generated times are far apart.
+const DELAY_SECONDS: i64 = 10;
+
 /// How the replies to a command are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -25,10 +28,8 @@ pub fn mode(command: &[Vec<u8>]) -> Mode {
         String::from_utf8(word.unwrap_or_default()).unwrap_or_default()
     };
     match (word(0).as_str(), word(1).as_str()) {
-        ("ttl" | "expiretime", _) => Mode::Clock(3),
-        ("pttl" | "pexpiretime", _) => Mode::Clock(3000),
-        ("httl" | "hexpiretime", _) => Mode::Clock(3),
-        ("hpttl" | "hpexpiretime", _) => Mode::Clock(3000),
+        ("ttl" | "expiretime" | "httl" | "hexpiretime", _) => Mode::Clock(DELAY_SECONDS),
+        ("pttl" | "pexpiretime" | "hpttl" | "hpexpiretime", _) => Mode::Clock(1000 * DELAY_SECONDS),
         ("smembers" | "sinter" | "sunion" | "sdiff" | "sscan", _) => Mode::Unordered,
         // Redis orders the fields of a small hash by their expiries.
         ("hkeys" | "hvals" | "hscan", _) => Mode::Unordered,

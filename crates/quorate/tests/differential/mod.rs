@@ -4,7 +4,7 @@
 //! The tests are skipped with a message until `testing/harness/install-references` has run.
 //! Their seed is fixed. `QUORATE_DIFFERENTIAL_SEED` and `QUORATE_DIFFERENTIAL_COMMANDS` search further.
 //! `differences.toml` lists the intended differences with reasons, and an outdated entry fails the
-//! test. `sharded.rs` runs the same tests through three shards.
+//! test. `sharded.rs` runs the same tests through three shards, and `sidecar.rs` through a sidecar whose nodes fail.
 
 #![allow(unreachable_pub, reason = "nothing of a test is public")]
 
@@ -19,6 +19,7 @@ mod pair;
 mod redis_replicas;
 mod replicas;
 mod sharded;
+mod sidecar;
 mod silence;
 mod users;
 
@@ -159,6 +160,11 @@ impl Tracked {
     fn pipeline(&mut self, commands: &[Command], report: &mut Report) {
         self.pair.send(commands);
         report.trace(|| format!("{}: {} commands in one write", self.name, commands.len()));
+        self.compare_replies(commands, report);
+    }
+
+    /// Receives and compares the replies to commands that both servers have got.
+    fn compare_replies(&mut self, commands: &[Command], report: &mut Report) {
         for command in commands {
             let (redis, mut quorate) = self.pair.receive(command);
             report.trace(|| {
@@ -314,6 +320,10 @@ fn compare_contents(servers: &Servers, generator: &mut Generator, report: &mut R
                 command!["GET"],
                 command!["PTTL"],
                 command!["LRANGE", "0", "-1"],
+                command!["HGETALL"],
+                command!["SMEMBERS"],
+                command!["ZRANGE", "0", "-1", "WITHSCORES"],
+                command!["XRANGE", "-", "+"],
             ] {
                 command.insert(1, key.clone());
                 let (redis, quorate) = pair.exchange(&command);

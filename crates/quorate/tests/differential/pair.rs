@@ -18,6 +18,8 @@ pub struct Servers {
 enum Quorate {
     Node(Box<Cluster>),
     Shards(Turnover),
+    /// A port that the test itself serves.
+    Port(u16),
 }
 
 impl Servers {
@@ -33,6 +35,11 @@ impl Servers {
 
     pub fn beside_shards(redis: Redis) -> Servers {
         let quorate = Quorate::Shards(Turnover::start());
+        Servers { redis, quorate }
+    }
+
+    pub fn beside_port(redis: Redis, port: u16) -> Servers {
+        let quorate = Quorate::Port(port);
         Servers { redis, quorate }
     }
 
@@ -62,6 +69,7 @@ impl Servers {
         let quorate = match &self.quorate {
             Quorate::Node(cluster) => cluster.node(1).connect(),
             Quorate::Shards(shards) => shards.connect(),
+            Quorate::Port(port) => Connection::open(*port).expect("a connection"),
         };
         PairConnection {
             is_sharded: self.is_sharded(),
