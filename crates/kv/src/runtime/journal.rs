@@ -27,6 +27,9 @@ const WAITING_PARTS_MAX: usize = 2;
 /// and freeing a parent visits each of its 31 children.
 const NODES_PER_COPIED_LEAF: usize = 512;
 
+/// One change copies this many leaves. It does not pay, so that a single deletion stays quick.
+const UNPAID_LEAVES: usize = 2;
+
 /// Freeing this many nodes takes about as long as delivering an effect.
 const NODES_PER_ITEM: usize = 8;
 
@@ -280,8 +283,8 @@ impl Journal {
 
     /// Frees garbage for the time of `count` items. Returns true once the write has paid, or no garbage is left.
     fn pay_for_copies(&mut self, databases: &mut [Database], count: usize) -> bool {
-        let owed_nodes =
-            self.copies.leaf_count() as usize * NODES_PER_COPIED_LEAF - self.paid_nodes;
+        let leaf_count = (self.copies.leaf_count() as usize).saturating_sub(UNPAID_LEAVES);
+        let owed_nodes = leaf_count * NODES_PER_COPIED_LEAF - self.paid_nodes;
         let nodes = owed_nodes.min(count.saturating_mul(NODES_PER_ITEM));
         self.paid_nodes += nodes;
         let mut nodes_left = nodes;
