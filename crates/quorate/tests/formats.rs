@@ -201,11 +201,11 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
         assert_eq!(reply, expected, "{request:?}");
     }
     let mut connection = node.connect();
-    let memory = text(&connection.call(&["INFO", "memory"]));
-    let count = memory
-        .lines()
-        .find_map(|line| line.strip_prefix("used_memory_dataset:"));
-    assert_eq!(count, Some(dataset_bytes));
+    // Sessions whose time has passed count until an entry has ended them.
+    let line = format!("\nused_memory_dataset:{dataset_bytes}\r");
+    wait_until(&format!("INFO has {line:?}"), || {
+        text(&connection.call(&["INFO", "memory"])).contains(&line)
+    });
 
     let announced = |node: &harness::Node| text(&node.connect().call(&["INFO", "server"]));
     let is_old = level.parse::<u32>().expect("a level") < 5;

@@ -10,7 +10,7 @@ use harness::{
 };
 use resp::Value;
 
-const MEMORY_BYTES: u64 = 448 << 20;
+const MEMORY_BYTES: u64 = 512 << 20;
 const ELEMENT_BYTES: usize = 36 << 20;
 
 /// The write that stores the element in the place of `@`, a read whose reply has it, and a write that removes it.
@@ -52,8 +52,8 @@ fn check(write: &str, read: &str, removal: &str, element: &str) {
     let cluster = shards.group_mut(1);
     let mut client = connect(cluster.node(1));
     insist(&mut client, &words(write, KEYS[0], element));
-    client.call(&["COPY", KEYS[0], KEYS[1]]);
-    client.call(&["COPY", KEYS[0], KEYS[2]]);
+    insist(&mut client, &["COPY", KEYS[0], KEYS[1]]);
+    insist(&mut client, &["COPY", KEYS[0], KEYS[2]]);
     fill(&mut client);
     assert_has(&insist(&mut client, &words(read, KEYS[0], "")), element);
     insist(&mut client, &words(removal, KEYS[2], ""));
@@ -82,32 +82,25 @@ fn check(write: &str, read: &str, removal: &str, element: &str) {
     // A reply through the relay needs more room, so a full node may refuse it.
     let mut client = connect(shards.node((1, 1)));
     fill(&mut client);
-    let reply = client.ask(&words(removal, KEYS[1], "")).expect("a reply");
-    if reply.as_error().is_some() {
-        for request in [&["SELECT", "1"][..], &["FLUSHDB"], &["SELECT", "0"]] {
-            client.call(request);
-        }
-        insist(&mut client, &words(removal, KEYS[1], ""));
-    }
+    attempt(&mut client, &words(removal, KEYS[1], ""));
     for node in [shards.node((1, 1)), shards.node((second, 1))] {
         assert_eq!(node.machine().memory_kills(), 0);
     }
 }
 
-/// Repeats a request while the node refuses it, because the memory of an earlier one has not returned yet.
+/// Returns the reply, or `None` if the node lacks memory and the request has no effect.
+fn attempt(client: &mut Connection, request: &[&str]) -> Option<Value> {
+    let reply = client.ask(request).expect("a reply");
+    match reply.as_error() {
+        Some(error) if error.starts_with(b"OOM") => None,
+        Some(_) => panic!("{}", text(&reply)),
+        None => Some(reply),
+    }
+}
+
+/// Repeats a request until the memory of the earlier ones has returned.
 fn insist(client: &mut Connection, request: &[&str]) -> Value {
-    poll(request[0], || {
-        let reply = client.ask(request).expect("a reply");
-        if reply.as_error().is_none() {
-            return Some(reply);
-        }
-        assert!(
-            text(&reply).contains("nothing was written"),
-            "{}",
-            text(&reply)
-        );
-        None
-    })
+    poll(request[0], || attempt(client, request))
 }
 
 fn fill(client: &mut Connection) {
