@@ -1,6 +1,6 @@
 """Loses a region in three setups, and measures the latency before, the pause, and the lost writes.
 
-  bench/run regions            three trials; rewrites the table of docs/reference/bench/regions.md
+  bench/run regions            three trials; rewrites the table of bench/pages/regions.md
   bench/run regions --smoke    one trial with few keys
 
 One client increments a counter at the leader. Then its region's links go silent, and its processes are killed.
@@ -25,7 +25,7 @@ from bed import Bed
 from comparison import machine, pages, report, steal
 from nodes import Connection, Failure, Node, await_leader, encoded, serve_command, wait_until
 
-PAGE = "docs/reference/bench/regions.md"
+PAGE = "bench/pages/regions.md"
 NEAR_MS, FAR_MS, VALUE_BYTES = 1.5, 80, 100
 # The region of each node, and the number of founders.
 SETUPS = {

@@ -1,6 +1,6 @@
 """Runs one node with four times as much data as memory, through overwrites, snapshots, a second node's catch-up and two restarts.
 
-  bench/run size                                        2 GiB, 8 GB and 15 minutes; rewrites its part of docs/reference/bench/spill.md
+  bench/run size                                        2 GiB, 8 GB and 15 minutes; rewrites its part of bench/pages/spill.md
   bench/run size --limit 512 --gigabytes 2 --minutes 3  a smaller run, which only prints
   bench/run size --smoke                                seconds, with little data, which need not reach the disk
 
@@ -33,7 +33,7 @@ from comparison.single import batches, is_saving, template
 from nodes import Connection, Failure, Node, Refusal, encoded, wait_until
 
 MIB = 1 << 20
-PAGE = "docs/reference/bench/spill.md"
+PAGE = "bench/pages/spill.md"
 NAME, NAME_BYTES, VALUE_BYTES = "session:%032x", 40, 1000
 SET = template("SET", (NAME, NAME_BYTES), ("%b", VALUE_BYTES), "EX", "86400")
 BULK = b"$%d\r\n%%b\r\n" % VALUE_BYTES

@@ -1,6 +1,6 @@
 """Measures one node with `spill yes`, beside the same program with enough memory and without the switch, and beside Kvrocks.
 
-  bench/run spill                       all rows, in three trials; rewrites docs/reference/bench/spill.md
+  bench/run spill                       all rows, in three trials; rewrites bench/pages/spill.md
   bench/run spill backlog --trials 1    these rows
   bench/run spill --smoke               little data, which need not reach the disk; Kvrocks only if it is installed
 
@@ -39,7 +39,7 @@ from nodes import Connection, Failure, Process, Refusal, encoded, wait_until
 
 MIB = 1 << 20
 ROWS = ["jobs", "backlog", "hot", "cold"]
-PAGE = "docs/reference/bench/spill.md"
+PAGE = "bench/pages/spill.md"
 SPILLING, RESIDENT, KVROCKS = "spilling", "in memory", "Kvrocks"
 KVROCKS_VERSION = "2.14.0"
 VALUE_BYTES = 1024

@@ -6,7 +6,7 @@
   bench/run start copy             a new node or replica copies the sessions, beside Redis
   bench/run start --smoke          seconds, with little data, which need not reach the spill disk
 
-`sessions` and `copy` rewrite their figures in docs/reference/bench/node.md, unless a flag changes their sizes or adds a build.
+`sessions` and `copy` rewrite their figures in bench/pages/node.md, unless a flag changes their sizes or adds a build.
 QUORATE, QUORATE_LOAD and QUORATE_BED name programs that are built already. Run nothing else on the machine meanwhile.
 """
 

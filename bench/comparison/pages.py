@@ -11,7 +11,7 @@ from nodes import Failure
 from . import churn, clusters, cpu, failover, memory, plots, report, sides, summary, tails, threads
 from .machine import ROOT
 
-PAGE, NODE_PAGE, README = summary.PAGE, "docs/reference/bench/node.md", "README.md"
+PAGE, NODE_PAGE, README = summary.PAGE, "bench/pages/node.md", "README.md"
 PAGES = (PAGE, NODE_PAGE, README)
 RESULTS = "docs/reference/bench/results.json"
 # The page and the table of each part that is written from its stored figures. The other parts write their own tables.

@@ -11,7 +11,7 @@ from .neighbours import RECALL, Point, rate_at_recall
 from .passages import ABSENT, ROWS
 from .ratios import figure, printed, rate, ratio, with_range
 
-PAGE, RESULTS = "docs/reference/bench/search.md", "docs/reference/bench/search.json"
+PAGE, RESULTS = "bench/pages/search.md", "bench/pages/search.json"
 SYSTEMS = {"text": ("quorate", "tantivy"), "vectors": ("quorate", "hnswlib"), "spliced": ("quorate", "hnswlib")}
 # The default of `EF_RUNTIME`.
 EFFORT = 10

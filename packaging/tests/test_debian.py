@@ -104,7 +104,7 @@ class Debian(Case):
         self.check_files(machine)
         self.check_mounts(machine)
         self.check_lost_password(machine)
-        self.assertRegex(machine.sh(*guide("Rehearse a full disk")), "(?s)DISKFULL.*ALARM.*\nOK\n")
+        self.assertRegex(machine.sh(*guide("Rehearse a full disk", "operating/troubleshooting.md")), "(?s)DISKFULL.*ALARM.*\nOK\n")
 
         machine.sh("echo 'bind = \"127.0.0.1:6380\"' >/etc/quorate/second.toml; systemctl start quorate@second")
         machine.sh("quorate status --config /etc/quorate/second.toml --wait ready; ls /var/lib/quorate/second/*/wal")
@@ -195,7 +195,7 @@ class Debian(Case):
         machine.sh("systemctl is-enabled quorate-sidecar", code=1)
         self.assertNotIn("quorate", machine.sh("systemd-analyze verify --man=no quorate-sidecar.service"))
         machine.sh("systemd-analyze security --offline=yes --threshold=20 quorate-sidecar.service")
-        check_notices(machine.sh("cat /usr/share/doc/quorate-sidecar/copyright /usr/share/doc/quorate-sidecar/developing/sidecar.md"))
+        check_notices(machine.sh("cat /usr/share/doc/quorate-sidecar/copyright /usr/share/doc/quorate-sidecar/developing/connect.md"))
 
         machine.install("new")
         machine.sh("systemctl is-active quorate; cat >/etc/quorate-sidecar/sidecar.toml; systemctl enable --now quorate-sidecar",
@@ -236,7 +236,7 @@ class Debian(Case):
             shutil.copy(setup / f"{machine.name}.invite", machine.root / "run/home")
             machine.sh(start.replace("db1", machine.name))
 
-        write_setup, try_balancer = guide("Use a balancer instead")
+        write_setup, try_balancer = guide("Set up a balancer", "reference/without-sidecar.md")
         self.assertEqual(write_setup, guide("1. Write the setup")[0].strip() + " --balancer db.example.com\n")
         steps = first.sh(write_setup)
         for line in (copy.replace("orders-setup/", "") + start).splitlines():
@@ -280,7 +280,7 @@ class Debian(Case):
         self.assertIn("STILL RUNS THE OLD PROGRAM", first.install("new"))
         self.assertEqual(first.process(), old)
         second.wait_for_status("1 of 3 nodes still run the old program: node 1")
-        restart, finish = guide("Upgrade")
+        restart, finish = guide("Upgrade the cluster", "operating/upgrading.md")
         self.assertNotIn("old program", first.sh(restart))
         self.assertIn("yes", first.sh("quorate cli config get feature-level-hold"))
         self.assertIn("runs at feature level", first.sh(finish))

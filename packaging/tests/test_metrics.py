@@ -62,7 +62,8 @@ class Metrics(Case):
         sharded = wait_for_text(lambda: first.get("/metrics"), "quorate_shards 2", "quorate_shards_balanced 1")
         self.spawn("sidecar", [QUORATE, "sidecar", "--cluster", first.address, "--admin-bind", "127.0.0.1:8479"])
         sidecar = wait_for_text(lambda: get("http://127.0.0.1:8479/metrics")[1], "quorate_sidecar_degraded 1")
-        self.assertLessEqual(names_in((DOCS / "developing/sidecar.md").read_text()), names_in(sidecar))
+        section = (DOCS / "operating/monitoring.md").read_text().split("## Sidecars\n")[1].split("\n## ")[0]
+        self.assertLessEqual(names_in(section), names_in(sidecar))
         existing = names_in(" ".join(samples(node) | samples(first)) + " " + sidecar)
         for file in ("alerts.yaml", "dashboard.json"):
             used = names_in((PACKAGING / "monitoring" / file).read_text())

@@ -280,7 +280,7 @@ def literal_ipv6() -> None:
 def spread() -> None:
     """The manual's section for shards uses all ready nodes, and closes only the connections of a silent one."""
     first, second = MockNode(ADDRESSES[0]), MockNode(ADDRESSES[1])
-    section = (HERE.parents[1] / "docs/developing/sharded-clients.md").read_text().partition("```haproxy\n")[2].partition("```")[0]
+    section = (HERE.parents[1] / "docs/reference/without-sidecar.md").read_text().partition("```haproxy\n")[2].partition("```")[0]
     balancer = Balancer(["absent.test"], f"{first.address} db1\n{second.address} db4\n", more=section)
     kept, lost = balancer.await_node(first.address), balancer.await_node(second.address)
     first.is_ready = False

@@ -1,4 +1,4 @@
-"""Runs the manual's page on switching, while a job queue is busy.
+"""Runs the manual's steps for switching, while a job queue is busy.
 
 It runs each `sh` block as it stands. A line `<!-- test: … -->` names a step that the page describes only in prose.
 """
@@ -13,7 +13,8 @@ from applications import HERE
 from cluster import NODES, Cluster, ask
 from nodes import Failure, Process, wait_until
 
-PAGE = HERE.parents[1] / "docs/starting/switching.md"
+PAGE = HERE.parents[1] / "docs/starting/coming-from-redis.md"
+HEADING = "\n## Switch from Redis with Sentinel\n"
 STEP = re.compile(r"^<!-- test: ([^\n]*) -->$|^```sh\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 REDIS, SENTINEL = 6379, 26379
 # The jobs that must be added and done after each step.
@@ -70,7 +71,7 @@ def switch(folder: pathlib.Path) -> str:
     queue.deploy(SENTINEL)
     queue.await_jobs()
     pauses, measured = [], None
-    for step, script in STEP.findall(PAGE.read_text()):
+    for step, script in STEP.findall(PAGE.read_text().split(HEADING)[1]):
         began = time.time()
         if step.startswith("measure "):
             measured = step.removeprefix("measure ")

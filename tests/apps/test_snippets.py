@@ -16,19 +16,19 @@ class Snippets(unittest.TestCase):
     def check(self, page, *folders):
         files = [file for folder in folders for file in (ROOT / folder).rglob("*") if file.is_file()]
         sources = [without_indentation(file.read_text(errors="replace")) for file in files]
-        snippets = BLOCK.findall((ROOT / f"docs/developing/{page}.md").read_text())
+        snippets = BLOCK.findall((ROOT / f"{page}.md").read_text())
         self.assertTrue(snippets)
         untested = [snippet for snippet in snippets if not any(without_indentation(snippet) in source for source in sources)]
         self.assertEqual(untested, [])
 
     def test_go(self):
-        self.check("go", "tests/apps/go", "examples/go")
+        self.check("examples/without-sidecar/go", "tests/apps/go", "examples/go")
 
     def test_java(self):
-        self.check("java", "tests/apps/java", "examples/java")
+        self.check("examples/without-sidecar/java", "tests/apps/java", "examples/java")
 
     def test_job_queues(self):
-        self.check("job-queues", "tests/apps/python", "tests/apps/node")
+        self.check("docs/developing/job-queues", "tests/apps/node")
 
     def test_other_languages(self):
-        self.check("../reference/without-sidecar", *(f"tests/apps/{language}" for language in ("python", "node", "php", "ruby")))
+        self.check("docs/reference/without-sidecar", *(f"tests/apps/{language}" for language in ("python", "node", "php", "ruby")))

@@ -51,7 +51,8 @@ def restart(company: Company, guide: Section, machine: Machine) -> None:
 def set_up(company: Company) -> None:
     company.buy(OPERATOR, *FIRST)
     operator, start = company.operator, Section("production.md", "2. Start each machine")
-    operator.type(company.desk, Section("production.md", "Use a balancer instead").command("quorate init db1"), second_time="exists")
+    balancer = Section("../reference/without-sidecar.md", "Set up a balancer")
+    operator.type(company.desk, balancer.command("quorate init db1"), second_time="exists")
     for name in FIRST:
         operator.type(company.desk, start.command("scp").replace("db1", name))
         operator.type(company[name], start.command("quorate join").replace("db1", name))
@@ -73,7 +74,7 @@ def open_for_business(company: Company) -> None:
     company.voters = [list(FIRST)]
     company.operator.type(company["db1"], Section("production.md", "3. Check the cluster").command("quorate status"))
     company.update_balancer(company.desk, f"{SETUP}/balancer/haproxy.cfg")
-    test = Section("production.md", "Use a balancer instead").blocks("sh")[1]
+    test = Section("../reference/without-sidecar.md", "Set up a balancer").blocks("sh")[1]
     wait_until("the balancer", lambda: company.desk.attempt(test).stdout, lambda output: output == "OK\n", pause_seconds=0.3)
     company.start_application()
 
@@ -89,7 +90,7 @@ def set_up_and_upgrade(company: Company, old_repository: Path, package: Path) ->
     open_for_business(company)
     company.package = package
     company.desk.install(package)
-    guide = Section("production.md", "Upgrade")
+    guide = Section("upgrading.md", "Upgrade the cluster")
     for machine in company.members():
         machine.install(package)
         restart(company, guide, machine)
@@ -184,13 +185,13 @@ def turn_on_archive(company: Company) -> None:
     Process(["rclone", "serve", "s3", "--config=/dev/null", "--addr={}:{}".format(*address), f"--auth-key={KEY_ID},{SECRET_KEY}",
              WORK / "store"], WORK / "store.log")
     wait_until("the store", lambda: is_open(address))
-    guide, db2 = Section("archive.md", "Turn it on"), company["db2"]
+    guide, db2 = Section("backup.md", "Turn on the archive"), company["db2"]
     credentials = f"AWS_ENDPOINT_URL=http://{STORE}:{STORE_PORT}\nAWS_ACCESS_KEY_ID={KEY_ID}\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\n"
     for machine in company.members():
         company.operator.edit(machine, SETTINGS, lambda text: text + guide.blocks("toml")[0])
         company.operator.edit(machine, ENVIRONMENT, lambda text: text + credentials)
         restart(company, guide, machine)
-    verify = Section("archive.md", "Watch it").command("verify")
+    verify = Section("backup.md", "Watch the archive").command("verify")
     wait_until("the archive", lambda: db2.attempt(verify), lambda it: it.returncode == 0, pause_seconds=1)
     # The timer's service takes a backup although the node of its machine is down.
     db2.run("systemctl stop quorate; systemctl start quorate-backup; ls /var/lib/quorate-backups/*.backup; systemctl start quorate")
@@ -213,9 +214,9 @@ def bring_keys_back(company: Company) -> None:
     application.call("UNLINK", "user:1", "user:2", "cart:1")
     application.call("SET", "user:2", "Bea")
     await_archived(db1, "--command unlink")
-    found = company.operator.type(db1, Section("archive.md", "Find a write").command("archive find").replace("flushall", "unlink"))
+    found = company.operator.type(db1, Section("backup.md", "Find a write").command("archive find").replace("flushall", "unlink"))
     position = re.findall(r"(?m)^entry (\d+)", found)[0]
-    company.operator.type(db1, Section("archive.md", "Bring back some keys").command("quorate import").replace("4711", position))
+    company.operator.type(db1, Section("backup.md", "Bring back some keys").command("quorate import").replace("4711", position))
     expect("the keys", application.call("MGET", "user:1", "user:2", "cart:1"), ["Ann", "Bea", None])
 
 

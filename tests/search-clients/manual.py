@@ -10,7 +10,7 @@ from nodes import Failure, fields, request
 from suites import PORT, SUITE_SECONDS_MAX
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs/developing/agent-memory.md"
+PAGE = ROOT / "examples/agent-memory.md"
 PROGRAM = ROOT / "examples/agent_memory.py"
 
 
