@@ -78,8 +78,6 @@ const ELSEWHERE: &[(&str, Elsewhere)] = &[
             "--applications-ready",
         ),
     ),
-    ("keytool ", Needs("the user's Java application")),
-    ("java ", Needs("the user's Java application")),
     ("docker ", Test(LONG, "packaging/tests/run engine")),
     ("helm ", Needs("Kubernetes")),
     ("kubectl ", Needs("Kubernetes")),
@@ -127,6 +125,14 @@ fn files(folder: &str) -> Vec<String> {
     }
     found.sort();
     found
+}
+
+/// Returns the paths of the README and of the pages below `docs`, with the README first.
+fn manual() -> Vec<String> {
+    let mut pages = vec!["README.md".to_owned()];
+    pages.extend(files("docs"));
+    pages.retain(|page| page.ends_with(".md"));
+    pages
 }
 
 #[test]
@@ -254,34 +260,40 @@ fn prose(text: &str) -> Vec<&str> {
 
 #[test]
 fn every_command_that_the_manual_shows_runs() {
-    // The README starts `quorate dev`, and the other pages use that cluster.
-    let mut pages = vec!["README.md".to_owned()];
-    pages.extend(files("docs"));
-    // These pages start their own clusters.
-    const ALONE: [&str; 4] = [
-        "docs/operating/archive.md",
-        "docs/operating/cluster.md",
-        "docs/operating/regions.md",
-        "docs/operating/shards.md",
-    ];
-    // `tests/apps/run --switch` runs that page.
-    const SWITCHING: &str = "docs/starting/switching.md";
+    // Behind this mark, a page starts its own cluster.
+    const ALONE: &str = "<!-- test: alone -->";
+    // `tests/apps/run --switch` runs the rest of the page with this heading.
+    const SWITCHING: &str = "\n## Switch from Redis with Sentinel\n";
     assert!(read(LONG).contains("tests/apps/run --switch"));
     // That page needs several machines.
     const MACHINES: &str = "docs/operating/machines.md";
     assert!(read("crates/quorate/tests/invite/tasks.rs").contains(MACHINES));
+
+    // The README starts `quorate dev`, and the other pages use that cluster.
+    let mut pages = manual();
     pages.retain(|page| page != MACHINES);
-    pages.retain(|page| page.ends_with(".md") && !ALONE.contains(&&**page) && page != SWITCHING);
     // The pages share data and settings, so their order must not change with their folders.
     pages[1..].sort_by_key(|page| Path::new(page).file_name().map(ToOwned::to_owned));
-    follow(&pages);
-    for page in ALONE {
-        follow(&[page.to_owned()]);
+    let (mut shared, mut alone) = (Vec::new(), Vec::new());
+    for page in pages {
+        let mut text = read(&page);
+        if let Some(start) = text.find(SWITCHING) {
+            text.truncate(start);
+        }
+        if let Some((before, behind)) = text.split_once(ALONE) {
+            alone.push((page.clone(), behind.to_owned()));
+            text = before.to_owned();
+        }
+        shared.push((page, text));
+    }
+    follow(&shared);
+    for page in alone {
+        follow(&[page]);
     }
 }
 
-/// Follows the pages from top to bottom, in one new directory.
-fn follow(pages: &[String]) {
+/// Follows the pages from top to bottom, in one new directory. Each is a path with its text.
+fn follow(pages: &[(String, String)]) {
     let dir = tempfile::tempdir().expect("a folder");
     let mut terminal = Terminal {
         dir: dir.path(),
@@ -296,9 +308,9 @@ fn follow(pages: &[String]) {
             .call(&["MSET", "greeting", "hi", "visitor", "you"]);
     }
     let debian_test = read(DEBIAN_TEST);
-    for page in pages {
+    for (page, text) in pages {
         println!("{page}");
-        let text = read(page).replace("\\\n", " ");
+        let text = text.replace("\\\n", " ");
         let mut lines = text.lines().map(str::trim_start);
         let mut runs_in_debian_test = false;
         while let Some(line) = lines.next() {
