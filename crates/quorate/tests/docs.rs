@@ -1,5 +1,5 @@
-//! Tests the manual: its list of commands matches the command table, its links resolve, and its
-//! `sh` blocks run.
+//! Tests the manual: its list of commands matches the command table, its links resolve, it
+//! describes the present release, and its `sh` blocks run.
 //!
 //! Every command in such a block runs here, unless [`ELSEWHERE`] lists it or the test of the Debian
 //! package runs its section. A page marks steps that it describes only in prose, such as the loss
@@ -256,6 +256,59 @@ fn prose(text: &str) -> Vec<&str> {
         }
     }
     lines
+}
+
+#[test]
+fn only_the_page_on_upgrading_describes_an_older_release() {
+    let changelog = read("CHANGELOG.md");
+    let headings = changelog.lines().filter_map(|it| it.strip_prefix("## "));
+    let mut releases = Vec::from_iter(headings.filter_map(|it| it.split(' ').next()));
+    releases.retain(|release| *release != env!("CARGO_PKG_VERSION"));
+    assert!(releases.contains(&"0.1.0"), "{releases:?}");
+
+    let mut found = Vec::new();
+    for page in manual() {
+        if page != "docs/operating/upgrading.md" {
+            let text = read(&page);
+            // The generated lists repeat the help texts of the program.
+            let written = text.split("<!-- generated").next().expect("a first piece");
+            for mention in mentions_of_the_past(written, &releases) {
+                found.push(format!("{page}: {mention}"));
+            }
+        }
+    }
+    assert!(
+        found.is_empty(),
+        "move these to upgrading.md or the changelog: {found:#?}"
+    );
+}
+
+#[test]
+fn a_release_or_a_level_is_a_mention_of_the_past_but_a_measured_build_is_not() {
+    let text =
+        "Before 0.8.0, and below [level\n10](x). Quorate 0.8.0 ran Redisson 10.8.0 at 127 levels.";
+    assert_eq!(
+        mentions_of_the_past(text, &["0.8.0"]),
+        ["Before 0.8.0", "level 10"]
+    );
+}
+
+/// Returns each of the releases and each numbered feature level in a text, with the word before it.
+/// A measurement may name its build, as in "Quorate 0.8.0".
+fn mentions_of_the_past(text: &str, releases: &[&str]) -> Vec<String> {
+    let pieces = text.split(|letter: char| !letter.is_alphanumeric() && letter != '.');
+    let words = pieces.map(|piece| piece.trim_matches('.'));
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    let mut found = Vec::new();
+    for pair in words.windows(2) {
+        let (before, word) = (pair[0], pair[1]);
+        let is_release = releases.contains(&word) && before != "Quorate";
+        let is_level = before.eq_ignore_ascii_case("level") && word.parse::<u8>().is_ok();
+        if is_release || is_level {
+            found.push(format!("{before} {word}"));
+        }
+    }
+    found
 }
 
 #[test]
