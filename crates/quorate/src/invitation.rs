@@ -224,8 +224,7 @@ fn is_plain(name: &str) -> bool {
 }
 
 fn checksum(body: &str) -> String {
-    let digest = Sha256::digest(body);
-    Vec::from_iter(digest.iter().map(|byte| format!("{byte:02x}"))).concat()
+    data_encoding::HEXLOWER.encode(&Sha256::digest(body))
 }
 
 #[cfg(test)]

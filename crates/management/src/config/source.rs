@@ -211,24 +211,8 @@ fn nearest(key: &str) -> Option<&'static str> {
     Config::settings()
         .iter()
         .filter(|setting| !setting.is_hidden)
-        .map(|setting| (edit_distance(&key, setting.key), setting.key))
+        .map(|setting| (strsim::levenshtein(&key, setting.key), setting.key))
         .min()
         .filter(|(distance, name)| *distance <= name.len() / 3)
         .map(|(_, name)| name)
-}
-
-/// The Levenshtein distance, by the two-row method.
-fn edit_distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, from) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in right.iter().enumerate() {
-            let substituted = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }

@@ -197,8 +197,7 @@ audit-log = "-"
 }
 
 fn users(plan: &Plan, password: &str) -> String {
-    let digest = Sha256::digest(password);
-    let digest = Vec::from_iter(digest.iter().map(|byte| format!("{byte:02x}"))).concat();
+    let digest = data_encoding::HEXLOWER.encode(&Sha256::digest(password));
     format!("user {} on #{digest} {USER_RULES}\n", plan.user)
 }
 

@@ -4,6 +4,7 @@ mod replies;
 
 pub(crate) use replies::write_reply;
 
+use data_encoding::HEXLOWER;
 use sha1::{Digest, Sha1};
 use smallvec::SmallVec;
 
@@ -211,21 +212,14 @@ pub(super) fn sha1hex(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Ou
         if part.len() < rest.len() {
             return Ok(None);
         }
-        let digest = hexadecimal(&hasher.finalize_reset());
+        let digest = HEXLOWER.encode(&hasher.finalize_reset());
         vm.give_text(digest.as_bytes()).map(Some)
     })
 }
 
 /// Returns the SHA-1 of a text in hexadecimal. Scripts are named by it.
 pub fn sha1_hex(text: &[u8]) -> String {
-    hexadecimal(&Sha1::digest(text))
-}
-
-fn hexadecimal(digest: &[u8]) -> String {
-    let digits = digest.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits
-        .map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)]))
-        .collect()
+    HEXLOWER.encode(&Sha1::digest(text))
 }
 
 pub(super) fn log(vm: &mut Vm, host: &mut dyn Host, arguments: Arguments) -> Outcome {

@@ -756,11 +756,7 @@ fn node_info(config: &Config, identity: &Identity, drawn: &Drawn, tcp_port: u16)
     NodeInfo {
         process_id: std::process::id(),
         tcp_port,
-        run_id: drawn
-            .run_id
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect(),
+        run_id: data_encoding::HEXLOWER.encode(&drawn.run_id),
         version: VERSION.into(),
         commit: crate::release::commit().into(),
         os: host::os_name(),

@@ -40,7 +40,7 @@ impl Certificate {
             [parsed.validity().not_before, parsed.validity().not_after]
                 .map(|it| u64::try_from(it.timestamp()).unwrap_or(0));
         Some(Certificate {
-            id: String::from_iter(digest[..8].iter().map(|byte| format!("{byte:02x}"))),
+            id: data_encoding::HEXLOWER.encode(&digest[..8]),
             names: Names::of(&der),
             start_seconds,
             end_seconds,
