@@ -109,60 +109,26 @@ fn an_upload_whose_last_answer_is_lost_is_checked() {
 }
 
 #[test]
-fn a_refusal_names_its_remedy() {
-    use ErrorKind::{Denied, Settings};
-    let (hosted, encryption) = (
-        "AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
-        "AWS_SERVER_SIDE_ENCRYPTION",
-    );
-    for (status, code, message, kind, remedy) in [
-        (403, "SecondLevelDomainForbidden", "", Settings, hosted),
-        (403, "PathStyleDomainForbidden", "", Settings, hosted),
-        (400, "VirtualHostDomainRequired", "", Settings, hosted),
-        (
-            400,
-            "InvalidRequest",
-            "Content-MD5 is required",
-            Settings,
-            "AWS_CHECKSUM_ALGORITHM",
-        ),
-        (
-            400,
-            "InvalidRequest",
-            "Server Side Encryption is required",
-            Settings,
-            encryption,
-        ),
-        (403, "AccessDenied", "Access Denied", Denied, encryption),
-        (
-            403,
-            "AccessDenied",
-            "not authorized to perform: kms:Decrypt",
-            Denied,
-            "kms:GenerateDataKey",
-        ),
-        (
-            400,
-            "KMS.DisabledException",
-            "",
-            Denied,
-            "AWS_SSE_KMS_KEY_ID",
-        ),
-        (
-            403,
-            "AccessDenied",
-            "object protected by object lock",
-            Denied,
-            "archive-keep",
-        ),
+fn a_refusal_has_its_kind_and_the_message_of_the_store() {
+    use ErrorKind::{Denied, Full, NoSuchBucket, Other, Settings, Unreachable};
+    for (status, code, message, kind) in [
+        (403, "PathStyleForbidden", "Use a virtual host", Denied),
+        (403, "AccessDenied", "No right to kms:Decrypt", Denied),
+        (400, "InvalidRequest", "Content-MD5 is required", Settings),
+        (400, "ExpiredToken", "The token has expired", Settings),
+        (404, "NoSuchBucket", "It does not exist", NoSuchBucket),
+        (403, "QuotaExceeded", "The quota is used up", Full),
+        (503, "SlowDown", "Reduce your rate", Unreachable),
+        (501, "NotImplemented", "A header is unknown", Other),
     ] {
         let bucket = open(&[], move |_| refusal(status, code, message));
-        assert_error(bucket.put("a", "x"), kind, &[code, remedy]);
+        assert_error(bucket.put("a", "x"), kind, &[code, message]);
+        assert_error(bucket.list("").next().unwrap(), kind, &[code, message]);
     }
 }
 
 #[test]
-fn each_remedy_changes_the_request() {
+fn each_variable_changes_the_request() {
     for (name, value, sign) in [
         ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true", "PUT /p/a "),
         (

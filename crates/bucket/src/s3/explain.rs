@@ -1,7 +1,9 @@
 //! Turns the errors of `object_store` into a cause and advice.
 //!
-//! The library keeps the HTTP status and the store's XML in a private type, so this module reads
-//! them from the error's text. The tests against a real server notice if that text changes.
+//! The library's variants cannot tell an absent bucket from an absent object, or a passing fault from a
+//! lasting one, and every failed listing is `Generic`. So this module reads the HTTP status and S3's
+//! error code from the error's text. The tests against a real server notice if that text changes.
+//! The store's own message is only quoted, because each store has other words.
 
 use std::{error::Error as StdError, time::Duration};
 
@@ -11,11 +13,9 @@ use crate::{ErrorKind, error::Problem};
 
 pub(super) const SET_KEYS: &str =
     "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (files in ~/.aws are not read)";
-const SET_ENCRYPTION: &str =
-    "set AWS_SERVER_SIDE_ENCRYPTION to AES256, or to aws:kms with AWS_SSE_KMS_KEY_ID";
 const CHECK_ENDPOINT: &str = "check the store, the network and AWS_ENDPOINT_URL";
 /// The limit for a text that a store or the library chooses.
-const QUOTE_CHARACTERS_MAX: usize = 160;
+const QUOTE_CHARACTERS_MAX: usize = 240;
 
 /// Explains a failed request to the store at `endpoint`.
 pub(super) fn request(endpoint: &str, error: &object_store::Error) -> Problem {
@@ -27,7 +27,8 @@ pub(super) fn request(endpoint: &str, error: &object_store::Error) -> Problem {
         return answer.explain(endpoint);
     }
     if text.contains("redirect without LOCATION") {
-        return Problem::new(ErrorKind::Settings, wrong_region(None));
+        let text = "the bucket is in another region; set AWS_REGION to its region";
+        return Problem::new(ErrorKind::Settings, text);
     }
     not_s3(endpoint, &root_cause(error))
 }
@@ -94,7 +95,8 @@ struct Answer<'a> {
     status: u16,
     /// S3's name for the error, or empty.
     code: &'a str,
-    text: &'a str,
+    /// The store's explanation, or empty. The rest of its XML may repeat a token.
+    message: &'a str,
 }
 
 impl<'a> Answer<'a> {
@@ -104,152 +106,61 @@ impl<'a> Answer<'a> {
         (status.is_some() || code.is_some()).then(|| Answer {
             status: status.unwrap_or(0),
             code: code.unwrap_or_default(),
-            text,
+            message: between(text, "<Message>", "</Message>").unwrap_or_default(),
         })
     }
 
     fn explain(&self, endpoint: &str) -> Problem {
-        let name = self.name();
-        if let Some((kind, demand, remedy)) = self.demand() {
-            return Problem::new(kind, format!("{demand} ({name}); {remedy}"));
-        }
-        let region = between(self.text, "<Region>", "</Region>");
         let is_full = ["Quota", "StorageFull", "InsufficientStorage"]
             .iter()
             .any(|word| self.code.contains(word));
-        let (kind, text) = match (self.status, self.code) {
+        let (kind, cause, advice) = match (self.status, self.code) {
+            (_, "NoSuchKey") => return Problem::not_found(),
+            (400 | 404 | 405, "") => return not_s3(endpoint, &self.name()),
             (_, "NoSuchBucket") => (
                 ErrorKind::NoSuchBucket,
-                format!("{endpoint} has no such bucket; create it, or correct the address"),
+                format!("{endpoint} has no such bucket"),
+                "create it, or correct the address",
             ),
-            (_, "NoSuchKey") => return Problem::not_found(),
-            (400 | 404 | 405, "") => return not_s3(endpoint, &name),
             _ if is_full || self.status == 507 => (
                 ErrorKind::Full,
-                format!("the store is full ({name}); free some space, or raise the quota"),
-            ),
-            (_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
-                (ErrorKind::Settings, wrong_region(region))
-            }
-            (_, "RequestTimeTooSkewed") => (
-                ErrorKind::Denied,
-                "this machine's clock is far from the store's; set the clock".to_owned(),
-            ),
-            (_, "ExpiredToken" | "InvalidToken") => (
-                ErrorKind::Denied,
-                format!("the store rejects the token ({name}); renew AWS_SESSION_TOKEN"),
-            ),
-            (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") => (
-                ErrorKind::Denied,
-                format!(
-                    "the store rejects the credentials ({name}); check AWS_ACCESS_KEY_ID and \
-                     AWS_SECRET_ACCESS_KEY"
-                ),
-            ),
-            // A policy that demands encryption gives no reason for its refusal.
-            (403, _) if self.is_to_upload() => (
-                ErrorKind::Denied,
-                format!(
-                    "access is denied ({name}); check the credentials and their permissions; if the \
-                     bucket's policy demands encryption, {SET_ENCRYPTION}"
-                ),
+                "the store is full".to_owned(),
+                "free some space, or raise the quota",
             ),
             (401 | 403, _) | (_, "AccessDenied") => (
                 ErrorKind::Denied,
-                format!("access is denied ({name}); check the credentials and their permissions"),
+                "access is denied".to_owned(),
+                "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, their permissions, and the \
+                 bucket's policy",
             ),
             (408 | 429 | 500 | 502.., _) | (_, "InternalError" | "SlowDown" | "RequestTimeout") => {
                 (
                     ErrorKind::Unreachable,
-                    format!(
-                        "{endpoint} is failing or busy ({name}); check the store and its free space"
-                    ),
+                    format!("{endpoint} is failing or busy"),
+                    "check the store and its free space",
                 )
             }
-            _ => {
-                let message = between(self.text, "<Message>", "</Message>");
-                let message = message.map_or(String::new(), |it| format!(": {}", quote(it)));
-                let text = format!("{endpoint} refuses ({name}{message}); check the store");
-                (ErrorKind::Other, text)
-            }
+            (400, _) => (
+                ErrorKind::Settings,
+                format!("{endpoint} refuses the request"),
+                "check the AWS_* variables",
+            ),
+            _ => (
+                ErrorKind::Other,
+                format!("{endpoint} refuses"),
+                "check the store",
+            ),
         };
-        Problem::new(kind, text)
-    }
-
-    /// Recognizes a refusal that a setting cures. Returns the store's demand and the remedy. Stores
-    /// have no common codes for these, so the message counts too.
-    fn demand(&self) -> Option<(ErrorKind, &'static str, &'static str)> {
-        let message = between(self.text, "<Message>", "</Message>").unwrap_or_default();
-        let said = format!("{} {message}", self.code).to_ascii_lowercase();
-        let says = |words: &[&str]| words.iter().any(|word| said.contains(word));
-        if self.status >= 500 && self.status != 501 {
-            None
-        } else if says(&[
-            "domainforbidden",
-            "invalidpathaccess",
-            "virtualhost",
-            "virtual host",
-            "virtual-host",
-        ]) {
-            Some((
-                ErrorKind::Settings,
-                "the store wants the bucket in the host name",
-                "set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true, and AWS_ENDPOINT_URL to https://BUCKET.HOST",
-            ))
-        } else if self.status == 400
-            && self.is_to_upload()
-            && says(&["content-md5", "x-amz-checksum-", "object lock"])
-            && !says(&["digest"])
-        {
-            Some((
-                ErrorKind::Settings,
-                "the store wants a checksum with each upload, as Object Lock does",
-                "set AWS_CHECKSUM_ALGORITHM=sha256",
-            ))
-        } else if says(&["object lock", "objectlocked", "worm protected"]) {
-            Some((
-                ErrorKind::Denied,
-                "Object Lock protects the object",
-                "keep objects for longer than the lock lasts, with archive-keep or --keep",
-            ))
-        } else if said.starts_with("kms") || says(&["kms:", "kms key"]) {
-            Some((
-                ErrorKind::Denied,
-                "the store cannot use the KMS key",
-                "check the key and AWS_SSE_KMS_KEY_ID, and allow kms:GenerateDataKey and kms:Decrypt on it",
-            ))
-        } else if says(&[
-            "side encryption",
-            "side-encryption",
-            "sideencryption",
-            "invalidencryption",
-        ]) {
-            Some((
-                ErrorKind::Settings,
-                "the store wants another kind of encryption",
-                SET_ENCRYPTION,
-            ))
-        } else {
-            None
-        }
-    }
-
-    fn is_to_upload(&self) -> bool {
-        let is_post = self.text.contains("performing POST") && !self.text.contains("?delete");
-        is_post || self.text.contains("performing PUT")
+        Problem::new(kind, format!("{cause} ({}); {advice}", self.name()))
     }
 
     fn name(&self) -> String {
-        match self.code {
-            "" => format!("HTTP status {}", self.status),
-            code => quote(code),
+        match (self.code, self.message) {
+            ("", _) => format!("HTTP status {}", self.status),
+            (code, "") => quote(code),
+            (code, message) => quote(&format!("{code}: {message}")),
         }
     }
-}
-
-fn wrong_region(region: Option<&str>) -> String {
-    let region = region.map_or("its region".to_owned(), quote);
-    format!("the bucket is in another region; set AWS_REGION to {region}")
 }
 
 pub(super) fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
