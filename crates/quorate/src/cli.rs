@@ -24,8 +24,6 @@ use std::{
     time::Duration,
 };
 
-use server::config::text_file::without_mark;
-
 pub(crate) use self::arguments::CliArguments;
 use self::{
     execute::{execute, repeat},
@@ -109,7 +107,7 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
     let mut bytes = Vec::new();
     let unreadable =
         |error| Failure::running(format!("cannot read commands from standard input: {error}"));
-    'input: loop {
+    loop {
         bytes.clear();
         if input.read_until(b'\n', &mut bytes).map_err(unreadable)? == 0 {
             break;
@@ -120,33 +118,31 @@ fn run_pipe(session: &mut Session) -> Result<(), Failure> {
         {
             bytes.pop();
         }
-        for line in line::split_at_returns(&bytes) {
-            let count = line.len() + 1;
-            let is_full = bytes_pending + count > PIPELINE_BYTES_MAX
-                || commands.len() >= PIPELINE_COMMANDS_MAX;
-            if is_full {
-                session.execute_all(std::mem::take(&mut commands))?;
-                bytes_pending = 0;
+        let count = bytes.len() + 1;
+        let is_full =
+            bytes_pending + count > PIPELINE_BYTES_MAX || commands.len() >= PIPELINE_COMMANDS_MAX;
+        if is_full {
+            session.execute_all(std::mem::take(&mut commands))?;
+            bytes_pending = 0;
+        }
+        // Files that were joined by `cat` have a byte order mark each.
+        let line = match line::check_command(&bytes) {
+            Ok(line) => line,
+            Err(error) => {
+                session.execute_all(commands)?;
+                return Err(unreadable(error));
             }
-            // Files that were joined by `cat` have a byte order mark each.
-            let line = match without_mark(line) {
-                Ok(line) => line,
-                Err(error) => {
-                    session.execute_all(commands)?;
-                    return Err(unreadable(error));
-                }
-            };
-            match Line::parse(line) {
-                Line::Empty => {}
-                Line::Command(command) => {
-                    commands.push(command);
-                    bytes_pending += count;
-                }
-                Line::Quit => break 'input,
-                other => {
-                    session.execute_all(std::mem::take(&mut commands))?;
-                    execute(session, other)?;
-                }
+        };
+        match Line::parse(line) {
+            Line::Empty => {}
+            Line::Command(command) => {
+                commands.push(command);
+                bytes_pending += count;
+            }
+            Line::Quit => break,
+            other => {
+                session.execute_all(std::mem::take(&mut commands))?;
+                execute(session, other)?;
             }
         }
         // The writer may wait for replies before it sends more lines.

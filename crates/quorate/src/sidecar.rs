@@ -99,6 +99,9 @@ pub(crate) fn run(arguments: &SidecarArguments) -> Result<ExitCode, Failure> {
         server::sidecar::run(&settings, allocator::return_free_memory).map_err(failure)?;
         return Ok(ExitCode::SUCCESS);
     }
+    if let Some(warning) = settings.password_warning() {
+        eprintln!("quorate: warning: {warning}");
+    }
     server::sidecar::check(&settings).map_err(failure)?;
     writeln!(
         io::stdout(),

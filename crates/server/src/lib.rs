@@ -90,7 +90,7 @@ pub use os::allocator::set_allocator;
 pub use ports::tls::{
     Certificate, DROPPED_LABEL, Names as CertificateNames, dropped_names, probe_client,
 };
-pub use ports::tls::{ClientTlsNames, pem_item, pem_items, server_verifier, vouches_for};
+pub use ports::tls::{ClientTlsNames, pem_certificates, pem_key, server_verifier, vouches_for};
 pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_archive, check_certificate_files, is_running};

@@ -104,7 +104,9 @@ impl Variables {
             let pem = Vec::from_iter(pem.split(['\n', '\r']).map(str::trim)).join("\n");
             let certificates = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
             if certificates.is_empty() {
-                return Err(refuse(format!("{path} has none")));
+                return Err(refuse(format!(
+                    "{path} has none; convert a file in DER or PKCS#12 form with openssl"
+                )));
             }
             for certificate in certificates {
                 options = options.with_root_certificate(certificate);

@@ -77,9 +77,9 @@ impl Given {
         if self.setting.value_name == "PASSWORD" {
             return Ok(line.trim_start_matches(text_file::MARK).to_owned());
         }
-        let line = text_file::plain_lines(line.as_bytes())
-            .and_then(|text| Ok(text_file::first_line(&text)?.to_owned()));
-        Ok(line.map_err(|error| refuse(error.to_string()))?)
+        let line =
+            text_file::decode(line.as_bytes()).and_then(|it| text_file::first_line(it.as_bytes()));
+        Ok(line.map_err(|error| refuse(error.to_string()))?.to_owned())
     }
 }
 
@@ -130,9 +130,7 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, 
         reason,
     };
     let expanded = expand_home(path).map_err(unreadable)?;
-    let text = std::fs::read(&expanded)
-        .and_then(|bytes| text_file::plain_lines(&bytes))
-        .and_then(|bytes| Ok(text_file::as_utf_8(&bytes)?.to_owned()))
+    let text = text_file::read(&expanded)
         .map(text_file::without_repeats)
         .map_err(|error| unreadable(error.to_string()))?;
     let table = DeTable::parse(&text).map_err(|error| Problem::NotToml {

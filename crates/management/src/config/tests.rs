@@ -616,7 +616,7 @@ fn files_are_read_as_editors_save_them() {
         .collect();
     let refusal = load(&wide).expect_err("UTF-16");
     assert!(
-        refusal.contains("the file is in UTF-16: save it in UTF-8"),
+        refusal.contains("the file is in UTF-16 or another encoding: save it as UTF-8"),
         "{refusal}"
     );
 }

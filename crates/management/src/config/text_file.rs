@@ -1,8 +1,7 @@
 //! Reads files that people write by hand.
 //!
-//! Editors on Windows add a byte order mark, PowerShell's `>` writes UTF-16, and some programs end
-//! lines with a bare carriage return. Every parser of lines gets its text from [`plain_lines`], so
-//! none of them takes several lines for one.
+//! A text is UTF-8 with LF or CRLF, after at most one byte order mark. Any other is refused with its cause, so that
+//! no parser takes several lines for one.
 
 use std::io;
 use std::path::Path;
@@ -12,37 +11,50 @@ use toml::de::DeTable;
 /// The byte order mark of UTF-8.
 pub const MARK: &str = "\u{feff}";
 
-const IS_UTF_16: &str = "the file is in UTF-16: save it in UTF-8";
-
-/// The mark with which programs of DOS end a file.
-const CONTROL_Z: u8 = 0x1a;
-
-/// Returns a text in which every line ends with LF or CRLF, and none begins with a byte order mark.
-/// CRLF stays, because nodes of all releases must get the same digest of an `acl-file`.
+/// Reads a file, and [decodes](decode) it.
 ///
 /// # Errors
-/// If any part of the text is in UTF-16, or if only some lines end with a bare carriage return.
-/// Editors disagree on the lines of such a text.
-pub fn plain_lines(text: &[u8]) -> io::Result<Vec<u8>> {
-    let text = without_mark(text)?;
-    let text = text.strip_suffix(&[CONTROL_Z]).unwrap_or(text);
-    let has = |byte| text.trim_ascii_end().contains(&byte);
-    let ends_with_returns = !text.contains(&b'\n') || (has(b'\r') && !has(b'\n'));
-    let end = if ends_with_returns { b'\r' } else { b'\n' };
-    let mut lines = Vec::new();
-    for (number, line) in (1..).zip(text.split(|byte| *byte == end)) {
-        let fault = if line.contains(&0) {
-            "has a NUL byte, so it is in UTF-16 or damaged: save the file in UTF-8"
-        } else if line.trim_ascii().contains(&b'\r') {
-            "has a carriage return in it: give all lines the same ending"
+/// If the file cannot be read, or is no text.
+pub fn read(path: &Path) -> io::Result<String> {
+    Ok(decode(&std::fs::read(path)?)?.to_owned())
+}
+
+/// Returns a text without its byte order mark. CRLF stays, because nodes of all releases must get
+/// the same digest of an `acl-file`.
+///
+/// # Errors
+/// If the bytes are not UTF-8, or a line has an invisible character that a parser would misread.
+pub fn decode(bytes: &[u8]) -> io::Result<&str> {
+    let text = utf_8(bytes)?;
+    let text = text.strip_prefix(MARK).unwrap_or(text);
+    for (number, line) in (1..).zip(text.lines()) {
+        let fault = if line.contains('\0') {
+            "has a NUL byte, so the file is in UTF-16 or damaged: save it as UTF-8"
+        } else if line.contains('\r') {
+            "has a carriage return in it: end all lines with LF or CRLF"
+        } else if line.contains('\x1a') {
+            "has a Ctrl-Z, with which programs of DOS end a file: remove it"
+        } else if line.starts_with(MARK) {
+            "begins with a byte order mark, as when files are joined: remove it"
         } else {
-            // Files that were joined by `cat` have a byte order mark each.
-            lines.push(line.strip_prefix(MARK.as_bytes()).unwrap_or(line));
             continue;
         };
         return Err(io::Error::other(format!("line {number} {fault}")));
     }
-    Ok(lines.join(&b'\n'))
+    Ok(text)
+}
+
+/// Like [`str::from_utf8`], with an error for the file's owner.
+///
+/// # Errors
+/// If the bytes are not UTF-8.
+pub fn utf_8(bytes: &[u8]) -> io::Result<&str> {
+    str::from_utf8(bytes).map_err(|error| {
+        let number = bytes[..error.valid_up_to()].split(|it| *it == b'\n').count();
+        io::Error::other(format!(
+            "line {number} is not UTF-8, so the file is in UTF-16 or another encoding: save it as UTF-8"
+        ))
+    })
 }
 
 /// Empties each line of a TOML text that only repeats an earlier one, as when a script appends a setting that the
@@ -63,45 +75,15 @@ pub fn without_repeats(mut text: String) -> String {
     }
 }
 
-/// Reads a file without its byte order mark, and leaves its lines as they are.
-///
-/// # Errors
-/// If the file cannot be read, or is in UTF-16.
-pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    Ok(without_mark(&std::fs::read(path)?)?.to_vec())
-}
-
-/// Removes the byte order mark from the beginning of a text.
-///
-/// # Errors
-/// If the text is in UTF-16.
-pub fn without_mark(text: &[u8]) -> io::Result<&[u8]> {
-    match text {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
-            Err(io::Error::other(IS_UTF_16))
-        }
-        _ => Ok(text.strip_prefix(MARK.as_bytes()).unwrap_or(text)),
-    }
-}
-
 /// Returns the first line without its end. Everything else stays, even a byte order mark, because
 /// the line may be a password that is in use.
 ///
 /// # Errors
 /// If the text is not in UTF-8, or the line is empty.
 pub fn first_line(text: &[u8]) -> io::Result<&str> {
-    let line = as_utf_8(text)?.lines().next();
+    let line = utf_8(text)?.lines().next();
     line.filter(|line| !line.is_empty())
         .ok_or_else(|| io::Error::other("its first line is empty"))
-}
-
-pub(super) fn as_utf_8(text: &[u8]) -> io::Result<&str> {
-    str::from_utf8(text).or_else(|_| {
-        without_mark(text)?;
-        Err(io::Error::other(
-            "the file is not in UTF-8: save it as UTF-8",
-        ))
-    })
 }
 
 /// Returns a warning if a password has characters that its owner probably cannot see.
@@ -132,24 +114,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_end_alike_and_a_doubtful_text_is_refused() {
-        for (text, expected) in [
-            ("", Ok("")),
-            ("a\nb", Ok("a\nb")),
-            ("a\r\n\r\nb\r\r\n", Ok("a\r\n\r\nb\r\r\n")),
-            ("a\r", Ok("a\n")),
-            ("# a\r\rb\r", Ok("# a\n\nb\n")),
-            ("a\rb\n", Ok("a\nb\n")),
-            ("\u{feff}a\n\u{feff}b\n\x1a", Ok("a\nb\n")),
-            ("a\n# b\rc\n", Err("line 2 has a carriage return")),
-            ("ab\nc\0\n\0", Err("line 2 has a NUL byte")),
-            ("a\0\n\0", Err("the file is in UTF-16")),
-        ] {
-            match (plain_lines(text.as_bytes()), expected) {
-                (Ok(found), Ok(lines)) => assert_eq!(found, lines.as_bytes(), "{text:?}"),
-                (Err(error), Err(start)) => assert!(error.to_string().starts_with(start)),
-                (found, _) => panic!("{text:?}: {found:?}"),
+    fn a_text_loses_only_its_mark() {
+        for text in ["", "a\nb", "é\r\n\r\n\tb\r\n", "a >\u{feff}b\n"] {
+            for file in [text, &format!("{MARK}{text}")] {
+                assert_eq!(decode(file.as_bytes()).ok(), Some(text));
             }
+        }
+    }
+
+    #[test]
+    fn any_other_file_is_refused_with_its_line_and_cause() {
+        for (bytes, start) in [
+            (&b"# a\rb\r"[..], "line 1 has a carriage return"),
+            (b"a\n# b\rc\n", "line 2 has a carriage return"),
+            (b"a\r\r\n", "line 1 has a carriage return"),
+            (b"a\r\n\x1a", "line 2 has a Ctrl-Z"),
+            (b"a\n\xef\xbb\xbfb\n", "line 2 begins with a byte order"),
+            (b"ab\nc\0\n\0", "line 2 has a NUL byte"),
+            (b"\xff\xfea\0", "line 1 is not UTF-8"),
+            (b"a\n# \xe9\n", "line 2 is not UTF-8"),
+        ] {
+            let error = decode(bytes).expect_err(start).to_string();
+            assert!(error.starts_with(start), "{error}");
         }
     }
 }

@@ -105,7 +105,7 @@ pub(crate) fn read_users(path: &Path) -> Result<UsersFile, String> {
 }
 
 fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
-    let text = plain_lines(contents).map_err(|error| error.to_string());
+    let text = decode(contents).map_err(|error| error.to_string());
     let users = text.and_then(|text| {
         UsersFile::parse(&replica::COMMANDS, &text).map_err(|error| error.to_string())
     });
@@ -223,17 +223,15 @@ impl Watch {
             return;
         };
         let path = &self.reset.path;
-        let reset = plain_lines(contents)
-            .and_then(first_line)
-            .and_then(|password| {
-                let mut token = [0; 16];
-                getrandom::fill(&mut token).map_err(|error| io::Error::other(error.to_string()))?;
-                // A file that stays would reset the user again at each start.
-                fs::remove_file(path)?;
-                self.warn_about_reset(&password);
-                let password = password.into();
-                Ok(UserNews::Reset { token, password })
-            });
+        let reset = decode(contents).and_then(first_line).and_then(|password| {
+            let mut token = [0; 16];
+            getrandom::fill(&mut token).map_err(|error| io::Error::other(error.to_string()))?;
+            // A file that stays would reset the user again at each start.
+            fs::remove_file(path)?;
+            self.warn_about_reset(&password);
+            let password = password.into();
+            Ok(UserNews::Reset { token, password })
+        });
         match reset {
             Ok(reset) => {
                 info!(
@@ -316,13 +314,13 @@ fn read(path: &Path) -> Contents {
 }
 
 /// `requirepass-file` does not pass through this, because its mark is part of an existing password.
-fn plain_lines(contents: Contents) -> io::Result<Vec<u8>> {
+fn decode(contents: Contents) -> io::Result<Vec<u8>> {
     match contents {
         Err(io::ErrorKind::FileTooLarge) => Err(io::Error::other(format!(
             "it has more than {} MiB, so create further users with ACL SETUSER",
             FILE_BYTES_MAX >> 20
         ))),
-        contents => text_file::plain_lines(&contents?),
+        contents => Ok(text_file::decode(&contents?)?.into()),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use rcgen::{Issuer, KeyPair};
-use rustls::{pki_types::PrivateKeyDer, sign::CertifiedKey};
+use rustls::sign::CertifiedKey;
 use server::{Certificate, CertificateNames, Config};
 
 use super::issue::{self, DAY, Pem};
@@ -32,10 +32,7 @@ impl Authority {
     pub(super) fn load(dir: &Path) -> Result<Authority, String> {
         let (cert, key) = (dir.join("ca.crt"), dir.join("ca.key"));
         let mut all = Certificate::read_all(&cert).map_err(fault_of(&cert))?;
-        if all.is_empty() {
-            return Err(fault_of(&cert)("holds no certificate in PEM form"));
-        }
-        let private = server::pem_item::<PrivateKeyDer<'_>>(&key).map_err(fault_of(&key))?;
+        let private = server::pem_key(&key).map_err(fault_of(&key))?;
         let signer = KeyPair::try_from(&private).map_err(fault_of(&key))?;
         let provider = rustls::crypto::ring::default_provider();
         // The file may hold further authorities, and the key tells which one is meant.

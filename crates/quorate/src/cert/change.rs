@@ -306,8 +306,7 @@ fn check_all_report(machines: &[Machine]) -> Result<(), String> {
 fn certificate_in(dir: &Path) -> Result<(Certificate, String), Failure> {
     let path = dir.join("ca.crt");
     let all = Certificate::read_all(&path).map_err(fault_of(&path));
-    let none = || fault_of(&path)("holds no certificate in PEM form");
-    let first = all.and_then(|it| it.into_iter().next().ok_or_else(none));
+    let first = all.map(|mut it| it.swap_remove(0));
     first.map_err(|fault| {
         Failure::usage(format!(
             "{fault}; name the folder of the cluster's present authority with --authority; nothing was written"

@@ -110,7 +110,7 @@ fn tls_client(
         .into_iter()
         .chain(config.peer_tls_ca.as_deref())
     {
-        trusted.extend(server::pem_items(path).map_err(fault_of(path))?);
+        trusted.extend(server::pem_certificates(path).map_err(fault_of(path))?);
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
@@ -144,8 +144,8 @@ fn valid_identity(
     let own = Certificate::read(cert).map_err(fault_of(cert))?;
     let signer = authorities.iter().find(|it| it.certificate.signs(&own));
     let Some(signer) = signer.filter(|_| own.end_seconds <= since_1970().as_secs()) else {
-        let chain = server::pem_items(cert).map_err(fault_of(cert))?;
-        return Ok((chain, server::pem_item(key).map_err(fault_of(key))?));
+        let chain = server::pem_certificates(cert).map_err(fault_of(cert))?;
+        return Ok((chain, server::pem_key(key).map_err(fault_of(key))?));
     };
     let pem = signer.sign(&own.names, 1).map_err(Failure::into_line)?;
     let cert = CertificateDer::from_pem_slice(pem.cert.as_bytes());

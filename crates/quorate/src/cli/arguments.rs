@@ -9,9 +9,10 @@ use std::{
 };
 
 use clap::{ArgGroup, Args};
-use server::config::{Address, text_file};
+use server::config::Address;
 
 use super::{
+    line::without_mark,
     output::{Format, Style},
     password,
 };
@@ -333,7 +334,8 @@ impl CliArguments {
         }
         if let Some(path) = &self.eval {
             let unreadable = |error| Failure::usage(format!("--eval: {}: {error}", path.display()));
-            let script = text_file::read(path).map_err(unreadable)?;
+            let script = std::fs::read(path).and_then(|it| Ok(without_mark(&it)?.to_vec()));
+            let script = script.map_err(unreadable)?;
             let comma = args.iter().position(|arg| arg == b",");
             let key_count = comma.unwrap_or(args.len());
             if let Some(comma) = comma {

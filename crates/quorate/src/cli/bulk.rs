@@ -8,11 +8,11 @@ use std::{
 };
 
 use resp::{Limits, RequestParser};
-use server::config::text_file::{MARK, without_mark};
+use server::config::text_file::MARK;
 
 use super::{
     arguments::unreadable_input,
-    line::{Command, bare_return},
+    line::{Command, check_command},
     session::{Answer, PIPELINE_BYTES_MAX, Session},
 };
 use crate::{
@@ -128,23 +128,12 @@ impl Input {
         let mut rest = &self.pending[..];
         loop {
             // Files that were joined by `cat` have a byte order mark each.
-            rest = without_mark(rest).map_err(|error| error.to_string())?;
+            rest = check_command(rest).map_err(|error| error.to_string())?;
             // The rest of a mark may be yet to come.
             if MARK.as_bytes().starts_with(rest) {
                 break;
             }
             let is_array = rest.starts_with(b"*");
-            if !is_array && let Some(end) = bare_return(rest) {
-                let words = resp::split_args(&rest[..end]).map_err(|_| "quotes do not match")?;
-                if !words.is_empty() {
-                    batch.commands.push(words);
-                    batch.lines.push(self.line);
-                }
-                // The parser may have seen the beginning of this line.
-                (self.parser, self.line) = (RequestParser::new(), self.line + 1);
-                rest = &rest[end + 1..];
-                continue;
-            }
             let parsed = self.parser.parse(rest, &Limits::AUTHENTICATED);
             let Some(length) = parsed.map_err(|error| describe(error, rest))? else {
                 break;

@@ -3,7 +3,9 @@
 //! [`PLAIN_WORDS`] lists the plain words. Only `quit` is also a Redis command, with the same
 //! meaning.
 
-use server::config::Address;
+use std::io;
+
+use server::config::{Address, text_file::MARK};
 
 /// A word that is not a Redis command.
 pub(super) struct PlainWord {
@@ -129,24 +131,36 @@ impl Line {
     }
 }
 
-/// Returns the place of a bare carriage return that ends the first line of a text. One between
-/// quotes is data, and one at the end of the text may be the half of a CRLF.
-pub(super) fn bare_return(text: &[u8]) -> Option<usize> {
+/// Removes the byte order mark before a line of input. Commands and scripts may hold any bytes, so
+/// they need not be UTF-8.
+///
+/// # Errors
+/// If the line is in UTF-16.
+pub(super) fn without_mark(text: &[u8]) -> io::Result<&[u8]> {
+    match text {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
+            Err(io::Error::other("the file is in UTF-16: save it as UTF-8"))
+        }
+        _ => Ok(text.strip_prefix(MARK.as_bytes()).unwrap_or(text)),
+    }
+}
+
+/// Like [`without_mark`], for a text that begins with a command.
+///
+/// # Errors
+/// Also if a bare carriage return ends the command, because the next one would become its arguments.
+/// One between quotes is data, and one at the end of the text may be the half of a CRLF.
+pub(super) fn check_command(text: &[u8]) -> io::Result<&[u8]> {
+    let text = without_mark(text)?;
     let mut line = with_quoting(text).take_while(|(at, _)| text[*at] != b'\n');
     let is_bare =
         |at: usize| text[at] == b'\r' && !matches!(text.get(at + 1), None | Some(b'\r' | b'\n'));
-    line.find_map(|(at, is_quoted)| (!is_quoted && is_bare(at)).then_some(at))
-}
-
-/// Splits a text at its [bare carriage returns](bare_return).
-pub(super) fn split_at_returns(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = Some(text);
-    std::iter::from_fn(move || {
-        let text = rest?;
-        let end = bare_return(text);
-        rest = end.map(|at| &text[at + 1..]);
-        Some(&text[..end.unwrap_or(text.len())])
-    })
+    match !text.starts_with(b"*") && line.any(|(at, is_quoted)| !is_quoted && is_bare(at)) {
+        true => Err(io::Error::other(
+            "a line has a carriage return in it: end all lines with LF or CRLF",
+        )),
+        false => Ok(text),
+    }
 }
 
 /// Splits a pasted text into its lines. A line break between quotes is data, as in a script.

@@ -3,7 +3,6 @@
 use std::io::{self, BufRead};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-use server::config::text_file;
 
 /// Reads one line of standard input. A terminal gets a prompt, and does not echo the line.
 pub(super) fn ask() -> io::Result<Vec<u8>> {
@@ -21,6 +20,6 @@ pub(super) fn ask() -> io::Result<Vec<u8>> {
     }
     let line = line.unwrap_or_else(|| Err(io::Error::other("no password was entered")))?;
     // This refuses UTF-16. The login takes a mark off by itself.
-    text_file::without_mark(&line)?;
+    super::line::without_mark(&line)?;
     Ok(line.strip_suffix(b"\r").unwrap_or(&line).to_vec())
 }

@@ -233,7 +233,7 @@ impl Lines {
     }
 }
 
-/// Reads a text file, with [plain lines](text_file::plain_lines).
+/// Reads a text file, and [decodes](text_file::decode) it.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let unreadable = |reason: &str| format!("cannot read {}: {reason}", path.display());
     let mut text = Vec::new();
@@ -243,5 +243,6 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     if text.len() as u64 > FILE_BYTES_MAX {
         return Err(unreadable("it is too large for a configuration"));
     }
-    text_file::plain_lines(&text).map_err(|error| unreadable(&error.to_string()))
+    let text = text_file::decode(&text).map_err(|error| unreadable(&error.to_string()))?;
+    Ok(text.into())
 }

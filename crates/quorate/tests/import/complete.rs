@@ -194,7 +194,7 @@ fn a_directory_that_has_been_on_another_system_arrives_whole() {
     write("2", &commands("SET b 1"));
     let cluster = Cluster::start(&Plan::of(1));
     for manifest in [
-        "file 1 seq 1 type i\rfile 2 seq 2 type i\r",
+        "file 1 seq 1 type i\nfile 2 seq 2 type i\n",
         "\u{feff}file 1 seq 1 type i\r\nfile 2 seq 2 type i",
     ] {
         write("a.aof.manifest", manifest.as_bytes());

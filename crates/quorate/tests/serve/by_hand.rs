@@ -173,7 +173,7 @@ fn invisible_characters_stay_in_a_password_and_are_named() {
 }
 
 #[test]
-fn lines_that_end_with_a_carriage_return_are_lines() {
+fn odd_files_work_or_are_refused_with_their_cause() {
     let directory = tempfile::tempdir().expect("a directory");
     let (here, port) = (directory.path(), free_port());
     let write = |name: &str, text: &str| fs::write(here.join(name), text).expect("written");
@@ -182,10 +182,10 @@ fn lines_that_end_with_a_carriage_return_are_lines() {
         assert_eq!(run(here, line).code, 0);
     }
     write("node.crt", &read("node.crt").replace('\n', "\r"));
-    write("count", "77\rignored\r");
-    write("users", "# Users\ruser ann on >a ~* +@all\ruser bob on\r");
-    let settings = "# Node\racl-file = 'users'\rmax-clients-file = 'count'\r\
-                    tls-cert = 'node.crt'\rtls-key = 'node.key'\r";
+    write("count", "77\r\nignored\r\n");
+    write("users", "# Users\nuser ann on >a ~* +@all\nuser bob on");
+    let settings = "# Node\nacl-file = 'users'\nmax-clients-file = 'count'\n\
+                    tls-cert = 'node.crt'\ntls-key = 'node.key'\n";
     write("node.toml", settings);
     let _node = Running::start(&mut serve(here, port, &["--config", "node.toml"]));
     // The authority that counts comes second, where a parser would skip it unnoticed.
@@ -202,7 +202,7 @@ fn lines_that_end_with_a_carriage_return_are_lines() {
 
     write(
         "commands",
-        "rpush l a\r\rrpush l \"b\\\"\r\"\rrpush l 'c\r'\r",
+        "rpush l a\r\n\nrpush l \"b\\\"\r\"\nrpush l 'c\r'\r",
     );
     for (line, reply) in [
         ("<commands", "1\n2\n3\n"),
@@ -221,12 +221,17 @@ fn lines_that_end_with_a_carriage_return_are_lines() {
     write("recoded", "*3\r\n$3\r\nset\r\n$1\r\nk\r\n$1\r\né\r\n");
     write("unix", "*1\n$4\nping\n");
     write("appended", &format!("{own}a\0\n\0b\0"));
+    write("returns", "del l\rdel m\r");
     write("mixed", "user ann on\n# Old\ruser bob on\n");
     let check = format!("serve --check --bind 127.0.0.1:{}", free_port());
     for (line, told) in [
         (format!("{cli} --pipe <recoded"), "announced length"),
         (format!("{cli} --pipe <unix"), "must end with CRLF"),
         (format!("{cli} --cacert appended ping"), "is in UTF-16"),
+        (format!("{cli} <returns"), "has a carriage return"),
+        (format!("{cli} --pipe <returns"), "has a carriage return"),
+        (format!("{check} --config returns"), "line 1 has a carriage"),
+        (format!("{check} --zone-file returns"), "has a carriage"),
         (format!("{check} --acl-file mixed"), "line 2 has a carriage"),
     ] {
         let run = run(here, &line);

@@ -86,6 +86,18 @@ fn a_flag_overrides_a_variable_which_overrides_the_file_and_a_node_has_no_say() 
 }
 
 #[test]
+fn the_check_warns_of_white_space_in_the_password() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    for (text, is_warned) in [("secret \r\n", true), ("\u{feff}secret\r\n", false)] {
+        std::fs::write(directory.path().join("password"), text).expect("written");
+        let run = check(directory.path(), "--cluster a:1 --pass-file password", &[]);
+        assert!(run.code == 0 && !run.stderr.contains("secret"), "{run:?}");
+        assert_eq!(run.stderr.is_empty(), !is_warned, "{run:?}");
+        assert_eq!(run.stderr.contains("ends with white space"), is_warned);
+    }
+}
+
+#[test]
 fn a_port_in_use_stops_the_start() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let bind = taken.local_addr().expect("bound").to_string();

@@ -21,7 +21,6 @@ use std::sync::Arc;
 use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use rustls::RootCertStore;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::pem;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -38,7 +37,7 @@ pub use self::chain::vouches_for;
 pub use self::client::ClientTlsNames;
 pub(crate) use self::metrics::CertificateMetrics;
 pub use self::names::Names;
-pub use self::pem_file::{pem_item, pem_items};
+pub use self::pem_file::{pem_certificates, pem_key};
 pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{AdminTls, NodeTls, Renewal};
 
@@ -266,18 +265,11 @@ fn certificates(
     setting: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, ServeError> {
-    let certificates = pem_items(path).map_err(|error| refuse(setting, path, &error))?;
-    if certificates.is_empty() {
-        return Err(refuse(setting, path, &"holds no certificate in PEM form"));
-    }
-    Ok(certificates)
+    pem_certificates(path).map_err(|error| refuse(setting, path, &error))
 }
 
 fn private_key(setting: &'static str, path: &Path) -> Result<PrivateKeyDer<'static>, ServeError> {
-    pem_item(path).map_err(|error| match error {
-        pem::Error::NoItemsFound => refuse(setting, path, &"holds no unencrypted key in PEM form"),
-        error => refuse(setting, path, &error),
-    })
+    pem_key(path).map_err(|error| refuse(setting, path, &error))
 }
 
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {

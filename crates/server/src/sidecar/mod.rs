@@ -60,6 +60,9 @@ pub fn run(settings: &Settings, return_memory: fn()) -> Result<(), ServeError> {
     let mut log = Config::default();
     (log.log_level, log.log_format) = (settings.log_level, settings.log_format);
     logging::init(&log);
+    if let Some(warning) = settings.password_warning() {
+        warn!("{warning}");
+    }
     let result = serve(settings, return_memory);
     stderr::flush();
     result

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -186,6 +185,11 @@ impl Settings {
         Sources::read(file, environment, &[])?.value("admin-bind")
     }
 
+    /// Returns a warning if the password has invisible characters.
+    pub fn password_warning(&self) -> Option<String> {
+        text_file::password_warning(self.password.as_ref()?.expose())
+    }
+
     fn check_values(&self, given: &Sources) -> Result<(), SettingsError> {
         let is_bad_name = |it: &String| crate::net::transport::server_name(it).is_err();
         let (name, reason) = if self.memory_max.is_some_and(|it| it < MEMORY_MIN) {
@@ -349,8 +353,10 @@ impl Sources {
         if self.0.contains_key("pass") {
             return Err(self.refuse("pass-file", "pass is set too: keep one"));
         }
-        let line =
-            text_file::read(&path).and_then(|it| text_file::first_line(&it).map(Secret::new));
+        let line = std::fs::read(&path).and_then(|bytes| {
+            let text = bytes.strip_prefix(text_file::MARK.as_bytes());
+            text_file::first_line(text.unwrap_or(&bytes)).map(Secret::new)
+        });
         (line.map(Some)).map_err(|error| self.refuse("pass-file", &error.to_string()))
     }
 
@@ -367,9 +373,7 @@ impl Sources {
 }
 
 fn read_file(path: &Path) -> Result<Vec<(&'static str, Given)>, SettingsError> {
-    let text = std::fs::read(path)
-        .and_then(|bytes| text_file::plain_lines(&bytes))
-        .and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other))
+    let text = text_file::read(path)
         .map_err(|error| SettingsError(format!("cannot read {}: {error}", path.display())))?;
     let place = |offset: usize| {
         let before = text.bytes().take(offset).filter(|it| *it == b'\n');

@@ -211,9 +211,9 @@ impl Manifest {
 
     /// Parses lines of the form `file NAME seq NUMBER type b|i|h`. Further pairs are ignored.
     fn parse(text: &[u8]) -> Result<Self, String> {
-        let text = text_file::plain_lines(text).map_err(|error| error.to_string())?;
+        let text = text_file::decode(text).map_err(|error| error.to_string())?;
         let (mut manifest, mut has_base) = (Manifest::default(), false);
-        for (number, line) in (1..).zip(text.split(|&byte| byte == b'\n')) {
+        for (number, line) in (1..).zip(text.lines().map(str::as_bytes)) {
             if matches!(line.trim_ascii(), [] | [b'#', ..]) {
                 continue;
             }

@@ -1,9 +1,10 @@
 //! A certificate as the node's report and the tools see it.
 
+use std::io;
 use std::path::Path;
 
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::{Error, PemObject as _};
+use rustls::pki_types::pem::PemObject as _;
 use sha2::{Digest as _, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
@@ -57,24 +58,22 @@ impl Certificate {
     ///
     /// # Errors
     /// If the file cannot be read, or has no certificate.
-    pub fn read(path: &Path) -> Result<Certificate, Error> {
-        let first = Certificate::read_all(path)?.into_iter().next();
-        Ok(first.ok_or(Error::NoItemsFound)?.0)
+    pub fn read(path: &Path) -> io::Result<Certificate> {
+        Ok(Certificate::read_all(path)?.swap_remove(0).0)
     }
 
     /// Returns all certificates of a file, each with its text in PEM form.
     ///
     /// # Errors
-    /// If the file cannot be read, or a certificate is malformed.
-    pub fn read_all(path: &Path) -> Result<Vec<(Certificate, String)>, Error> {
-        let bytes = super::pem_file::read(path)?;
-        let text = String::from_utf8_lossy(&bytes);
+    /// If the file cannot be read, or has no certificate, or a malformed one.
+    pub fn read_all(path: &Path) -> io::Result<Vec<(Certificate, String)>> {
+        let text = super::pem_file::read(path)?;
         let blocks = text.split(BEGIN).skip(1).map(|rest| {
             let pem = format!("{BEGIN}{}{END}\n", rest.split_once(END)?.0);
             Some((Certificate::parse(&pem)?, pem))
         });
-        let all: Option<_> = blocks.collect();
-        all.ok_or_else(|| Error::Io(std::io::Error::other("a certificate is damaged")))
+        let all = Option::<Vec<_>>::from_iter(blocks).filter(|it| !it.is_empty());
+        all.ok_or_else(|| super::pem_file::lacks("CERTIFICATE", &text))
     }
 
     /// Returns true if this authority has signed `other`. The clock plays no part.

@@ -89,7 +89,7 @@ fn follow<'a>(link: &Link<'a>, pool: &[&Link<'a>]) -> Option<Vec<(Validity, &'a 
 /// Returns the certificates of a file. An unreadable file has none.
 fn read(path: &Path) -> Vec<Link<'_>> {
     let text = super::pem_file::read(path).unwrap_or_default();
-    let certificates = CertificateDer::pem_slice_iter(&text).map_while(Result::ok);
+    let certificates = CertificateDer::pem_slice_iter(text.as_bytes()).map_while(Result::ok);
     certificates.map(|der| Link { path, der }).collect()
 }
 

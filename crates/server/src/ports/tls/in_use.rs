@@ -52,7 +52,7 @@ impl Ports {
             Some(Port {
                 report: PortCertificate::of(own.id, signer.map(|it| it.id.clone()), ids),
                 names: own.names,
-                dropped: dropped_names(&String::from_utf8_lossy(&text)),
+                dropped: dropped_names(&text),
             })
         };
         Ports([
