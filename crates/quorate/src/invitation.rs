@@ -2,7 +2,7 @@
 //! `join` installs it.
 //!
 //! It is TOML. Its last line is a comment with the SHA-256 of all other lines, so a copy that was
-//! cut short or edited is refused. Line endings and a byte order mark do not count.
+//! cut short or edited is refused. CRLF and any text before its first line do not count.
 
 pub(crate) mod private;
 pub(crate) mod settings;
@@ -15,11 +15,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use server::config::{Address, text_file::MARK};
+use serde::{Deserialize, Serialize};
+use server::config::{Address, text_file};
 use sha2::{Digest as _, Sha256};
-use toml::{Table, Value};
+use toml::Table;
 
-use crate::{failure::Failure, outcome::cluster_id};
+use crate::failure::Failure;
 
 /// The names of the files in an invitation.
 pub(crate) const SETTINGS: &str = "quorate.toml";
@@ -29,25 +30,30 @@ pub(crate) const CERT: &str = "node.crt";
 pub(crate) const KEY: &str = "node.key";
 
 const FORMAT: i64 = 1;
-const HEAD: &str = "# An invitation to a Quorate cluster. It holds secrets. Install it with `quorate join FILE`.\n";
+const HEAD: &str =
+    "# An invitation to a Quorate cluster. It holds secrets. Install it with `quorate join FILE`.";
 const CHECKSUM: &str = "# sha256 ";
 
 /// A larger file is something else. The limit leaves room for a long file of users.
 const BYTES_MAX: u64 = 64 << 20;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) struct Invitation {
     pub(crate) kind: Kind,
     /// The machine, as the other nodes reach it.
     pub(crate) host: String,
     pub(crate) cluster_name: String,
     /// The id of the running cluster, or 0 if it is unknown.
+    #[serde(with = "hexadecimal")]
     pub(crate) cluster: u64,
     /// The peer addresses of the running cluster's members.
     pub(crate) members: Vec<Address>,
     /// The lowest id that the running cluster had not given to a node.
-    pub(crate) first_free_id: u64,
+    #[serde(with = "id_or_zero")]
+    pub(crate) first_free_id: Option<u64>,
     /// The id of the member whose place the machine takes.
+    #[serde(with = "id_or_zero")]
     pub(crate) replaces: Option<u64>,
     /// The step that remains once the machine, and all that were invited with it, have joined.
     pub(crate) next_step: String,
@@ -55,7 +61,8 @@ pub(crate) struct Invitation {
     pub(crate) files: BTreeMap<String, String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     /// The machine is a first member of a new cluster or shard. Its settings list all of them.
     Found,
@@ -67,19 +74,6 @@ pub(crate) enum Kind {
     Renew,
 }
 
-impl Kind {
-    const ALL: [Kind; 4] = [Kind::Found, Kind::Join, Kind::Update, Kind::Renew];
-
-    fn name(self) -> &'static str {
-        match self {
-            Kind::Found => "found",
-            Kind::Join => "join",
-            Kind::Update => "update",
-            Kind::Renew => "renew",
-        }
-    }
-}
-
 impl Invitation {
     /// Returns an invitation without files.
     pub(crate) fn new(kind: Kind, host: &str, cluster_name: &str) -> Invitation {
@@ -89,7 +83,7 @@ impl Invitation {
             cluster_name: cluster_name.to_owned(),
             cluster: 0,
             members: Vec::new(),
-            first_free_id: 0,
+            first_free_id: None,
             replaces: None,
             next_step: String::new(),
             files: BTreeMap::new(),
@@ -100,7 +94,7 @@ impl Invitation {
         let mut bytes = Vec::new();
         let read = File::open(path).and_then(|it| it.take(BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| format!("{error}; name the file that was copied to this machine"))
-            .and_then(|_| Ok(Invitation::parse(&String::from_utf8_lossy(&bytes))?))
+            .and_then(|_| Invitation::parse(&bytes))
             .map_err(|it| Failure::usage(format!("{}: {it}; nothing was changed", path.display())))
     }
 
@@ -135,58 +129,60 @@ impl Invitation {
             .max(1)
     }
 
+    /// The table sorts the keys. That order must stay, because machines have stored [tokens](Self::token).
     fn body(&self) -> String {
-        let members = self.members.iter().map(|it| it.to_string().into());
-        let files = (self.files.iter()).map(|(name, text)| (name.clone(), text.as_str().into()));
-        let fields = [
-            ("format", Value::Integer(FORMAT)),
-            ("kind", self.kind.name().into()),
-            ("host", self.host.as_str().into()),
-            ("cluster-name", self.cluster_name.as_str().into()),
-            ("cluster", cluster_id(self.cluster).into()),
-            ("members", Value::Array(members.collect())),
-            ("first-free-id", self.first_free_id.cast_signed().into()),
-            ("replaces", self.replaces.unwrap_or(0).cast_signed().into()),
-            ("next-step", self.next_step.as_str().into()),
-            ("files", Value::Table(files.collect())),
-        ];
-        let table = Table::from_iter(fields.map(|(key, value)| (key.to_owned(), value)));
-        format!("{HEAD}{table}")
+        let mut table = Table::try_from(self).expect("TOML has a form for each field");
+        table.insert("format".into(), FORMAT.into());
+        format!("{HEAD}\n{table}")
     }
 
-    fn parse(text: &str) -> Result<Invitation, &'static str> {
-        let text = text.trim_start_matches(MARK).replace("\r\n", "\n");
-        if !text.starts_with(HEAD) {
-            return Err("it is no invitation: name a file HOST.invite from `quorate invite`");
-        }
-        let parts = text.rsplit_once(CHECKSUM);
-        let body = parts.filter(|(body, sum)| sum.trim() == checksum(body));
-        let (body, _) = body.ok_or("it is incomplete, or was edited: copy it again")?;
-        let table = body.parse().ok();
-        let invitation = table.as_ref().and_then(Invitation::of_table);
-        invitation.ok_or("another release has written it: install that release on this machine")
-    }
-
-    fn of_table(table: &Table) -> Option<Invitation> {
-        let text = |key: &str| table.get(key)?.as_str();
-        let number = |key: &str| table.get(key)?.as_integer();
-        let members = table.get("members")?.as_array()?.iter();
-        let files = table.get("files")?.as_table()?.iter();
-        let file = |(name, text): (&String, &Value)| {
-            is_plain(name).then_some((name.clone(), text.as_str()?.to_owned()))
+    fn parse(bytes: &[u8]) -> Result<Invitation, String> {
+        let text = text_file::utf_8(bytes).map_err(|it| it.to_string())?;
+        let text = text.replace("\r\n", "\n");
+        let (before, rest) = (text.split_once(HEAD))
+            .ok_or("it is no invitation: name a file HOST.invite from `quorate invite`")?;
+        let parts = text[before.len()..].rsplit_once(CHECKSUM);
+        let Some((body, _)) = parts.filter(|(body, sum)| sum.trim() == checksum(body)) else {
+            let fault = match rest.chars().next() {
+                Some(' ' | '\t') => "its line breaks have gained spaces, or become spaces",
+                Some('\r') => "its lines end with a bare carriage return",
+                _ if before.ends_with([' ', '\t']) => "its lines are indented",
+                _ => "it is incomplete, or was edited",
+            };
+            return Err(format!("{fault}: copy it again"));
         };
-        number("format").filter(|it| *it == FORMAT)?;
-        Some(Invitation {
-            kind: (Kind::ALL.into_iter()).find(|it| Some(it.name()) == text("kind"))?,
-            host: text("host")?.to_owned(),
-            cluster_name: text("cluster-name")?.to_owned(),
-            cluster: u64::from_str_radix(text("cluster")?, 16).ok()?,
-            members: (members.map(|it| it.as_str()?.parse().ok())).collect::<Option<_>>()?,
-            first_free_id: number("first-free-id")?.cast_unsigned(),
-            replaces: Some(number("replaces")?.cast_unsigned()).filter(|it| *it != 0),
-            next_step: text("next-step")?.to_owned(),
-            files: files.map(file).collect::<Option<_>>()?,
-        })
+        let table = body.parse::<Table>().ok();
+        let table = table.filter(|it| it.get("format") == Some(&FORMAT.into()));
+        let invitation = table.and_then(|it| it.try_into::<Invitation>().ok());
+        let invitation = invitation.filter(|it| it.files.keys().all(|name| is_plain(name)));
+        Ok(invitation
+            .ok_or("another release has written it: install that release on this machine")?)
+    }
+}
+
+/// Writes a cluster's id as the tools print it.
+mod hexadecimal {
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub(super) fn serialize<S: Serializer>(id: &u64, out: S) -> Result<S::Ok, S::Error> {
+        out.serialize_str(&crate::outcome::cluster_id(*id))
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<u64, D::Error> {
+        u64::from_str_radix(&String::deserialize(from)?, 16).map_err(Error::custom)
+    }
+}
+
+/// Writes a node's id as a signed integer, because TOML has no other.
+mod id_or_zero {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(id: &Option<u64>, out: S) -> Result<S::Ok, S::Error> {
+        out.serialize_i64(id.unwrap_or(0).cast_signed())
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Option<u64>, D::Error> {
+        Ok(Some(i64::deserialize(from)?.cast_unsigned()).filter(|it| *it != 0))
     }
 }
 
@@ -242,19 +238,39 @@ mod tests {
     }
 
     #[test]
-    fn an_invitation_survives_a_copy_through_windows() {
+    fn an_invitation_survives_a_paste_and_a_copy_through_windows() {
         let text = example().text();
-        let copied = format!("{MARK}{}\r\n", text.replace('\n', "\r\n"));
-        for text in [text, copied] {
-            assert_eq!(Invitation::parse(&text), Ok(example()));
+        let copied = format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"));
+        let pasted = format!("\n# This file is managed centrally.\n{}", text.trim_end());
+        for text in [text, copied, pasted] {
+            assert_eq!(Invitation::parse(text.as_bytes()), Ok(example()));
+        }
+    }
+
+    #[test]
+    fn a_copy_that_a_paste_has_changed_is_refused_with_its_cause() {
+        let text = example().text();
+        let wide = format!("\u{feff}{text}");
+        for (bytes, cause) in [
+            (
+                Vec::from_iter(wide.encode_utf16().flat_map(u16::to_le_bytes)),
+                "UTF-16",
+            ),
+            (format!("\n{text}").replace('\n', "\n  ").into(), "indented"),
+            (text.replace('\n', " \n").into(), "spaces"),
+            (text.replace('\n', "\r").into(), "carriage return"),
+        ] {
+            let fault = Invitation::parse(&bytes).expect_err(cause);
+            assert!(fault.contains(cause), "{fault}");
         }
     }
 
     /// `quorate init` of release 0.8.0 wrote the file. Its key and its password belong to no cluster.
     #[test]
-    fn a_stored_invitation_of_format_1_is_read() {
-        let stored = Invitation::parse(include_str!("../tests/fixtures/format-1.invite"));
-        let mut stored = stored.expect("an invitation");
+    fn a_stored_invitation_of_format_1_is_read_and_written_alike() {
+        let text = include_str!("../tests/fixtures/format-1.invite");
+        let mut stored = Invitation::parse(text.as_bytes()).expect("an invitation");
+        assert_eq!(stored.text(), text);
         let files = std::mem::take(&mut stored.files);
         assert_eq!(stored, Invitation::new(Kind::Found, "db1", "orders"));
         let names = [AUTHORITY, CERT, KEY, "password", SETTINGS, "users.acl"];
@@ -266,9 +282,9 @@ mod tests {
     fn every_shorter_or_edited_copy_is_refused() {
         let text = example().text();
         for (end, _) in text.trim_end().char_indices() {
-            assert!(Invitation::parse(&text[..end]).is_err(), "{end}");
+            assert!(Invitation::parse(&text.as_bytes()[..end]).is_err(), "{end}");
         }
-        let edited = Invitation::parse(&text.replace("db4", "db5"));
+        let edited = Invitation::parse(text.replace("db4", "db5").as_bytes());
         assert!(edited.is_err_and(|it| it.contains("was edited")));
     }
 
@@ -276,7 +292,7 @@ mod tests {
     fn a_later_format_and_a_path_among_the_files_are_refused() {
         for (old, new) in [("format = 1", "format = 2"), ("password", "\"../x\"")] {
             let body = example().body().replace(old, new);
-            let read = Invitation::parse(&format!("{body}{CHECKSUM}{}", checksum(&body)));
+            let read = Invitation::parse(format!("{body}{CHECKSUM}{}", checksum(&body)).as_bytes());
             assert!(read.is_err_and(|it| it.contains("another release")));
         }
     }

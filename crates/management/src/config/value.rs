@@ -11,6 +11,8 @@ use std::{
     time::Duration,
 };
 
+use serde::{Deserialize, Serialize};
+
 /// A type that a setting can have.
 pub trait Value: Sized {
     /// Reads a value; the error says what was expected.
@@ -26,7 +28,8 @@ pub(super) fn quoted(text: impl AsRef<str>) -> String {
 
 /// A host name or IP address, and a port. Names are resolved on use, so a configuration can name
 /// machines that do not exist yet.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub struct Address {
     /// Host name or IP address, an IPv6 address without its brackets.
     pub host: String,
@@ -73,6 +76,20 @@ impl fmt::Display for Address {
         } else {
             write!(formatter, "{}:{}", self.host, self.port)
         }
+    }
+}
+
+impl From<Address> for String {
+    fn from(address: Address) -> String {
+        address.to_string()
+    }
+}
+
+impl TryFrom<String> for Address {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Address, String> {
+        text.parse()
     }
 }
 

@@ -1,12 +1,9 @@
 //! Edits the text of a node's settings, and keeps its comments and its order.
 
-use std::{collections::BTreeMap, fmt::Display, ops::Range, path::Path};
+use std::{collections::BTreeMap, fmt::Display, path::Path};
 
-use server::config::{
-    Config, TlsClientAuth,
-    text_file::{MARK, without_repeats},
-};
-use toml::de::DeTable;
+use server::config::{Config, TlsClientAuth, text_file};
+use toml_edit::{DocumentMut, Key};
 
 use super::{AUTHORITY, shell_word};
 use crate::{failure::Failure, local::environment, login::Login};
@@ -23,64 +20,41 @@ pub(crate) struct Settings(String);
 
 impl Settings {
     pub(crate) fn parse(text: &str) -> Result<Settings, String> {
-        let text = without_repeats(text.trim_start_matches(MARK).replace("\r\n", "\n"));
-        let table = DeTable::parse(&text).map_err(|it| it.message().replace('\n', "; "))?;
-        // The lines of a [section] or of dotted keys have no common span, so they become one line.
-        let has_section = table
-            .get_ref()
-            .iter()
-            .any(|(key, _)| !text[key.span().end..].trim_start().starts_with('='));
-        let settings = match has_section {
-            true => {
-                let table: toml::Table = text.parse().map_err(|_| "it is not TOML")?;
-                String::from_iter(table.iter().map(|(key, it)| format!("{key} = {it}\n")))
-            }
-            false => format!("{}\n", text.trim_end()),
-        };
-        Ok(Settings(settings))
+        let text = text_file::without_repeats(text.replace("\r\n", "\n"));
+        (text.parse::<DocumentMut>()).map_err(|it| it.message().replace('\n', "; "))?;
+        Ok(Settings(format!("{}\n", text.trim_end())))
     }
 
     pub(crate) fn read(path: &Path) -> Result<Settings, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+        let text = text_file::read(path).map_err(|error| error.to_string());
         (text.and_then(|it| Settings::parse(&it))).map_err(|it| format!("{}: {it}", path.display()))
     }
 
-    /// Replaces a setting in its line, or else appends it.
+    /// Replaces a setting in its line, or else adds it after the others. Its form `KEY-file` goes.
     pub(crate) fn set(&mut self, key: &str, value: impl Into<toml::Value>) {
-        let line = format!("{key} = {}\n", value.into());
-        let lines = self.lines_of(key);
-        self.remove(key);
-        let start = lines.first().map_or(self.0.len(), |it| it.start);
-        self.0.insert_str(start, &line);
+        let value = value.into().to_string().parse().expect("it prints as TOML");
+        self.edit(|document| {
+            document.remove(&format!("{key}-file"));
+            document[key] = value;
+        });
     }
 
-    /// Sets the node's id, and the list `cluster`.
+    /// Sets the node's id and the list `cluster`, before all other settings.
     pub(crate) fn set_members(
         &mut self,
         id: u64,
         members: impl IntoIterator<Item = (u64, impl Display)>,
     ) {
         let members = members.into_iter().map(|(id, at)| format!("{id}={at}"));
-        self.set_first("cluster", Vec::from_iter(members).join(","));
-        self.set_first("node-id", id.cast_signed());
+        self.set("cluster", Vec::from_iter(members).join(","));
+        self.set("node-id", id.cast_signed());
+        let rank = |key: &Key| (key != "node-id", key != "cluster");
+        self.edit(|it| it.sort_values_by(|left, _, right, _| rank(left).cmp(&rank(right))));
     }
 
-    /// Puts a setting before all others.
-    fn set_first(&mut self, key: &str, value: impl Into<toml::Value>) {
-        self.remove(key);
-        let lines = self.0.split_inclusive('\n');
-        let start = lines
-            .take_while(|it| it.starts_with('#'))
-            .map(str::len)
-            .sum();
-        self.0
-            .insert_str(start, &format!("{key} = {}\n", value.into()));
-    }
-
+    /// Removes a setting and its form `KEY-file`, with the comments above them.
     pub(crate) fn remove(&mut self, key: &str) {
-        for lines in self.lines_of(key).into_iter().rev() {
-            self.0.replace_range(lines, "");
-        }
+        self.edit(|it| it.retain(|name, _| name != key && name != format!("{key}-file")));
     }
 
     /// Makes the settings name their certificates and their other files in `dir`.
@@ -123,21 +97,14 @@ impl Settings {
         &self.0
     }
 
-    /// Returns the whole lines of a setting and of its form `KEY-file`, in their order.
-    fn lines_of(&self, key: &str) -> Vec<Range<usize>> {
-        let text = &self.0;
-        let Ok(table) = DeTable::parse(text) else {
-            return Vec::new();
-        };
-        let is_it = |name: &str| name == key || name.strip_suffix("-file") == Some(key);
-        let entries = table.get_ref().iter().filter(|it| is_it(it.0.get_ref()));
-        let mut lines = Vec::from_iter(entries.map(|(key, value)| {
-            let (start, end) = (key.span().start, value.span().end);
-            let start = text[..start].rfind('\n').map_or(0, |it| it + 1);
-            start..text[end..].find('\n').map_or(text.len(), |it| end + it + 1)
-        }));
-        lines.sort_by_key(|it| it.start);
-        lines
+    /// The comments at the top describe the file, so they do not move or go with the first setting.
+    fn edit(&mut self, change: impl FnOnce(&mut DocumentMut)) {
+        let lines = self.0.split_inclusive('\n');
+        let head = lines.take_while(|it| it.starts_with('#'));
+        let start: usize = head.map(str::len).sum();
+        let mut document = self.0[start..].parse().expect("the text is TOML");
+        change(&mut document);
+        self.0.replace_range(start.., &document.to_string());
     }
 }
 
@@ -197,7 +164,7 @@ mod tests {
 
     #[test]
     fn an_edit_keeps_the_comments_and_the_order() {
-        let text = "\u{feff}# One.\r\nzone-file = 'z' # old\r\n\"bind\" = [\r\n 'a:1',\r\n]\r\n# Two.\r\ntick = '1s'";
+        let text = "# One.\r\nzone = 'a' # old\r\nzone-file = 'z' \r\n\"bind\" = [\r\n 'a:1',\r\n]\r\n# Two.\r\ntick = '1s'";
         let mut settings = Settings::parse(text).expect("TOML");
         settings.set("zone", "b\"");
         settings.remove("bind");
@@ -211,15 +178,22 @@ mod tests {
     }
 
     #[test]
-    fn a_section_does_not_swallow_a_new_setting() {
-        let text = "zone = 'a'\n[cluster]\n1 = 'a:1'\n[parameters]\ntimeout = 5\n";
-        let mut settings = Settings::parse(text).expect("TOML");
+    fn a_section_swallows_no_new_setting_and_no_comment() {
+        let head = "# Head.\n";
+        let rest = "\n# Zone.\nzone = 'a'\n";
+        let section = "# Section.\n[parameters]\n# Inner.\ntimeout = 5\n# End.\n";
+        let text = format!("{head}bind = 'a:1'\n{rest}[cluster]\n1 = 'a:1'\n{section}");
+        let mut settings = Settings::parse(&text).expect("TOML");
+        settings.remove("bind");
         settings.remove("cluster");
-        settings.set("node-id", 4);
-        let values = settings.values();
-        assert_eq!(
-            Vec::from_iter(values.keys()),
-            ["node-id", "parameters", "zone"]
-        );
+        settings.set("zone", "b");
+        settings.set("tick", "1s");
+        settings.set_members(4, [(4, "d:1")]);
+        let own = "node-id = 4\ncluster = \"4=d:1\"\n\n# Zone.\nzone = \"b\"\ntick = \"1s\"\n";
+        assert_eq!(settings.text(), format!("{head}{own}{section}"));
+
+        let mut listed = Settings::parse(&text).expect("TOML");
+        listed.set_members(4, [(4, "d:1")]);
+        assert_eq!(listed.string("cluster").as_deref(), Some("4=d:1"));
     }
 }

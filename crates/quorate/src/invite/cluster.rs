@@ -124,7 +124,7 @@ impl Cluster {
         let members = self.members.members.iter();
         invitation.members = members.filter_map(|it| it.peer_addr.parse().ok()).collect();
         invitation.members.dedup();
-        (invitation.cluster, invitation.first_free_id) = (self.id, self.first_free_id);
+        (invitation.cluster, invitation.first_free_id) = (self.id, Some(self.first_free_id));
     }
 
     /// Returns a file for each member that needs a setting. `value` returns it for a member's id and host.

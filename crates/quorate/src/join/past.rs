@@ -110,7 +110,7 @@ fn is_member(invitation: &Invitation, config: &Config) -> Result<bool, Failure> 
     };
     let is_here = charter.cluster == cluster && config.reached_at() == invited.reached_at();
     // `invite` refuses a member that runs. So a node from before the invitation is lost or removed.
-    let is_new = charter.node >= invitation.first_free_id;
+    let is_new = charter.node >= invitation.first_free_id.unwrap_or(0);
     Ok(is_trusted && is_here && is_new)
 }
 
