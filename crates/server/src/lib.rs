@@ -20,7 +20,7 @@
 //! | `disk`, `snapshots` | the threads that write the log and the snapshots |
 //! | `migrate` | the threads that send the keys of MIGRATE |
 //! | [`peer`] | connections to other nodes and shards, and their protocol |
-//! | `net` | streams over TCP or TLS, blocking or not, and poll tokens |
+//! | `net` | streams over TCP or TLS, blocking or not, their dialling, and poll tokens |
 //! | [`config`], `os`, `release` | settings, their reload, and logging; clocks, signals and memory; the version |
 //!
 //! # Threads
@@ -85,12 +85,12 @@ pub use founding::{RESTORE_ONCE, Start, StartOptions, Waiting, found, has_data, 
 pub use founding::{Unanswered, ask_peer, check_lone_start, confirm_restored, foresee};
 pub use management::config::journal;
 pub use net::blocking::BlockingStream;
-pub use net::tls_failures::tls_error_in_words;
+pub use net::tls::Identity as TlsIdentity;
 pub use os::allocator::set_allocator;
 pub use ports::tls::{
     Certificate, DROPPED_LABEL, Names as CertificateNames, dropped_names, probe_client,
 };
-pub use ports::tls::{ClientTlsNames, pem_certificates, pem_key, server_verifier, vouches_for};
+pub use ports::tls::{ClientTlsNames, pem_certificates, pem_key, renewal_client, vouches_for};
 pub use reactor::Stopper;
 pub use release::set_commit;
 pub use server::{Options, Server, check, check_archive, check_certificate_files, is_running};

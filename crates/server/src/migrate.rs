@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write};
-use std::net::{Shutdown, SocketAddr};
+use std::net::Shutdown;
 use std::ops::ControlFlow;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mio::Waker;
 use replica::{ClientId, MigrateAnswer, MigrateError, MigrateRequest, Now, Payload, Replica};
-use socket2::{Domain, Socket, Type};
+use socket2::Socket;
 
 use crate::config::Address;
 use crate::net::blocking::BlockingStream;
@@ -159,18 +159,8 @@ fn connect(request: &MigrateRequest, cancellation: &Cancellation) -> io::Result<
     // Sockets refuse absurdly long timeouts.
     let timeout = Duration::from_millis(request.timeout_ms.min(i32::MAX as u64));
     let addresses = Address::new(&request.host, request.port).resolve()?;
-    let dial = |address: SocketAddr| {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-        cancellation.watch(&socket)?;
-        socket.connect_timeout(&address.into(), timeout)?;
-        socket.set_tcp_nodelay(true)?;
-        Ok(socket)
-    };
-    let mut socket = Err(io::Error::other("the host has no address"));
-    for address in addresses {
-        socket = socket.or_else(|_| dial(address));
-    }
-    BlockingStream::of_socket(socket?.into(), None, &request.host, timeout)
+    let watch = |socket: &Socket| cancellation.watch(socket);
+    BlockingStream::dial_watched(&addresses, None, &request.host, timeout, watch)
 }
 
 fn send(

@@ -3,15 +3,14 @@
 //! A renewal must work when nothing else does. So these connections verify a node's authority and
 //! name as of a time when its certificate was valid.
 
-use std::{io, net::TcpStream, path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
 use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
+    ClientConfig,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 use server::{
-    Certificate, Config,
+    BlockingStream, Certificate, Config, TlsIdentity,
     config::{Address, TlsClientAuth},
 };
 
@@ -80,23 +79,9 @@ impl Link {
 }
 
 fn handshake(tls: &Arc<ClientConfig>, address: &Address) -> io::Result<Certificate> {
-    let mut socket = Err(io::Error::other("the host has no address"));
-    for candidate in address.resolve()? {
-        socket = socket.or_else(|_| TcpStream::connect_timeout(&candidate, TIMEOUT));
-    }
-    let mut socket = socket?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
-    socket.set_write_timeout(Some(TIMEOUT))?;
-    let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
-    let mut session = ClientConnection::new(Arc::clone(tls), name).map_err(io::Error::other)?;
-    while session.is_handshaking() {
-        session.complete_io(&mut socket)?;
-    }
-    session.send_close_notify();
-    // The farewell only spares the node a line in its log.
-    let _ = session.write_tls(&mut socket);
-    let shown = session.peer_certificates().and_then(<[_]>::first);
-    let shown = shown.and_then(|it| Certificate::of(it.clone()));
+    let stream = BlockingStream::dial(&address.resolve()?, Some(tls), &address.host, TIMEOUT)?;
+    let shown = stream.into_certificate()?;
+    let shown = shown.and_then(|it| Certificate::of(it.into()));
     shown.ok_or_else(|| io::Error::other("it shows no certificate"))
 }
 
@@ -112,27 +97,8 @@ fn tls_client(
     {
         trusted.extend(server::pem_certificates(path).map_err(fault_of(path))?);
     }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = server::server_verifier(trusted, roots, Arc::clone(&provider))
-        .map_err(|error| format!("the node's authorities are unusable: {error}"))?;
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AlsoExpired(verifier)));
-    let mut client = match identity {
-        None => builder.with_no_client_auth(),
-        Some((cert, key)) => {
-            let (chain, private) = valid_identity(cert, key, authorities)?;
-            let client = builder.with_client_auth_cert(chain, private);
-            client.map_err(|error| fault_of(key)(server::tls_error_in_words(&error)))?
-        }
-    };
-    // A resumed session would show the certificate of an earlier handshake.
-    client.resumption = rustls::client::Resumption::disabled();
-    Ok(Arc::new(client))
+    let identity = identity.map(|(cert, key)| valid_identity(cert, key, authorities));
+    server::renewal_client(trusted, identity.transpose()?)
 }
 
 /// Reads the node's certificate and key. If that has expired, its authority makes a stand-in.
@@ -140,7 +106,7 @@ fn valid_identity(
     cert: &Path,
     key: &Path,
     authorities: &[&Authority],
-) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+) -> Result<TlsIdentity, String> {
     let own = Certificate::read(cert).map_err(fault_of(cert))?;
     let signer = authorities.iter().find(|it| it.certificate.signs(&own));
     let Some(signer) = signer.filter(|_| own.end_seconds <= since_1970().as_secs()) else {
@@ -152,46 +118,4 @@ fn valid_identity(
     let key = PrivateKeyDer::from_pem_slice(pem.key.as_bytes());
     let made = "rcgen writes valid PEM";
     Ok((vec![cert.expect(made)], key.expect(made)))
-}
-
-/// Judges an expired certificate as of its last second.
-#[derive(Debug)]
-struct AlsoExpired(Arc<dyn ServerCertVerifier>);
-
-impl ServerCertVerifier for AlsoExpired {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let parsed = Certificate::of(own.clone().into_owned());
-        let seconds = parsed.map_or(u64::MAX, |it| it.end_seconds);
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds.min(now.as_secs())));
-        (self.0).verify_server_cert(own, intermediates, name, ocsp_response, time)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls12_signature(message, cert, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls13_signature(message, cert, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
-    }
 }

@@ -5,7 +5,6 @@
 
 use std::{
     io::{self, ErrorKind, Read},
-    os::{fd::OwnedFd, unix::net::UnixStream},
     sync::{
         Once,
         atomic::{AtomicBool, Ordering},
@@ -278,9 +277,7 @@ fn connect(address: &Address, login: &Login, timeout: Duration) -> io::Result<Bl
         login.tls_name.as_ref().unwrap_or(&address.host),
     );
     if address.host.starts_with('/') {
-        // Reads, writes, peeks and time-outs are the same calls for both kinds of socket.
-        let socket = OwnedFd::from(UnixStream::connect(&address.host)?);
-        return BlockingStream::of_socket(socket.into(), tls, name, timeout);
+        return BlockingStream::dial_unix(address.host.as_ref(), tls, name, timeout);
     }
     let mut candidates = address.resolve()?;
     candidates.sort_by_key(|candidate| login.prefers_ipv6 != Some(candidate.is_ipv6()));

@@ -2,14 +2,13 @@
 
 use std::{
     fs,
-    net::TcpStream,
     path::Path,
     thread,
     time::{Duration, Instant},
 };
 
 use procedures::{admin::Admin, members, survey};
-use server::{config::Config, status::NodeInfo};
+use server::{BlockingStream, config::Config, status::NodeInfo};
 
 use super::{ASK_TIMEOUT, Done, checks, machine::Machine, service::Service};
 use crate::{
@@ -116,9 +115,9 @@ pub(super) fn watch(
 
 /// Returns true if a process runs with these settings. Before it has data, it holds only ports.
 pub(super) fn is_alive(config: &Config) -> bool {
-    let admin = config.admin_bind.as_ref();
+    let admin = config.admin_bind.as_ref().and_then(|it| it.resolve().ok());
     server::is_running(config)
-        || admin.is_some_and(|it| TcpStream::connect((it.host.as_str(), it.port)).is_ok())
+        || admin.is_some_and(|it| BlockingStream::dial(&it, None, "", ASK_TIMEOUT).is_ok())
         || server::ask_peer(config, &config.reached_at().to_string()).is_ok()
 }
 

@@ -1,12 +1,15 @@
 //! A blocking stream over TCP or TLS, for the tools and for threads beside the reactor.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::ClientConfig;
-use socket2::SockRef;
+use socket2::{Domain, SockRef, Socket, Type};
 
 use super::transport::Transport;
 
@@ -27,26 +30,50 @@ impl BlockingStream {
         host: &str,
         timeout: Duration,
     ) -> io::Result<Self> {
-        let mut socket = Err(io::Error::other("the host has no address"));
-        for address in addresses {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(address, timeout));
-        }
-        let socket = socket?;
-        socket.set_nodelay(true)?;
-        Self::of_socket(socket, tls, host, timeout)
+        Self::dial_watched(addresses, tls, host, timeout, |_| Ok(()))
     }
 
-    /// Like [`dial`](Self::dial), for a socket that is connected already.
+    /// Like [`dial`](Self::dial), but shows each socket to `watch` before it connects.
+    pub(crate) fn dial_watched(
+        addresses: &[SocketAddr],
+        tls: Option<&Arc<ClientConfig>>,
+        host: &str,
+        timeout: Duration,
+        watch: impl Fn(&Socket) -> io::Result<()>,
+    ) -> io::Result<Self> {
+        let mut socket = Err(io::Error::other("the host has no address"));
+        for address in addresses {
+            socket = socket.or_else(|_| {
+                let socket = Socket::new(Domain::for_address(*address), Type::STREAM, None)?;
+                watch(&socket)?;
+                socket.connect_timeout(&(*address).into(), timeout)?;
+                socket.set_tcp_nodelay(true).map(|()| socket)
+            });
+        }
+        Self::of_socket(socket?, tls, host, timeout)
+    }
+
+    /// Like [`dial`](Self::dial), for a Unix socket. Reads, writes, peeks and timeouts are the same calls for both kinds.
     ///
     /// # Errors
-    /// If no certificate can name `host`, or the timeout is zero.
-    pub fn of_socket(
-        socket: TcpStream,
+    /// If nobody listens at the path.
+    pub fn dial_unix(
+        path: &Path,
         tls: Option<&Arc<ClientConfig>>,
         host: &str,
         timeout: Duration,
     ) -> io::Result<Self> {
-        let socket = mio::net::TcpStream::from_std(socket);
+        let socket = OwnedFd::from(UnixStream::connect(path)?);
+        Self::of_socket(socket.into(), tls, host, timeout)
+    }
+
+    fn of_socket(
+        socket: Socket,
+        tls: Option<&Arc<ClientConfig>>,
+        host: &str,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let socket = mio::net::TcpStream::from_std(socket.into());
         Self::new(Transport::dial(socket, tls, host)?, timeout)
     }
 
@@ -66,6 +93,16 @@ impl BlockingStream {
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.write_all(bytes)?;
         self.flush()
+    }
+
+    /// Makes only the TLS handshake, and returns the certificate that the other side has shown.
+    ///
+    /// # Errors
+    /// If the handshake fails.
+    pub fn into_certificate(mut self) -> io::Result<Option<Vec<u8>>> {
+        self.handshake()?;
+        self.close();
+        Ok(self.0.certificate().map(Vec::from))
     }
 
     /// Completes the TLS handshake, if there is one.

@@ -104,7 +104,7 @@ pub(crate) fn reason(error: &io::Error) -> Option<String> {
 }
 
 /// Explains an error about a certificate or its key, with the remedy. Others keep the library's text.
-pub fn tls_error_in_words(error: &rustls::Error) -> String {
+pub(crate) fn tls_error_in_words(error: &rustls::Error) -> String {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     let error = match error {
         rustls::Error::InvalidCertificate(error) => error,

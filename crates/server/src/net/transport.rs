@@ -11,7 +11,7 @@
 
 use std::io;
 use std::io::{BufRead as _, Read as _, Write as _};
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 
 use mio::event::Source;
@@ -333,6 +333,26 @@ impl TlsStream {
             }
         }
         Ok(())
+    }
+}
+
+/// Begins to connect. The socket is registered for both directions, so an event tells of the result.
+pub(crate) fn connect(
+    address: SocketAddr,
+    registry: &Registry,
+    token: Token,
+) -> io::Result<TcpStream> {
+    let mut socket = TcpStream::connect(address)?;
+    registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE)?;
+    Ok(socket)
+}
+
+/// Drops some input of a socket that is shut down. Returns true if the other side has closed too.
+pub(crate) fn discard_input(socket: &TcpStream, bytes_max: u64) -> bool {
+    let mut input = socket.take(bytes_max);
+    match io::copy(&mut input, &mut io::sink()) {
+        Ok(_) => input.limit() > 0,
+        Err(error) => error.kind() != io::ErrorKind::WouldBlock,
     }
 }
 

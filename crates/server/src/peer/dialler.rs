@@ -8,11 +8,9 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
 use std::net::SocketAddr;
 
-use mio::net::TcpStream;
-
 use crate::net::resolver::{Answer, Query, RESOLVER};
 use crate::net::tokens::Source;
-use crate::net::transport::{Transport, host_of};
+use crate::net::transport::{self, Transport, host_of};
 use crate::os::descriptors;
 
 use super::PeerContext;
@@ -124,15 +122,14 @@ impl Dialler {
         let address = self.resolved.get(self.next_resolved);
         let address = *address.ok_or_else(|| io::Error::other("the host has no address"))?;
         (self.dialled, self.next_resolved) = (Some(address), self.next_resolved + 1);
-        let socket = TcpStream::connect(address)?;
+        let socket = transport::connect(address, context.registry(), self.source.token())?;
         // Only members may use the descriptors that are reserved.
         if !self.is_for_member() && !descriptors::admits_client(&socket) {
             return Err(io::Error::other("this node has too many open files"));
         }
         socket.set_nodelay(true)?;
         let tls = context.tls.as_ref().and_then(|tls| tls.client.as_ref());
-        let mut transport = Transport::dial(socket, tls, host_of(&self.address))?;
-        transport.register(context.registry(), self.source.token())?;
+        let transport = Transport::dial(socket, tls, host_of(&self.address))?;
         self.stream = Some(Stream::new(transport));
         let until_us = now_us + self.connect_timeout_us;
         self.phase = Phase::Connecting { until_us };

@@ -27,6 +27,7 @@ use rustls::server::danger::ClientCertVerifier;
 
 use crate::config::{AllowedNames, Config, PeerTlsMode, TlsClientAuth};
 use crate::error::ServeError;
+use crate::net::tls::{self, provider};
 use crate::net::tls_failures::tls_error_in_words;
 use crate::net::transport::{PeerTls, ServerTls, server_name};
 
@@ -34,18 +35,11 @@ use self::members::MemberNames;
 
 pub use self::certificate::{Certificate, DROPPED_LABEL, dropped_names};
 pub use self::chain::vouches_for;
-pub use self::client::ClientTlsNames;
+pub use self::client::{ClientTlsNames, probe_client, renewal_client};
 pub(crate) use self::metrics::CertificateMetrics;
 pub use self::names::Names;
 pub use self::pem_file::{pem_certificates, pem_key};
-pub use self::pinned::server_verifier;
 pub(crate) use self::renewal::{AdminTls, NodeTls, Renewal};
-
-const PEER_NAMES: ClientTlsNames = ClientTlsNames {
-    ca: "peer-tls-ca",
-    cert: "peer-tls-cert",
-    key: "peer-tls-key",
-};
 
 /// TLS of the client port, if it is configured.
 pub(crate) fn client_port(config: &Config) -> Result<Option<ServerTls>, ServeError> {
@@ -105,29 +99,18 @@ pub(crate) fn peer_port(config: &Config) -> Result<Option<PeerTls>, ServeError> 
     let names = config.peer_tls_allowed_names.clone();
     let by_default = names.is_none().then_some(members);
     let verifier = verifier("peer-tls-ca", ca, false, (names, by_default))?;
-    let server = server_config(config, chain, private, Some(verifier))
-        .map_err(misfit(("peer-tls-cert", cert), ("peer-tls-key", key)))?;
-    let (mut client, mode) = (
-        PEER_NAMES.load(Some(ca), Some((cert, key)))?,
-        config.peer_tls_mode,
-    );
-    let names = config.peer_tls_allowed_names.clone();
-    let of_servers = pinned::named_server_verifier(
-        certificates("peer-tls-ca", ca)?,
-        roots("peer-tls-ca", ca)?,
-        provider(),
-        names,
-    )
-    .map_err(|error| refuse("peer-tls-ca", ca, &error))?;
-    Arc::make_mut(&mut client)
-        .dangerous()
-        .set_certificate_verifier(of_servers);
+    let unfit = || misfit(("peer-tls-cert", cert), ("peer-tls-key", key));
+    let server = server_config(config, chain.clone(), private.clone_key(), Some(verifier));
+    let server = server.map_err(unfit())?;
+    let of_servers = verifier_of_servers("peer-tls-ca", ca, config.peer_tls_allowed_names.clone())?;
+    let client = tls::client(of_servers, Some((chain, private))).map_err(unfit())?;
+    let mode = config.peer_tls_mode;
     Ok(Some(PeerTls {
         server: ServerTls {
             config: Arc::new(server),
             allows_plain: mode != PeerTlsMode::Require,
         },
-        client: (mode != PeerTlsMode::Allow).then_some(client),
+        client: (mode != PeerTlsMode::Allow).then(|| Arc::new(client)),
         known,
     }))
 }
@@ -153,8 +136,13 @@ pub(crate) fn verify_peer_certificate(config: &Config) -> Result<(), ServeError>
         (config.peer_tls_allowed_names.clone(), None),
     )?
     .verify_client_cert(own, rest, now);
-    let as_server =
-        verifier_of_servers("peer-tls-ca", ca)?.verify_server_cert(own, rest, &host, &[], now);
+    let as_server = verifier_of_servers("peer-tls-ca", ca, None)?.verify_server_cert(
+        own,
+        rest,
+        &host,
+        &[],
+        now,
+    );
     let reason = match as_server.and(as_client) {
         Ok(_) => return Ok(()),
         Err(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => format!(
@@ -175,24 +163,12 @@ pub(crate) fn verify_client_port_certificate(config: &Config) -> Result<(), Serv
         .map_err(|error| refuse("tls-cert", cert, &tls_error_in_words(&error)))
 }
 
-/// Returns the client of a health probe, for a node with this `tls-cert`. It must send no secret, because it takes any
-/// certificate, as a probe of Kubernetes does. After a renewal, the node shows the old one for some seconds.
-pub fn probe_client(cert: &Path) -> Result<Arc<rustls::ClientConfig>, ServeError> {
-    let others = verifier_of_servers("tls-cert", cert)?;
-    let builder = rustls::ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions");
-    let builder = builder
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(pinned::AnyServer { others }));
-    Ok(Arc::new(builder.with_no_client_auth()))
-}
-
 fn verifier_of_servers(
     setting: &'static str,
     ca: &Path,
+    names: Option<AllowedNames>,
 ) -> Result<Arc<dyn ServerCertVerifier>, ServeError> {
-    server_verifier(certificates(setting, ca)?, roots(setting, ca)?, provider())
+    pinned::server_verifier(certificates(setting, ca)?, roots(setting, ca)?, names)
         .map_err(|error| refuse(setting, ca, &error))
 }
 
@@ -270,10 +246,6 @@ fn certificates(
 
 fn private_key(setting: &'static str, path: &Path) -> Result<PrivateKeyDer<'static>, ServeError> {
     pem_key(path).map_err(|error| refuse(setting, path, &error))
-}
-
-fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn refuse(setting: &'static str, path: &Path, reason: &dyn std::fmt::Display) -> ServeError {

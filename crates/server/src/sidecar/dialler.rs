@@ -10,16 +10,16 @@ use std::net::{SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use mio::Registry;
 use mio::event::Event;
 use mio::net::TcpStream;
-use mio::{Interest, Registry};
 use sidecar::Socket;
 
 use super::stream::{Stream, set_link_options};
 use super::tls::LinkTls;
 use crate::net::resolver::{Alarm, Answer, Query, RESOLVER};
 use crate::net::tokens::Source;
-use crate::net::transport::Transport;
+use crate::net::transport::{self, Transport};
 
 /// The time after which a silent address gives way to the next one of its name.
 const ATTEMPT_US: u64 = 500_000;
@@ -219,10 +219,7 @@ impl Dialler {
                 "this is the sidecar's own address; bind the sidecar to another port",
             ));
         }
-        let mut stream = TcpStream::connect(address)?;
-        let token = Source::Client(socket.slot()).token();
-        registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        Ok(stream)
+        transport::connect(address, registry, Source::Client(socket.slot()).token())
     }
 
     fn open(&self, dial: &Dial, socket: TcpStream, route: Rc<Route>) -> io::Result<Stream> {

@@ -4,11 +4,12 @@
 //! So these sockets are only shut down, and their input is dropped until the client closes too.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _};
 use std::net::Shutdown;
 
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+
+use crate::net::transport::discard_input;
 
 /// The tokens from this one on belong to lingering sockets.
 pub(super) const FIRST_TOKEN: usize = usize::MAX / 2;
@@ -65,12 +66,7 @@ impl Lingering {
             return;
         };
         entry.active_us = now_us;
-        let mut input = (&entry.socket).take(DISCARDED_BYTES_MAX);
-        let has_ended = match io::copy(&mut input, &mut io::sink()) {
-            Ok(_) => input.limit() > 0,
-            Err(error) => error.kind() != io::ErrorKind::WouldBlock,
-        };
-        if has_ended {
+        if discard_input(&entry.socket, DISCARDED_BYTES_MAX) {
             self.sockets.remove(&token);
         }
     }

@@ -126,11 +126,9 @@ fn watch(
     }
 }
 
-/// Returns the bytes of each file. A time of change would miss a link that now leads elsewhere.
 fn contents(settings: &Settings) -> Vec<Option<Vec<u8>>> {
     let identity = settings.identity.iter().flat_map(|it| [&it.0, &it.1]);
-    let paths = settings.authority.iter().chain(identity);
-    paths.map(|it| std::fs::read(it).ok()).collect()
+    crate::net::tls::contents(settings.authority.iter().chain(identity))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -4,8 +4,9 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use mio::net::TcpStream;
 use mio::unix::SourceFd;
@@ -14,6 +15,7 @@ use mio::{Interest, Registry, Token};
 use super::Origin;
 use crate::config::FileMode;
 use crate::error::ServeError;
+use crate::net::blocking::BlockingStream;
 
 /// A bound unix socket. Its file is removed when it is dropped, unless the socket outlives this process.
 #[derive(Debug)]
@@ -113,7 +115,7 @@ fn is_abandoned(path: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
         Ok(found) if !found.file_type().is_socket() => Ok(false),
-        Ok(_) => match UnixStream::connect(path) {
+        Ok(_) => match BlockingStream::dial_unix(path, None, "", Duration::from_secs(1)) {
             Ok(_) => Ok(false),
             Err(error) => Ok(error.kind() == io::ErrorKind::ConnectionRefused),
         },

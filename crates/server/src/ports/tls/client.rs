@@ -8,10 +8,12 @@ use rustls::AlertDescription::{BadCertificate, CertificateRequired, DecryptError
 use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 
-use super::{certificates, misfit, private_key, provider, verifier_of_servers};
+use super::{certificates, misfit, pinned, private_key, verifier_of_servers};
 use crate::error::ServeError;
+use crate::net::tls::{self, Identity, provider};
 use crate::net::tls_failures::tls_error_in_words;
 
 /// The names of the flags or settings that give a TLS client its PEM files. Errors quote them.
@@ -34,19 +36,14 @@ impl ClientTlsNames {
         identity: Option<(&Path, &Path)>,
     ) -> Result<Arc<ClientConfig>, ServeError> {
         let verifier = match ca {
-            Some(ca) => verifier_of_servers(self.ca, ca)?,
+            Some(ca) => verifier_of_servers(self.ca, ca, None)?,
             None => self.system_verifier()?,
         };
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
-            .dangerous()
-            .with_custom_certificate_verifier(verifier);
         let Some((cert, key)) = identity else {
-            return Ok(Arc::new(builder.with_no_client_auth()));
+            return Ok(anonymous(verifier));
         };
-        let (chain, private) = (certificates(self.cert, cert)?, private_key(self.key, key)?);
-        let client = builder.with_client_auth_cert(chain, private).map(Arc::new);
+        let identity = (certificates(self.cert, cert)?, private_key(self.key, key)?);
+        let client = tls::client(verifier, Some(identity)).map(Arc::new);
         client.map_err(misfit((self.cert, cert), (self.key, key)))
     }
 
@@ -79,4 +76,34 @@ impl ClientTlsNames {
             }),
         }
     }
+}
+
+/// Returns the client of a health probe, for a node with this `tls-cert`. It must send no secret, because it takes any
+/// certificate, as a probe of Kubernetes does. After a renewal, the node shows the old one for some seconds.
+pub fn probe_client(cert: &Path) -> Result<Arc<ClientConfig>, ServeError> {
+    let others = verifier_of_servers("tls-cert", cert, None)?;
+    Ok(anonymous(Arc::new(pinned::AnyServer { others })))
+}
+
+/// Returns the client of a renewal, which also takes an expired certificate of the trusted authorities.
+///
+/// # Errors
+/// If the authorities or the identity are unusable.
+pub fn renewal_client(
+    trusted: Vec<CertificateDer<'static>>,
+    identity: Option<Identity>,
+) -> Result<Arc<ClientConfig>, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    let others = pinned::server_verifier(trusted, roots, None)
+        .map_err(|error| format!("the node's authorities are unusable: {error}"))?;
+    let mut client = tls::client(Arc::new(pinned::AlsoExpired { others }), identity)
+        .map_err(|error| format!("the node's key is unusable: {}", tls_error_in_words(&error)))?;
+    // A resumed session would show the certificate of an earlier handshake.
+    client.resumption = rustls::client::Resumption::disabled();
+    Ok(Arc::new(client))
+}
+
+fn anonymous(verifier: Arc<dyn ServerCertVerifier>) -> Arc<ClientConfig> {
+    Arc::new(tls::client(verifier, None).expect("only an identity can be refused"))
 }

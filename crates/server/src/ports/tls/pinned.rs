@@ -6,10 +6,10 @@
 //! other one to rustls.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -20,29 +20,20 @@ use rustls::{
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
+use super::Certificate;
 use super::members::MemberNames;
 use super::names::Names;
 use crate::config::AllowedNames;
+use crate::net::tls::provider;
 
 /// Verifies servers by `trusted` certificates: see the module.
-///
-/// # Errors
-/// If none of them can be an authority.
-pub fn server_verifier(
+pub(super) fn server_verifier(
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
-    provider: Arc<CryptoProvider>,
-) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
-    named_server_verifier(trusted, roots, provider, None)
-}
-
-pub(super) fn named_server_verifier(
-    trusted: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
-    provider: Arc<CryptoProvider>,
     names: Option<AllowedNames>,
 ) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
-    let others = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
+    let others =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build()?;
     Ok(Arc::new(Pinned {
         trusted,
         others,
@@ -172,6 +163,30 @@ impl ServerCertVerifier for AnyServer {
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         Ok(ServerCertVerified::assertion())
+    }
+
+    leave_signatures_to_rustls!();
+}
+
+/// Judges an expired certificate as of its last second.
+#[derive(Debug)]
+pub(super) struct AlsoExpired {
+    pub(super) others: Arc<dyn ServerCertVerifier>,
+}
+
+impl ServerCertVerifier for AlsoExpired {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let parsed = Certificate::of(own.clone().into_owned());
+        let seconds = parsed.map_or(u64::MAX, |it| it.end_seconds);
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds.min(now.as_secs())));
+        (self.others).verify_server_cert(own, intermediates, name, ocsp_response, time)
     }
 
     leave_signatures_to_rustls!();

@@ -387,6 +387,5 @@ fn contents(config: &Config) -> Vec<Option<Vec<u8>>> {
         &config.peer_tls_key,
         &config.peer_tls_ca,
     ];
-    let files = files.into_iter().flatten();
-    files.map(|path| std::fs::read(path).ok()).collect()
+    crate::net::tls::contents(files.into_iter().flatten())
 }

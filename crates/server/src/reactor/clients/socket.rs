@@ -1,12 +1,12 @@
 //! A client's socket and its readiness. The reactor and the I/O threads read and write it alike.
 
-use std::io::{self, Read as _};
+use std::io;
 use std::net::IpAddr;
 
 use mio::event::Event;
 use mio::{Registry, Token};
 
-use crate::net::transport::Transport;
+use crate::net::transport::{Transport, discard_input};
 
 /// The most output that a broken connection discards. Its requests stop after that. It is also the most input that
 /// one call discards.
@@ -214,11 +214,7 @@ impl Socket {
     /// Drops some input of a socket that is shut down. Returns true if the client has closed its side too.
     #[cold]
     pub(super) fn discard_input(&mut self) -> bool {
-        let mut input = self.transport.socket().take(DISCARDED_BYTES_MAX as u64);
-        match io::copy(&mut input, &mut io::sink()) {
-            Ok(_) => input.limit() > 0,
-            Err(error) => error.kind() != io::ErrorKind::WouldBlock,
-        }
+        discard_input(self.transport.socket(), DISCARDED_BYTES_MAX as u64)
     }
 
     #[inline]
