@@ -31,7 +31,7 @@ record! {
     "mem_waste" pub waste_bytes: u64 = 0;
     /// The memory of the machine, the cgroup or `ulimit`; 0 if it is unknown.
     "mem_limit" pub limit_bytes: u64 =
-        node.group.memory_sample().map_or(node.gateway.host().usable_memory_bytes, |it| it.total_bytes);
+        node.group.memory_sample().map_or(node.gateway.stats.host.usable_memory_bytes, |it| it.total_bytes);
     /// The last step that the node takes against a lack of memory, or "none".
     "mem_pressure" pub pressure: String = node.group.pressure().name().into();
     /// The number of that step, from 0 for none.
@@ -87,7 +87,7 @@ impl Node<'_> {
     /// Returns the most memory that the data can be holding, if the allocator counts. This samples no keys.
     pub fn data_bytes_max(&self) -> Option<u64> {
         let (live_bytes, indexes) = (
-            self.gateway.live_bytes()?,
+            self.gateway.duties.defrag.live_bytes()?,
             self.group.store().index_totals(),
         );
         // The data may share all that waits for an index, and the queues to peers share the log's entries.
@@ -97,7 +97,10 @@ impl Node<'_> {
     }
 
     pub(crate) fn memory_report_with(&self, allocations: kv::Allocations) -> MemoryReport {
-        let (live_bytes, host) = (self.gateway.live_bytes(), self.gateway.host());
+        let (live_bytes, host) = (
+            self.gateway.duties.defrag.live_bytes(),
+            &self.gateway.stats.host,
+        );
         MemoryReport::of(self, allocations).balance(live_bytes, host.rss_bytes)
     }
 
@@ -106,7 +109,7 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         let maxmemory = self.group.store().setting(&kv::MAXMEMORY);
         let spare_bytes = (gateway.settings.account_limit.bytes(maxmemory))
-            .unwrap_or(gateway.output_room.holding_bytes_max());
+            .unwrap_or(gateway.room.free.holding_bytes_max());
         let bytes_max =
             (gateway.sessions.account).limit_holdings(gateway.config.entry_bytes_max, spare_bytes);
         gateway.watchers.tracking.bytes_max = Some(bytes_max);
@@ -135,7 +138,7 @@ impl Node<'_> {
     pub(crate) fn link_bytes(&self) -> u64 {
         let (gateway, members) = (&self.gateway, self.group.members().keys());
         let peer_bytes: u64 = members.map(|id| gateway.link(*id).queued_bytes).sum();
-        peer_bytes + gateway.stats.link_queue_bytes + gateway.sharding.inbox_bytes() as u64
+        peer_bytes + gateway.stats.link_queue_bytes + gateway.sharded.inbox_bytes() as u64
     }
 
     fn log_index_bytes(&self) -> u64 {
@@ -150,8 +153,8 @@ impl Node<'_> {
             + watchers.tracking.memory()
             + watchers.pubsub.reported.memory()
             + watchers.pubsub.backlog.bytes()
-            + gateway.kept.index_bytes()
-            + gateway.sharding.agent.broadcast_bytes();
+            + gateway.sidecars.kept.index_bytes()
+            + gateway.sharded.agent.broadcast_bytes();
         bytes as u64 + self.group.store().query_bytes()
     }
 }

@@ -8,7 +8,7 @@
 //! No write waits for a replica: one that falls too far behind is disconnected. WAIT counts its
 //! acknowledgements.
 //!
-//! On the ordinary port of a sharded cluster, a copy holds [all shards](crate::all_shards). No stream has the
+//! On the ordinary port of a sharded cluster, a copy holds [all shards](crate::sharded::all_shards). No stream has the
 //! changes of all shards, so a replica is refused there.
 
 mod copy;
@@ -26,10 +26,10 @@ use resp::{Encoder, Protocol};
 use shards::{SLOT_COUNT, Standing};
 use tracing::{info, warn};
 
-use crate::all_shards::AllShards;
 use crate::client::{ClientId, ClientPort};
 use crate::session::Sessions;
 use crate::session::output_limits::{Backlog, OutputLimits};
+use crate::sharded::all_shards::AllShards;
 
 use self::copy::Format;
 pub use self::copy::FullCopy;

@@ -1,15 +1,24 @@
 //! The events of the audit log, on their way to the shell. Flushes and changes of users also go to the node's log.
 //!
-//! The client's node writes an event when it has the outcome. An audited request runs alone, so the next reply of its
-//! connection is that outcome, on whichever path it comes. A script's commands are noted where they run, and so are
-//! the effects of a file on the users.
-//! Without an audit log, a flush stays in its pipeline. Behind other requests, it is logged at once and without an outcome.
+//! A reply can come from the log, the gateway or the relay. So an audited request runs alone, and the next reply of its
+//! connection is its outcome. The client's node then writes the event. Three cases differ:
+//!
+//! - Only the shard that runs a script sees which commands the script calls. So the relay sends the client's name with
+//!   the script, and that shard writes the events.
+//! - A file such as `acl-file` changes users without a client. The store notes each affected user as it applies the
+//!   change, and the node that has sent the file writes the events.
+//! - Without an audit log, a flush stays in its pipeline. Behind other requests, it is logged at once and without an outcome.
+
+mod auditor;
 
 use std::collections::VecDeque;
 
 pub use kv::facts::AuditKind;
 
 use crate::client::ClientId;
+
+pub use self::auditor::Auditor;
+pub(crate) use self::auditor::Clients;
 
 /// Anybody can cause refusals, and they must not fill a disk.
 const REFUSALS_PER_SECOND_MAX: u32 = 1_000;
@@ -80,17 +89,18 @@ pub(crate) enum Shape {
     Obscure,
 }
 
+/// The events that the shell has not taken.
 #[derive(Debug, Default)]
-pub(crate) struct Audit {
+pub struct Audit {
     /// True if the shell takes the events.
-    pub(crate) is_on: bool,
+    is_on: bool,
     /// True if this process has sent the batch that is being applied.
-    pub(crate) is_own_batch: bool,
-    pub(crate) events: Vec<AuditEvent>,
+    is_own_batch: bool,
+    /// The session of a lane, and the origin of its record that is being applied.
+    origin: (Option<ClientId>, Vec<u8>),
+    events: Vec<AuditEvent>,
     /// The events that were dropped since the start, also by the shell.
     pub(crate) lost_count: u64,
-    /// The configured settings that the last event has named. The leader repeats them until they are applied.
-    pub(crate) configured: Vec<String>,
     /// A second of the wall clock, and its refusals.
     refusals: (u64, u32),
     /// The last clients that left with requests in flight. Their scripts still run.
@@ -98,6 +108,42 @@ pub(crate) struct Audit {
 }
 
 impl Audit {
+    /// Keeps the events from now on. The shell must take them in each turn.
+    pub fn start(&mut self) {
+        self.is_on = true;
+    }
+
+    /// Returns the new events, and the count of lost ones, to which the shell adds its own.
+    #[inline]
+    pub fn events(&mut self) -> (&mut Vec<AuditEvent>, &mut u64) {
+        (&mut self.events, &mut self.lost_count)
+    }
+
+    /// Notes the sender of the next batch. Its scripts are recorded here, even if their requests have timed out.
+    #[inline]
+    pub fn begin_batch(&mut self, is_own: bool) {
+        self.is_own_batch = is_own;
+    }
+
+    /// Notes the client behind the next record of a lane, if the relay has named it.
+    #[inline]
+    pub(crate) fn begin_record(&mut self, lane: Option<ClientId>, origin: &[u8]) {
+        self.origin.0 = lane.filter(|_| !origin.is_empty());
+        if self.origin.0.is_some() {
+            origin.clone_into(&mut self.origin.1);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    #[inline]
+    pub(crate) fn is_own_batch(&self) -> bool {
+        self.is_own_batch
+    }
+
     pub(crate) fn record(&mut self, mut event: AuditEvent) {
         if event.is_routine() {
             event.args = shortened(event.args, ARGUMENTS_MAX);
@@ -139,12 +185,12 @@ impl Audit {
         }
     }
 
-    pub(crate) fn note_departure(&mut self, client: ClientId, actor: Actor) {
+    fn note_departure(&mut self, client: ClientId, actor: Actor) {
         self.departed.truncate(DEPARTED_MAX - 1);
         self.departed.push_front((client, actor));
     }
 
-    pub(crate) fn departed(&self, client: ClientId) -> Option<Actor> {
+    fn departed(&self, client: ClientId) -> Option<Actor> {
         self.departed
             .iter()
             .find(|it| it.0 == client)
@@ -169,7 +215,7 @@ impl AuditEvent {
 
 impl Actor {
     /// Reads the text of [`Actor::origin`].
-    pub(crate) fn of_origin(origin: &[u8]) -> Option<Actor> {
+    fn of_origin(origin: &[u8]) -> Option<Actor> {
         let (name, address) = str::from_utf8(origin).ok()?.split_once(' ')?;
         Some(Actor {
             address: address.into(),

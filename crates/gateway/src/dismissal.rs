@@ -18,6 +18,11 @@
 //! moved long ago, and a late write would overwrite their newer ones. So whatever the timeout is, no
 //! write of a connection from before the thaw starts for a while. See [`Doubt`].
 
+mod closing;
+mod stalls;
+
+pub(crate) use self::stalls::dismiss_listeners;
+
 /// An outage counts once it has lasted for this fraction of the timeout.
 const NOTICED_PER_TIMEOUT: u64 = 4;
 
@@ -33,7 +38,7 @@ const HOLD_US: u64 = 250_000;
 
 /// The treatment of a write that may have waited through a freeze.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Doubt {
+enum Doubt {
     /// The write does not run, and its connection closes.
     Dismiss,
     /// The write waits, and runs only if its client stays. The clients of the only node cannot have
@@ -43,9 +48,9 @@ pub(crate) enum Doubt {
 
 /// The times of this node's outages.
 #[derive(Debug, Default)]
-pub(crate) struct Dismissal {
+pub struct Dismissal {
     /// The value of `unready-client-timeout`. With 0, an outage dismisses nobody.
-    pub(crate) timeout_us: u64,
+    pub timeout_us: u64,
     ticked_us: u64,
     /// Without a tick by this time, the process has been frozen.
     tick_due_us: Option<u64>,
@@ -56,7 +61,7 @@ pub(crate) struct Dismissal {
     due: Option<(u64, &'static str)>,
     closing: Option<Closing>,
     /// The time of the last search for connections to close.
-    pub(crate) searched_us: u64,
+    searched_us: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +81,7 @@ struct Closing {
 impl Dismissal {
     /// Looks for a freeze since the last tick, and returns its length. Call it before [`Self::tick`].
     /// A gap below `usual_us` is no freeze.
-    pub(crate) fn watch_clock(&mut self, now_us: u64, usual_us: u64, doubt: Doubt) -> Option<u64> {
+    fn watch_clock(&mut self, now_us: u64, usual_us: u64, doubt: Doubt) -> Option<u64> {
         let frozen_us = (self.has_stood_still(now_us)).then(|| now_us - self.ticked_us);
         let freeze_us = match self.timeout_us {
             0 => FREEZE_US,
@@ -102,11 +107,7 @@ impl Dismissal {
     }
 
     /// Takes the cause of the present outage, if any. Returns the cause of a dismissal that begins.
-    pub(crate) fn tick(
-        &mut self,
-        now_us: u64,
-        cause: Option<&'static str>,
-    ) -> Option<&'static str> {
+    fn tick(&mut self, now_us: u64, cause: Option<&'static str>) -> Option<&'static str> {
         let timeout_us = self.timeout_us;
         let cause = cause.filter(|_| timeout_us > 0);
         let begun = Outage {
@@ -129,7 +130,7 @@ impl Dismissal {
     }
 
     /// Forgets all outages, because no other node could take the clients.
-    pub(crate) fn forget(&mut self) {
+    fn forget(&mut self) {
         (self.outage, self.due) = (None, None);
     }
 
@@ -146,7 +147,7 @@ impl Dismissal {
     }
 
     /// Returns the treatment of a write on a connection that was made at this time.
-    pub(crate) fn doubt(&self, connected_us: u64) -> Option<Doubt> {
+    fn doubt(&self, connected_us: u64) -> Option<Doubt> {
         let (doubted, doubt) = self.thaw?;
         // A new connection must not overtake the writes that are held.
         (doubt == Doubt::Hold || connected_us <= doubted.cutoff_us).then_some(doubt)
@@ -160,12 +161,12 @@ impl Dismissal {
 
     /// Returns the time up to which connections must have been made to be dismissed now.
     #[inline]
-    pub(crate) fn cutoff_us(&self) -> Option<u64> {
+    fn cutoff_us(&self) -> Option<u64> {
         self.closing.map(|it| it.cutoff_us)
     }
 
     /// Keeps the closing going, for a connection that still awaits its replies.
-    pub(crate) fn prolong(&mut self, now_us: u64) {
+    fn prolong(&mut self, now_us: u64) {
         self.close_up_to(0, now_us);
     }
 

@@ -13,28 +13,19 @@
 
 mod access;
 mod audit;
-mod caching;
 mod catch_up;
-mod common;
 mod drain;
-mod feeds;
-mod intake;
 pub(crate) mod large;
 mod levels;
 mod limits;
 mod loaders;
 mod local;
 mod multi;
-mod pipelines;
 mod pops;
-mod relay;
-mod routing;
-mod search;
 mod settings;
+mod sharded;
 mod sidecars;
-mod sole;
 mod unblock;
-mod whole;
 
 use std::ops::ControlFlow;
 
@@ -53,12 +44,13 @@ use smallvec::SmallVec;
 use crate::client::ClientId;
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::{self, COMMANDS, Schedule, SessionCommand};
+use crate::drain::is_preamble;
+use crate::duties::QUORATE_SET;
 use crate::errors::{self, Failure};
 use crate::node::Node;
 use crate::outbox::plan::{Mark, Plan};
 use crate::session::CatchUp;
 use crate::session::account::FREE_BYTES;
-use crate::settings::QUORATE_SET;
 use crate::stats::timing::RequestKind;
 
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
@@ -117,7 +109,7 @@ impl Node<'_> {
     /// Starts the requests in a client's bytes. They are parsed in place; only incomplete or stalled ones are copied.
     #[inline]
     pub fn receive(&mut self, client: ClientId, bytes: &[u8]) {
-        if !self.gateway.is_stopping() {
+        if !self.gateway.drain.is_stopping() {
             self.advance(client, bytes);
         }
     }
@@ -300,7 +292,7 @@ impl Node<'_> {
     /// Returns true if this client may start a request now.
     fn may_start(&mut self, client: ClientId) -> bool {
         let now_us = self.gateway.now.mono_us;
-        let limits = self.gateway.output_limits;
+        let limits = self.gateway.room.limits;
         let Some((session, account)) = self.gateway.sessions.find_with_account(client) else {
             return false;
         };
@@ -342,7 +334,7 @@ impl Node<'_> {
         };
         session.uses_data = !spec.flags.contains(CommandFlags::ADMIN)
             && (session.uses_data || !matches!(spec.handler, Handler::Session));
-        if self.gateway.dismissal.has_thawed() && self.gateway.stops_stale_write(client, spec) {
+        if self.gateway.dismissal.has_thawed() && self.stops_stale_write(client, spec) {
             return Taken::No;
         }
         let audited =
@@ -358,7 +350,21 @@ impl Node<'_> {
         taken
     }
 
-    /// Does that for a request whose command is known.
+    /// Returns true if a request must not start, because it changes something and may have waited through a freeze.
+    #[cold]
+    fn stops_stale_write(&mut self, client: ClientId, spec: &CommandSpec) -> bool {
+        let is_change = matches!(kind(spec.id), Kind::Write | Kind::Exec)
+            || (spec.flags.contains(CommandFlags::ADMIN) && !is_preamble(spec));
+        let (now_us, gateway) = (self.gateway.now.mono_us, &mut *self.gateway);
+        let session = gateway.sessions.connected(client);
+        let is_stopped = is_change && gateway.dismissal.stops_change(session, now_us);
+        if is_stopped {
+            gateway.sessions.stall(client);
+        }
+        is_stopped
+    }
+
+    /// Adds a request whose command is known to the run, or answers it.
     fn start_command(
         &mut self,
         client: ClientId,
@@ -380,7 +386,8 @@ impl Node<'_> {
             Some((spec, args)) => (*spec, &args[..]),
             None => (spec, args),
         };
-        let hidden = (spec.id == QUORATE_SET).then(|| self.without_password(args));
+        let hidden =
+            (spec.id == QUORATE_SET).then(|| self.gateway.duties.passwords.hide(self.group, args));
         let (words, password) = hidden.flatten().unzip();
         let words = (words.as_ref()).map(|it| Vec::from_iter(it.iter().map(Vec::as_slice)));
         let args = words.as_deref().unwrap_or(args);
@@ -390,7 +397,7 @@ impl Node<'_> {
             None if self.outruns_index(client, spec, args) => return Taken::No,
             None => match self.check_state(client, run, spec, args) {
                 ControlFlow::Continue(None) if spec.id == QUORATE_SET => {
-                    self.check_requested_settings(args)
+                    self.review().check_requested_settings(args)
                 }
                 ControlFlow::Continue(refusal) => refusal,
                 ControlFlow::Break(taken) => return taken,
@@ -403,7 +410,8 @@ impl Node<'_> {
             if refusal == commands::NOAUTH && self.may_join(client, run) {
                 let denial = Denial::new(Reason::Login, spec.full_name().as_bytes());
                 self.gateway
-                    .audit_denial(client, &denial, Context::Request, None);
+                    .auditor()
+                    .record_denial(client, &denial, Context::Request, None);
             }
             let refusal = self.fail_transaction(client, args[0], refusal.into_bytes());
             let taken = self.reply_error(client, run, &refusal);
@@ -416,7 +424,8 @@ impl Node<'_> {
             return Taken::No;
         }
         if let Some(password) = password.flatten() {
-            self.share_password(password);
+            let gateway = &mut *self.gateway;
+            (gateway.duties.passwords).share(self.group, password, &mut gateway.errands.messages);
         }
         self.session(client).last_command = Some(spec);
         if let Some(taken) = self.start_common(client, run, spec, args) {

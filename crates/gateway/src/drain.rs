@@ -16,10 +16,20 @@
 //!
 //! Redisson is the one exception: a client that asks for it by its name is sent on with an error.
 //!
+//! The shell keeps closed sockets until busy clients have closed their side, because a reset would destroy replies
+//! that are still on their way.
+//!
 //! The [later phases](Phase) close the connections of clients that never pause, or that wait for a key.
 
+use group::{Group, Now};
+use kv::{CommandFlags, CommandSpec, Handler};
+use resp::{Encoder, Protocol};
+use shards::Standing;
+
+use crate::session::{Session, Sessions};
+
 /// A client is quiet after this time without a request. The drain also outlasts its last client by this time.
-pub(crate) const QUIET_US: u64 = 250_000;
+const QUIET_US: u64 = 250_000;
 
 /// The time for the last replies, after the closing time.
 const LAST_REPLIES_US: u64 = 1_000_000;
@@ -49,9 +59,17 @@ impl DrainTimes {
     }
 }
 
-/// The progress of the drain. A process drains at most once.
+/// The way of this node out of service. A process drains at most once.
+#[derive(Debug, Default)]
+pub struct Drain {
+    pub times: DrainTimes,
+    progress: Progress,
+    /// True once the node takes no more input from clients.
+    is_stopping: bool,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum Drain {
+enum Progress {
     #[default]
     Unbegun,
     Running {
@@ -74,4 +92,245 @@ pub(crate) enum Phase {
     ClosingAnswered,
     /// No request starts any more. A wait for a key and an open transaction lose their connection.
     ClosingAll,
+}
+
+impl Drain {
+    /// Begins the drain, unless it has begun. It ends at once if it would help no client.
+    pub(crate) fn begin(&mut self, group: &Group, sessions: &Sessions, now: Now) {
+        if !matches!(self.progress, Progress::Unbegun) {
+            return;
+        }
+        self.progress = Progress::Ended;
+        if self.times.notice_us > 0 && has_applications(sessions) && can_send_clients_on(group) {
+            tracing::info!(
+                clients = sessions.count(),
+                "draining: clients have {} ms to move to other nodes",
+                self.times.notice_us / 1_000
+            );
+            let (began_us, used_us) = (now.mono_us, now.mono_us);
+            self.progress = Progress::Running { began_us, used_us };
+        }
+    }
+
+    /// Continues the drain. `is_busy` is true while a command is paused, and a reply may be half written.
+    pub(crate) fn tick(
+        &mut self,
+        group: &Group,
+        sessions: &mut Sessions,
+        (started, now): (Now, Now),
+        is_busy: bool,
+    ) {
+        let (Some(phase), Progress::Running { began_us, used_us }) =
+            (self.phase(now), &mut self.progress)
+        else {
+            return;
+        };
+        if has_applications(sessions) {
+            *used_us = now.mono_us;
+        }
+        let end_us = (*used_us + QUIET_US).min(*began_us + self.times.total_us());
+        match phase {
+            _ if !can_send_clients_on(group) || now.mono_us >= end_us => {
+                self.progress = Progress::Ended
+            }
+            _ if is_busy => {}
+            Phase::Notice | Phase::LateNotice => {
+                let left_us = *began_us + self.times.notice_us - now.mono_us;
+                push_moving(sessions, started, left_us);
+            }
+            _ => close_quiet(sessions, phase, now),
+        }
+    }
+
+    /// Lets the drain go on as if an application were still connected. Its limit stays.
+    pub(crate) fn prolong(&mut self, now: Now) {
+        if let Progress::Running { used_us, .. } = &mut self.progress {
+            *used_us = now.mono_us;
+        }
+    }
+
+    /// Takes no more input from clients, for good.
+    pub(crate) fn stop_input(&mut self) {
+        self.is_stopping = true;
+    }
+
+    #[inline]
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    /// Returns true if the node stops or is being removed, so that no client should come to it.
+    #[inline]
+    pub fn is_leaving(&self) -> bool {
+        !matches!(self.progress, Progress::Unbegun) || self.is_stopping
+    }
+
+    /// Returns true while the node sends its clients away.
+    #[inline]
+    pub fn is_running(&self) -> bool {
+        matches!(self.progress, Progress::Running { .. })
+    }
+
+    #[inline]
+    pub(crate) fn phase(&self, now: Now) -> Option<Phase> {
+        let Progress::Running { began_us, .. } = self.progress else {
+            return None;
+        };
+        let (times, drained_us) = (self.times, now.since_us(began_us));
+        Some(match drained_us.checked_sub(times.notice_us) {
+            None if drained_us < times.notice_us / 2 => Phase::Notice,
+            None => Phase::LateNotice,
+            Some(us) if us >= times.closing_us => Phase::ClosingAll,
+            Some(us) if us >= times.closing_us / 2 => Phase::ClosingAnswered,
+            Some(_) => Phase::ClosingQuiet,
+        })
+    }
+
+    /// Returns true while the drain closes connections.
+    #[inline]
+    pub(crate) fn is_closing(&self, now: Now) -> bool {
+        self.phase(now) >= Some(Phase::ClosingQuiet)
+    }
+
+    /// Closes the connections whose last reply leaves in this turn.
+    #[inline]
+    pub(crate) fn close_answered(&self, sessions: &mut Sessions, now: Now) {
+        if !self.is_closing(now) {
+            return;
+        }
+        let is_late = self.phase(now) >= Some(Phase::ClosingAnswered);
+        // A request follows a handshake or a pool's check at once.
+        let has_worked = |it: &Session| !it.last_command.is_none_or(is_preamble);
+        let is_done = |it: &Session| {
+            let needs_no_pause = is_late || !self.may_be_in_pipeline(it);
+            is_between_requests(it) && (is_quiet(it, now) || (needs_no_pause && has_worked(it)))
+        };
+        for client in sessions.flushing().to_vec() {
+            if sessions.find(client).is_some_and(is_done) {
+                sessions.quit(client);
+            }
+        }
+    }
+
+    /// Returns true if a request must wait until its client is quiet.
+    pub(crate) fn awaits_quiet(&self, it: &Session, spec: &CommandSpec, now: Now) -> bool {
+        self.phase(now) == Some(Phase::ClosingQuiet)
+            && !is_preamble(spec)
+            && !spec.flags.contains(CommandFlags::ADMIN)
+            && is_application(it)
+            && !it.is_in_transaction()
+            && self.may_be_in_pipeline(it)
+            && !is_quiet(it, now)
+    }
+
+    /// Returns true if this request is a pool's check, which the drain fails by closing the connection.
+    pub(crate) fn closes_at(&self, it: &Session, spec: &CommandSpec, now: Now) -> bool {
+        // A pool gives up if a new connection fails its check.
+        let is_pooled = now.since_us(it.connected_us) >= QUIET_US && !it.is_in_transaction();
+        spec.name == "ping" && self.is_closing(now) && is_pooled
+    }
+
+    /// Returns true if a lone request gets `WRONGPASS`, which makes Redisson connect again and repeat it.
+    ///
+    /// Redisson waits for its whole timeout if it sends a request just as the connection closes. Its users ask for this
+    /// error by their client name. A batch would fail on it, so batches stay until their connection closes.
+    pub(crate) fn asks_to_reconnect(&self, it: &Session, spec: &CommandSpec, now: Now) -> bool {
+        self.phase(now) >= Some(Phase::LateNotice)
+            && !matches!(spec.handler, Handler::Session)
+            && it.name.bytes().starts_with(b"redisson")
+            && !it.is_in_transaction()
+    }
+
+    /// Returns true if the client's last request may be a piece of a pipeline.
+    fn may_be_in_pipeline(&self, it: &Session) -> bool {
+        match self.times.held {
+            Held::Nothing => false,
+            Held::Pipelines => (it.pipelined_us).is_some_and(|us| it.heard_us < us + QUIET_US),
+            Held::All => true,
+        }
+    }
+}
+
+/// Notes a request that its client has sent together with another. A handshake does not count.
+pub(crate) fn note_pipeline(session: &mut Session, spec: &CommandSpec) {
+    if !is_preamble(spec) {
+        session.pipelined_us = Some(session.heard_us);
+    }
+}
+
+/// Returns true if a client has just sent a request or got a reply.
+pub(crate) fn is_busy(session: &Session, now: Now) -> bool {
+    now.since_us(session.heard_us.max(session.active_us)) < QUIET_US
+}
+
+/// Pushes `MOVING` to the clients that have asked for it. They connect again after half of the time that it names.
+fn push_moving(sessions: &mut Sessions, started: Now, left_us: u64) {
+    let awaits = |it: &Session| it.awaits_moving && it.protocol == Protocol::Resp3;
+    let may_move = |it: &Session| awaits(it) && !it.is_closing() && !has_state(it);
+    for client in sessions.select(may_move) {
+        let mut message = Vec::new();
+        let mut out = Encoder::new(&mut message, Protocol::Resp3);
+        out.push(4);
+        out.bulk(b"MOVING");
+        // Clients take equal numbers for the same event.
+        out.integer(started.wall_ms.cast_signed());
+        out.integer(left_us.div_ceil(1_000_000).cast_signed());
+        out.null();
+        let session = sessions.connected(client);
+        session.awaits_moving = false;
+        session.output.push(&message);
+        sessions.flush(client);
+    }
+}
+
+fn close_quiet(sessions: &mut Sessions, phase: Phase, now: Now) {
+    let is_done = |it: &Session| is_between_requests(it) && is_quiet(it, now);
+    let is_answered = |it: &Session| !it.has_run_in_flight() || it.waits_anywhere();
+    let closes = |it: &Session| is_done(it) || (phase == Phase::ClosingAll && is_answered(it));
+    let clients = sessions.clients();
+    let clients = clients.filter(|(_, it)| is_application(it) && closes(it));
+    for client in Vec::from_iter(clients.map(|(client, _)| client)) {
+        sessions.close(client);
+    }
+}
+
+/// Returns true if this node can serve its clients while they move, and another will serve them afterwards.
+fn can_send_clients_on(group: &Group) -> bool {
+    // All nodes of a removed shard stop, and their clients go to other shards.
+    let is_retired = group.store().shards().standing() == Standing::Retired;
+    group.is_ready() && (is_retired || group.can_spare_this_node())
+}
+
+fn is_quiet(session: &Session, now: Now) -> bool {
+    now.since_us(session.heard_us) >= QUIET_US
+}
+
+fn has_applications(sessions: &Sessions) -> bool {
+    sessions.clients().any(|(_, it)| is_application(it))
+}
+
+/// Returns false for Sentinel clients, Redis replicas, probes and operators, such as the one who has sent SHUTDOWN.
+pub(crate) fn is_application(session: &Session) -> bool {
+    let is_of_operator =
+        |spec: &CommandSpec| spec.flags.contains(CommandFlags::ADMIN) && !is_preamble(spec);
+    !session.is_sentinel_client()
+        && !session.is_attached
+        && !session.is_probe
+        && !session.last_command.is_some_and(is_of_operator)
+}
+
+/// Returns true for the commands that set up or check a connection.
+pub(crate) fn is_preamble(spec: &CommandSpec) -> bool {
+    spec.group == kv::Group::Connection
+}
+
+/// Returns true if a move would lose something. A client notices a closed connection, but node-redis hides a move.
+fn has_state(session: &Session) -> bool {
+    session.is_listener() || session.tracker.is_some() || session.is_in_transaction()
+}
+
+pub(crate) fn is_between_requests(session: &Session) -> bool {
+    !session.has_run_in_flight()
+        && session.input.pending().is_empty()
+        && !session.is_in_transaction()
 }

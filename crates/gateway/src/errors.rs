@@ -192,3 +192,9 @@ pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOC
 pub(crate) fn is_elsewhere(error: &[u8]) -> bool {
     Misses::is_miss(error) || error.starts_with(b"MOVED ")
 }
+
+/// The reply to an EXEC that is itself refused: the transaction is gone, and the reply says so.
+pub(crate) fn refused_exec(refusal: &[u8]) -> Vec<u8> {
+    let reason = refusal.strip_prefix(b"ERR ").unwrap_or(refusal);
+    [b"EXECABORT Transaction discarded because of: ", reason].concat()
+}

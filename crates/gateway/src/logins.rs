@@ -11,11 +11,11 @@ use raft::LogIndex;
 
 use crate::client::{ClientId, ClientPort};
 use crate::commands::{COMMANDS, excludes_users};
+use crate::common_state::{doubts_users, owns_common_state};
 use crate::node::{Gateway, Node};
 use crate::session::Session;
 use crate::session::blocked::Awaited;
 use crate::session::login::Round;
-use crate::users::shards::{doubts_users, owns_common_state};
 
 /// The effect of a change of users on one connection.
 enum Verdict {
@@ -72,7 +72,7 @@ impl Node<'_> {
             return false;
         };
         self.log_in(client, &user, proof);
-        self.gateway.audit_certificate(client);
+        self.gateway.auditor().record_certificate(client);
         true
     }
 

@@ -1,7 +1,5 @@
 //! Figures for monitoring, as plain numbers. The shell gives them a format.
 
-use std::ops::{Deref, DerefMut};
-
 use group::Group;
 use raft::Role;
 
@@ -11,20 +9,13 @@ use crate::spilling::SpillReport;
 /// A metric's name without the prefix, its help text, and its value.
 pub type Figure = (&'static str, &'static str, u64);
 
-/// Declares [`AllMetrics`], and the [`Metrics`] in it. A gauge or counter begins with its name in /metrics, and its doc
-/// comment is its help text. The other fields have no metric, or one that the shell derives.
-///
-/// [`Metrics`] is released, and cannot gain a field. **A new metric is one row of `later`.**
+/// Declares [`Metrics`]. A gauge or counter begins with its name in /metrics, and its doc comment is its help text.
+/// The other fields have no metric, or one that the shell derives.
 macro_rules! metrics {
     (
         fn of($gateway:ident, $group:ident) { $(let $local:pat = $value:expr;)* }
         $($kind:ident { $(#[doc = $help:literal] $name:literal $figure:ident: $number:ty = $count:expr;)* })*
         ; { $($(#[$doc:meta])* $field:ident: $type:ty = $source:expr;)* }
-        later {
-            $($later_kind:ident {
-                $(#[doc = $later_help:literal] $later_name:literal $later:ident: $later_number:ty = $later_count:expr;)*
-            })*
-        }
     ) => {
         /// A replica's metrics. Counters start at 0 with the process.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,35 +26,14 @@ macro_rules! metrics {
 
         impl Metrics {
             /// Collects the figures of a node.
-            pub fn of(gateway: &Gateway, group: &Group) -> Self {
-                AllMetrics::of(gateway, group).released
+            pub fn of($gateway: &Gateway, $group: &Group) -> Self {
+                $(let $local = $value;)*
+                Metrics { $($($figure: $count,)*)* $($field: $source,)* }
             }
 
             $(/// Returns the metrics of this kind, in the order of /metrics.
             pub fn $kind(&self) -> Vec<Figure> {
                 vec![$(($name, $help.trim_start(), self.$figure.into())),*]
-            })*
-        }
-
-        /// The released [`Metrics`], to which it dereferences, and all later ones.
-        #[derive(Clone, Copy, Debug, Default)]
-        pub struct AllMetrics {
-            released: Metrics,
-            $($(#[doc = $later_help] pub $later: $later_number,)*)*
-        }
-
-        impl AllMetrics {
-            /// Collects the figures of a node.
-            pub fn of($gateway: &Gateway, $group: &Group) -> Self {
-                $(let $local = $value;)*
-                let released = Metrics { $($($figure: $count,)*)* $($field: $source,)* };
-                AllMetrics { released, $($($later: $later_count,)*)* }
-            }
-
-            $(/// Returns the metrics of this kind, in the order of /metrics.
-            pub fn $later_kind(&self) -> Vec<Figure> {
-                let later = [$(($later_name, $later_help.trim_start(), self.$later.into())),*];
-                [&self.released.$later_kind()[..], &later].concat()
             })*
         }
     };
@@ -76,7 +46,7 @@ metrics! {
         let (loans, indexes) = (store.loan_figures(), store.index_totals());
         let spill = SpillReport::of_group(group);
         let standby = group.standby_lag().unwrap_or_default();
-        let relay = gateway.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
+        let relay = gateway.sharded.relaying.as_ref().map(|it| it.relay.counts()).unwrap_or_default();
     }
     gauges {
         /// Current Raft term
@@ -146,7 +116,36 @@ metrics! {
         /// Members whose wall clocks are more than a second off the median
         "clocks_off" clocks_off: u64 = group.log_clock().off_count() as u64;
         /// 1 while this node would answer a request in time
-        "ready" ready: bool = group.is_ready() && !gateway.is_leaving() && gateway.busy_error().is_none();
+        "ready" ready: bool = group.is_ready() && !gateway.drain.is_leaving() && gateway.busy_error().is_none();
+        /// Whole seconds by which the log's time differs from the clocks of a majority
+        "log_time_off_seconds" log_time_off_seconds: u64 = group.log_time_off_ms().unwrap_or(0).unsigned_abs() / 1_000;
+        /// Seconds for which this node has known a higher feature level than the cluster has, or 0
+        "feature_level_held_seconds" feature_level_held_seconds: u64 = gateway.duties.upgrade.held_seconds(group, gateway.now);
+        /// Counted data that is compressed or on the spill disk
+        "spill_data_bytes" spill_data_bytes: u64 = spill.data_bytes;
+        /// Memory that this data still takes, with its cache
+        "spill_memory_bytes" spill_memory_bytes: u64 = spill.memory_bytes;
+        /// Space that it takes on the spill disk
+        "spill_disk_bytes" spill_disk_bytes: u64 = spill.disk_bytes;
+        /// 1 if the spill disk is full, failing, slow, hung or damaged, or the data disk limits spilled data
+        "spill_disk_faulty" spill_disk_faulty: u64 = spill.has_fault().into();
+        /// Members that are standbys
+        "standby_nodes" standby_nodes: u64 = group.raft().standbys().len() as u64;
+        /// On the leader, the standbys that follow it
+        "standby_nodes_up" standby_nodes_up: u64 = standby.nodes_up;
+        /// On the leader, the committed entries that a majority of the standbys lacks
+        "standby_lag_entries" standby_lag_entries: u64 = standby.entries;
+        /// On the leader, the whole seconds by which that majority is behind
+        "standby_lag_seconds" standby_lag_seconds: u64 = standby.ms / 1_000;
+        /// 1 if this node is sealed for a failover, or superseded by one
+        "region_stopped" region_stopped: u64 = group.region_role().is_stopped().into();
+        /// Sessions of sidecars in the whole cluster
+        "sessions" sessions: u64 = store.session_count() as u64;
+        /// Bytes of replies that this node keeps for sidecars
+        "session_reply_bytes" session_reply_bytes: u64 = gateway.sidecars.kept.bytes() as u64;
+        /// Bytes of messages and keyspace events that this node keeps for sidecars
+        "session_message_bytes" session_message_bytes: u64 =
+            gateway.watchers.pubsub.backlog.bytes() as u64;
     }
     counters {
         /// Changes of leader seen
@@ -199,6 +198,26 @@ metrics! {
         "keyspace_hits" keyspace_hits: u64 = keyspace.keyspace_hits;
         /// Reads that did not find their key
         "keyspace_misses" keyspace_misses: u64 = keyspace.keyspace_misses;
+        /// Bytes of data that the compaction of memory has moved
+        "defrag_moved_bytes" defrag_moved_bytes: u64 = gateway.duties.defrag.moved_bytes;
+        /// Reads that this node has answered by its lease, without a round trip
+        "reads_leased" reads_leased: u64 = stats.reads_leased;
+        /// Reads that needed a round trip although read-lease was on
+        "reads_unleased" reads_unleased: u64 = stats.reads_unleased;
+        /// Rounds in which pipeline-order has held a long pipeline back
+        "relay_order_waits" relay_order_waits: u64 = relay.order_waits;
+        /// Requests that have asked for a loan only because of pipeline-order
+        "relay_order_loans" relay_order_loans: u64 = relay.order_loans;
+        /// Lines that the audit log has dropped
+        "audit_lost_lines" audit_lost_lines: u64 = gateway.audit.lost_count;
+        /// Bytes written to the spill disk
+        "spill_written_bytes" spill_written_bytes: u64 = spill.written_bytes;
+        /// Reads of the spill disk, also for snapshots
+        "spill_reads" spill_reads: u64 = spill.read_count;
+        /// Pauses of a command for the spill disk
+        "spill_waits" spill_waits: u64 = spill.wait_count;
+        /// Reads of the spill disk that have held up the whole node
+        "spill_stalls" spill_stalls: u64 = spill.stall_count;
     };
     {
         role: Role = consensus.role;
@@ -231,7 +250,7 @@ metrics! {
         can_evict: bool = can_evict(group);
         /// The node has caught up, and the cluster settings of its configuration are in the log.
         has_current_settings: bool =
-            is_current(gateway, group) && gateway.changed_settings(group).next().is_none();
+            is_current(gateway, group) && gateway.duties.configured.changed(group).next().is_none();
         /// The bytes by which the data may still grow on the tightest member, if the log says so.
         memory_room_bytes: Option<u64> = store.memory_room();
         /// The newest entry after which a majority was found to have this node's data.
@@ -241,79 +260,10 @@ metrics! {
         /// The offset of this node's wall clock from the voters' median, or 0 if it is unknown.
         clock_off_ms: i64 = group.clock_off_ms(gateway.config.node).unwrap_or(0);
     }
-    later {
-        gauges {
-            /// Whole seconds by which the log's time differs from the clocks of a majority
-            "log_time_off_seconds" log_time_off_seconds: u64 = group.log_time_off_ms().unwrap_or(0).unsigned_abs() / 1_000;
-            /// Seconds for which this node has known a higher feature level than the cluster has, or 0
-            "feature_level_held_seconds" feature_level_held_seconds: u64 = gateway.held_seconds(group);
-            /// Counted data that is compressed or on the spill disk
-            "spill_data_bytes" spill_data_bytes: u64 = spill.data_bytes;
-            /// Memory that this data still takes, with its cache
-            "spill_memory_bytes" spill_memory_bytes: u64 = spill.memory_bytes;
-            /// Space that it takes on the spill disk
-            "spill_disk_bytes" spill_disk_bytes: u64 = spill.disk_bytes;
-            /// 1 if the spill disk is full, failing, slow, hung or damaged, or the data disk limits spilled data
-            "spill_disk_faulty" spill_disk_faulty: u64 = spill.has_fault().into();
-            /// Members that are standbys
-            "standby_nodes" standby_nodes: u64 = group.raft().standbys().len() as u64;
-            /// On the leader, the standbys that follow it
-            "standby_nodes_up" standby_nodes_up: u64 = standby.nodes_up;
-            /// On the leader, the committed entries that a majority of the standbys lacks
-            "standby_lag_entries" standby_lag_entries: u64 = standby.entries;
-            /// On the leader, the whole seconds by which that majority is behind
-            "standby_lag_seconds" standby_lag_seconds: u64 = standby.ms / 1_000;
-            /// 1 if this node is sealed for a failover, or superseded by one
-            "region_stopped" region_stopped: u64 = group.region_role().is_stopped().into();
-            /// Sessions of sidecars in the whole cluster
-            "sessions" sessions: u64 = store.session_count() as u64;
-            /// Bytes of replies that this node keeps for sidecars
-            "session_reply_bytes" session_reply_bytes: u64 = gateway.kept.bytes() as u64;
-            /// Bytes of messages and keyspace events that this node keeps for sidecars
-            "session_message_bytes" session_message_bytes: u64 =
-                gateway.watchers.pubsub.backlog.bytes() as u64;
-        }
-        counters {
-            /// Bytes of data that the compaction of memory has moved
-            "defrag_moved_bytes" defrag_moved_bytes: u64 = gateway.defrag_moved_bytes();
-            /// Reads that this node has answered by its lease, without a round trip
-            "reads_leased" reads_leased: u64 = stats.reads_leased;
-            /// Reads that needed a round trip although read-lease was on
-            "reads_unleased" reads_unleased: u64 = stats.reads_unleased;
-            /// Rounds in which pipeline-order has held a long pipeline back
-            "relay_order_waits" relay_order_waits: u64 = relay.order_waits;
-            /// Requests that have asked for a loan only because of pipeline-order
-            "relay_order_loans" relay_order_loans: u64 = relay.order_loans;
-            /// Lines that the audit log has dropped
-            "audit_lost_lines" audit_lost_lines: u64 = gateway.audit.lost_count;
-            /// Bytes written to the spill disk
-            "spill_written_bytes" spill_written_bytes: u64 = spill.written_bytes;
-            /// Reads of the spill disk, also for snapshots
-            "spill_reads" spill_reads: u64 = spill.read_count;
-            /// Pauses of a command for the spill disk
-            "spill_waits" spill_waits: u64 = spill.wait_count;
-            /// Reads of the spill disk that have held up the whole node
-            "spill_stalls" spill_stalls: u64 = spill.stall_count;
-        }
-    }
-}
-
-impl Deref for AllMetrics {
-    type Target = Metrics;
-
-    fn deref(&self) -> &Metrics {
-        &self.released
-    }
-}
-
-impl DerefMut for AllMetrics {
-    fn deref_mut(&mut self) -> &mut Metrics {
-        &mut self.released
-    }
 }
 
 fn is_current(gateway: &Gateway, group: &Group) -> bool {
-    !gateway.is_stopping() && group.is_current()
+    !gateway.drain.is_stopping() && group.is_current()
 }
 
 fn keys_with_expiry(group: &Group) -> u64 {

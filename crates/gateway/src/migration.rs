@@ -64,8 +64,9 @@ pub enum MigrateError {
 
 /// The requests for the shell.
 #[derive(Debug, Default)]
-pub(crate) struct Migrations {
-    unsent: Vec<MigrateRequest>,
+pub struct Migrations {
+    /// The requests that the shell has not taken.
+    pub unsent: Vec<MigrateRequest>,
     /// The size of each unanswered request. Its client may have left.
     running: BTreeMap<ClientId, usize>,
 }
@@ -91,10 +92,5 @@ impl Migrations {
     /// Returns the size of a client's unanswered request.
     pub(crate) fn bytes_of(&self, client: ClientId) -> usize {
         self.running.get(&client).copied().unwrap_or(0)
-    }
-
-    /// Returns the requests that the shell has not taken. The caller must empty the list.
-    pub(crate) fn unsent(&mut self) -> &mut Vec<MigrateRequest> {
-        &mut self.unsent
     }
 }

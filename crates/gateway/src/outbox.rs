@@ -35,7 +35,7 @@ use self::plan::Plan;
 
 /// Writes being gathered and batches not yet applied.
 #[derive(Debug)]
-pub(crate) struct Outbox {
+pub struct Outbox {
     node: NodeId,
     incarnation: u64,
     /// The number for the next batch that is sent for the first time.
@@ -502,19 +502,25 @@ impl Outbox {
         self.last_applied
     }
 
-    pub(crate) fn next_sequence(&self) -> u64 {
+    /// Returns true if a write may still be on its way that was gathered when this was the next number.
+    pub(crate) fn is_under_way(&self, sequence: u64) -> bool {
+        self.last_applied() < sequence && self.unapplied_bytes() > 0
+    }
+
+    /// Returns the number of the next batch.
+    pub fn next_sequence(&self) -> u64 {
         self.next_sequence
     }
 
     /// Returns true if a batch of this number waits to be applied.
-    pub(crate) fn is_unapplied(&self, sequence: u64) -> bool {
+    pub fn is_unapplied(&self, sequence: u64) -> bool {
         self.unapplied
             .iter()
             .any(|batch| batch.sequence == sequence)
     }
 
     /// Schedules a resend after a batch was skipped because its predecessor is not in the log.
-    pub(crate) fn gap(&mut self) {
+    pub fn gap(&mut self) {
         self.rewind = Some(0);
     }
 

@@ -1,20 +1,11 @@
 //! The buffer in which a replica collects the replies to a relayed batch, or the reply to a
 //! session's request.
 
-use group::entry::batch::Numbered;
 use group::entry::relayed::Style;
 use resp::Encoder;
 
 use crate::client::ClientId;
 use crate::session::account::FREE_BYTES;
-
-/// The reply to the session's request that is being applied. It outlasts a pause.
-#[derive(Debug, Default)]
-pub(crate) struct Draft {
-    /// The request, and the number of its user.
-    pub(crate) request: Option<(Numbered, u64)>,
-    pub(crate) reply: RelayedReplies,
-}
 
 /// The replies to the relayed batch that is being applied. They outlast a pause.
 #[derive(Debug, Default)]

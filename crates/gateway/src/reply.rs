@@ -33,7 +33,6 @@ use crate::session::blocked::Blocked;
 use self::pause::PartialReply;
 use self::transaction::Transaction;
 
-pub use self::keeper::{Answerer, Keeper};
 pub use self::pause::PausedPlan;
 pub(crate) use self::reads::run_independent;
 pub use self::reporter::Reporter;
@@ -286,7 +285,7 @@ impl<'a> Runner<'a> {
     fn limit_output(&mut self) {
         let Some(client) = self.client else { return };
         let made_bytes = self.out.len() - self.out_start;
-        if self.gateway.output_limits.ends_pipeline(made_bytes)
+        if self.gateway.room.limits.ends_pipeline(made_bytes)
             || made_bytes > self.gateway.sessions.account.bytes_max
         {
             tracing::warn!(
@@ -389,7 +388,9 @@ impl<'a> Runner<'a> {
             && session.capture.is_none()
             && let Some(client) = client
         {
-            self.gateway.audit_reply(client, self.out.get(start..));
+            self.gateway
+                .auditor()
+                .record_reply(client, self.out.get(start..));
         }
         if buggify::ENABLED && is_sent {
             self.record_witness(group, start);

@@ -1,4 +1,4 @@
-//! The words between a sidecar and a node, and a node's memory of its sidecars' replies and messages.
+//! The words between a sidecar and a node.
 //!
 //! A sidecar is an ordinary client with a few further requests, the *controls*. Their names begin
 //! with `@`. They are no commands, so they work for every user, within a transaction, and in a
@@ -26,9 +26,6 @@
 //!
 //! A sidecar's connection also gets [`Notice`]s between its replies. A script can forge any reply,
 //! but no notice.
-
-pub(crate) mod backlog;
-pub(crate) mod kept;
 
 use std::fmt::{self, Display, Write as _};
 

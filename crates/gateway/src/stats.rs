@@ -67,6 +67,12 @@ pub(crate) struct Stats {
     pub(crate) startup_bytes: Option<u64>,
     /// The bytes that wait to be sent to other shards, as of the last second.
     pub(crate) link_queue_bytes: u64,
+    /// The connections to peers, for CLUSTER LINKS.
+    pub(crate) links: BTreeMap<raft::NodeId, Link>,
+    /// The shell's last figures about the host.
+    pub(crate) host: HostStats,
+    /// The first client library that has taken this node for a Redis Cluster, although its users rarely want that.
+    pub(crate) misled_library: Option<&'static str>,
     /// Recent rates of commands and network bytes.
     pub(crate) rates: Rates,
     /// Commands that took long, by kind, for LATENCY.
@@ -100,6 +106,15 @@ pub(crate) struct Base {
     pub(crate) output_bytes: u64,
     pub(crate) threaded_reads: u64,
     pub(crate) threaded_writes: u64,
+}
+
+/// The figures of the connection to a peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Link {
+    /// The wall time at which the connection was established.
+    pub(crate) created_ms: u64,
+    /// The bytes that wait to be sent, as of the last second.
+    pub(crate) queued_bytes: u64,
 }
 
 /// Counters of one command.

@@ -1,22 +1,11 @@
 //! The gateway's steps in a turn of its replica: deadlines, handing work to the group, and taking its results.
 
 mod attached;
-mod broadcast;
-mod common;
-mod defrag;
-mod dismissal;
-mod drain;
+mod duties;
 mod leases;
-mod passwords;
-mod pressure;
 mod queries;
-mod relay;
-mod sequels;
-mod settings;
-mod shards;
+mod sharded;
 mod shell;
-mod sidecars;
-mod stalls;
 pub(crate) mod steps;
 mod subscribers;
 
@@ -25,6 +14,7 @@ use kv::{MemoryRoom, Store};
 use raft::{LogIndex, NodeId, ReadToken};
 
 use crate::commands;
+use crate::dismissal::dismiss_listeners;
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::Plan;
@@ -94,21 +84,6 @@ impl Gateway {
         self.outbox.applied(sequence, copy, self.now.mono_us)
     }
 
-    /// Returns true if an own batch of this number waits to be applied.
-    pub fn is_unapplied(&self, sequence: u64) -> bool {
-        self.outbox.is_unapplied(sequence)
-    }
-
-    /// Returns the number of the next batch.
-    pub fn next_sequence(&self) -> u64 {
-        self.outbox.next_sequence()
-    }
-
-    /// Notes that an own batch was skipped, because its predecessor is not in the log.
-    pub fn batch_skipped(&mut self) {
-        self.outbox.gap();
-    }
-
     /// Handles the leader's refusal of a batch.
     pub fn batch_refused(&mut self, from: NodeId, refusal: &ForwardRefused) {
         self.outbox.refused(from, refusal, self.now.mono_us);
@@ -170,19 +145,8 @@ impl Gateway {
             || self.has_room_for_held()
             || self.sessions.has_cut()
             || self.attached.has_work(&self.sessions)
-            || self.all_shards.has_work()
+            || self.sharded.has_work()
             || self.sessions.has_inner_orders()
-            || self.relaying.as_ref().is_some_and(|it| it.relay.has_work())
-    }
-
-    /// Returns true during CLIENT PAUSE.
-    pub fn is_paused(&self) -> bool {
-        self.pause_in_force().is_some()
-    }
-
-    /// Returns the present value of `feature-level-max`.
-    pub fn feature_level_max(&self) -> u32 {
-        self.settings.feature_level_max
     }
 
     /// Returns true if a client waits for a write, a read or a key.
@@ -196,7 +160,7 @@ impl Node<'_> {
     /// that the members' memory calls for.
     pub fn tick(&mut self, is_busy: bool, room: Option<MemoryRoom>) {
         let gateway = &mut *self.gateway;
-        let host = *gateway.host();
+        let host = gateway.stats.host;
         gateway.stats.sample(gateway.now, &host);
         if !is_busy {
             gateway.end_promises();
@@ -205,35 +169,45 @@ impl Node<'_> {
         self.tick_accounts();
         self.end_overdue_waits();
         let gateway = &mut *self.gateway;
-        match gateway.is_stopping() {
+        match gateway.drain.is_stopping() {
             // These commands were in flight when the stop began.
             true => gateway.sessions.close_where(Session::waits_anywhere),
             false => gateway
                 .watchers
                 .check_freshness(&mut gateway.reads, gateway.now.mono_us),
         }
-        let may_write = !is_busy && !gateway.is_stopping();
+        let may_write = !is_busy && !gateway.drain.is_stopping();
         self.blocking().tick_waits(may_write);
         if !is_busy {
             commands::announce_changes(self);
         }
         commands::note_master(self);
-        self.write_configured_settings();
-        self.write_memory_orders(room);
-        self.tick_source_password(may_write);
+        self.tick_duties(room, may_write);
         self.recover_lanes();
         self.gateway.end_overdue_pause();
-        self.tick_dismissal();
-        self.gateway.sessions.wake_stalled();
+        let (group, now) = (self.group, self.gateway.now);
+        if self.gateway.dismissal.notice_freeze(group, now) {
+            self.end_foreign_channels();
+        }
+        let gateway = &mut *self.gateway;
+        (gateway.dismissal).tick_clients(group, &mut gateway.sessions, now);
+        gateway.sessions.wake_stalled();
     }
 
     /// Disconnects the clients that are idle or unauthenticated for too long. Call it once a second.
     pub fn check_clients(&mut self) {
         commands::close_idle(self);
         self.gateway.close_unauthenticated();
-        self.dismiss_listeners();
+        let gateway = &mut *self.gateway;
+        dismiss_listeners(self.group, &mut gateway.sessions, &gateway.blocked);
         self.check_relays();
-        self.check_sessions();
+        let is_stopping = self.gateway.drain.is_stopping();
+        self.keeping().check(is_stopping);
+    }
+
+    /// Prepares to keep replies and messages for the sessions that the node has found at its start.
+    pub fn begin_keeping(&mut self) {
+        self.keeping().end_entry();
     }
 
     /// Moves the notes about waiting clients into batches.
@@ -248,7 +222,7 @@ impl Node<'_> {
     pub fn follow_leader(&mut self, has_changed: bool) {
         if has_changed {
             self.gateway.blocked.copies.forget();
-            self.gateway.reports.restart_silences();
+            self.gateway.sharded.reports.restart_silences();
             commands::note_master(self);
             let era = self.group.consensus().term.era();
             (self.gateway.sessions)
@@ -270,14 +244,14 @@ impl Node<'_> {
             self.gateway.send_invalidations();
             self.gateway.end_promises();
             self.wake_held();
-            self.keep_for_sessions();
-            if self.gateway.reports.has_open() {
-                self.keep_reports();
-            }
-            if self.group.store().shards().is_sharded() {
-                self.keep_published();
-                if let Some(shard) = self.group.store().shards().number() {
-                    self.gateway.sessions.set_shard(shard);
+            self.keeping().end_entry();
+            let (gateway, store) = (&mut *self.gateway, self.group.store());
+            (gateway.sharded).keep_reports(store, &mut gateway.sessions.account);
+            if store.shards().is_sharded() {
+                let (watchers, random) = (&mut gateway.watchers, &mut gateway.random);
+                (gateway.sharded).keep_published(store, watchers, random, gateway.now.mono_us);
+                if let Some(shard) = store.shards().number() {
+                    gateway.sessions.set_shard(shard);
                 }
             }
         }
@@ -293,7 +267,7 @@ impl Node<'_> {
     /// Updates the copies that clients in WAIT count.
     pub fn refresh_copies(&mut self) {
         if self.gateway.blocked.copies.is_wanted() {
-            let index = self.gateway.sharding.lasting_index(self.group);
+            let index = self.gateway.sharded.lasting_index(self.group);
             self.gateway.blocked.copies.lasting_index = index;
         }
         self.blocking().refresh_copies();
@@ -316,20 +290,35 @@ impl Node<'_> {
             self.group.raft().has_applied_current_term() && gateway.outbox.inherited_applied();
         may_resend
             || gateway.blocked.keys.has_notes()
-            || !gateway.requests().is_empty()
-            || !gateway.region_steps.is_empty()
+            || !gateway.errands.requests.is_empty()
             || !gateway.sessions.runnable().is_empty()
             || !gateway.reads.for_log.is_empty()
     }
 
-    /// Records the script that is paused at the end of a turn.
-    pub fn note_busy(&mut self) {
-        self.gateway.note_busy(self.group.store().paused_command());
+    /// Ends the replies of a turn in which no command is paused: closes the connections that have had their last.
+    #[inline]
+    pub fn close_answered(&mut self) {
+        let gateway = &mut *self.gateway;
+        let (sessions, now) = (&mut gateway.sessions, gateway.now);
+        gateway.dismissal.close_answered(self.group, sessions, now);
+        gateway.drain.close_answered(sessions, now);
+    }
+
+    /// Begins the drain, unless it has begun.
+    pub fn begin_drain(&mut self) {
+        let gateway = &mut *self.gateway;
+        (gateway.drain).begin(self.group, &gateway.sessions, gateway.now);
+    }
+
+    /// Continues the drain. `is_busy` is true while a command is paused.
+    pub fn tick_drain(&mut self, is_busy: bool) {
+        let (times, gateway) = ((self.gateway.started, self.gateway.now), &mut *self.gateway);
+        (gateway.drain).tick(self.group, &mut gateway.sessions, times, is_busy);
     }
 
     /// Takes no more input, and ends the waits that could last for ever.
     pub fn begin_stop(&mut self) {
-        self.gateway.stop_input();
+        self.gateway.drain.stop_input();
         self.blocking().end_copy_waits();
         self.gateway.sessions.close_where(Session::waits_anywhere);
     }
@@ -343,9 +332,8 @@ impl Node<'_> {
     /// whose outcome it hides fail. Subscribers have missed messages, and are disconnected.
     pub fn snapshot_installed(&mut self, skipped: u64, old: &Store) {
         self.fail_changes();
-        self.gateway.reports = ::relay::Reports::new(self.group.store().applied());
-        self.gateway.relayed_replies = Default::default();
-        self.forget_kept();
+        (self.gateway.sharded).forget_reports(self.group.store().applied());
+        self.keeping().forget();
         let (gateway, contained) = (&mut *self.gateway, self.group.own_sequence().unwrap_or(0));
         gateway.stats.snapshots_installed += 1;
         gateway.stats.entries_by_snapshot += skipped;
@@ -368,7 +356,8 @@ impl Node<'_> {
         self.blocking().recover_waits(old);
         self.gateway.blocked.streams.note_changes();
         self.gateway.watchers.tracking.invalidate_all();
-        self.skip_published();
+        let gateway = &mut *self.gateway;
+        (gateway.sharded).skip_published(&mut gateway.watchers, &mut gateway.sessions);
         // They must close first, or they would hear of a position beyond the skipped messages.
         self.gateway
             .sessions

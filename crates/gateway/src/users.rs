@@ -5,7 +5,6 @@
 //! provisional login carry the digest of its password, and each change of users checks that login again.
 
 pub(crate) mod rounds;
-pub(crate) mod shards;
 pub(crate) mod sources;
 
 use bytes::Bytes;

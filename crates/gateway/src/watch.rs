@@ -3,6 +3,7 @@
 //! Every node applies every write, so it sends events and invalidations to its own clients. Each hook
 //! first checks whether anybody watches, so other clients pay only for that check.
 
+pub(crate) mod backlog;
 mod monitor;
 pub(crate) mod pubsub;
 pub(crate) mod reported;

@@ -24,8 +24,8 @@ pub(crate) enum Way {
 
 #[derive(Debug)]
 pub(crate) struct Lanes<K> {
-    /// This node's id and incarnation. A relay that lacks them opens no lane.
-    pub(crate) node: Option<(u64, u64)>,
+    /// This node's id and incarnation.
+    node: (u64, u64),
     pub(crate) open: BTreeMap<ShardId, Lane<K>>,
     pub(crate) out: Outcomes<K>,
     /// The notes that return elements of shards that are gone. The first shard passes them to the new owners.
@@ -33,9 +33,9 @@ pub(crate) struct Lanes<K> {
 }
 
 impl<K: Copy + Ord> Lanes<K> {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(node: u64, incarnation: u64) -> Self {
         Lanes {
-            node: None,
+            node: (node, incarnation),
             open: BTreeMap::new(),
             out: Outcomes::default(),
             orphans: Vec::new(),
@@ -52,9 +52,7 @@ impl<K: Copy + Ord> Lanes<K> {
     }
 
     fn find_way(&mut self, place: &Place<'_>, far: &mut Gateways, shard: ShardId) -> Way {
-        let Some((node, incarnation)) = self.node else {
-            return Way::Sessions;
-        };
+        let (node, incarnation) = self.node;
         let outbound = far.choose(place, shard).and_then(|id| far.get(id));
         match outbound.map(|it| (it.offer, it.is_of_old_release)) {
             Some((Some(Offer::Lane(terms)), _)) if is_listed(place, shard, terms.identity) => {

@@ -10,7 +10,7 @@ use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
 use crate::gateways::{Ended, Gateways, row_of};
 use crate::heard::HeardShards;
-use crate::job::{Job, PipelineOrder};
+use crate::job::Job;
 use crate::lane::PopEvent;
 use crate::lanes::{Lanes, Way};
 use crate::lent::LentKeys;
@@ -112,8 +112,9 @@ pub struct Relay<K> {
 }
 
 impl<K: Copy + Ord> Relay<K> {
+    /// Creates the relay of the node with this id and incarnation, which must follow [`Relay::take_pops`].
     /// `random` must differ between processes.
-    pub fn new(random: u64) -> Self {
+    pub fn new(random: u64, node: u64, incarnation: u64) -> Self {
         Relay {
             clients: Table::new(),
             shared: Shared {
@@ -131,7 +132,7 @@ impl<K: Copy + Ord> Relay<K> {
                 chain_count: 0,
                 scripts: Scripts::default(),
                 wants_totals: false,
-                lanes: Lanes::new(),
+                lanes: Lanes::new(node, incarnation),
                 redirect_count: 0,
                 crossing_count: 0,
                 miss_count: 0,
@@ -152,14 +153,6 @@ impl<K: Copy + Ord> Relay<K> {
             tick_us: 0,
             packets: Vec::new(),
         }
-    }
-
-    /// Lets the relay open lanes, as the node with this id and incarnation. The node must then follow
-    /// [`Relay::take_pops`].
-    #[must_use]
-    pub fn with_lanes(mut self, node: u64, incarnation: u64) -> Self {
-        self.shared.lanes.node = Some((node, incarnation));
-        self
     }
 
     /// Makes the relay check all invariants of a client after each step. That is too slow outside of tests.
@@ -269,28 +262,7 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     /// Starts a request. Returns false if it must wait for [`Clients::resume`].
-    pub fn start(&mut self, place: &Place<'_>, key: K, request: Request<'_>) -> bool {
-        self.start_in_order(place, key, request, PipelineOrder::default())
-    }
-
-    /// Does the same with a choice of the requests that it keeps its place among.
-    pub fn start_in_order(
-        &mut self,
-        place: &Place<'_>,
-        key: K,
-        request: Request<'_>,
-        order: PipelineOrder,
-    ) -> bool {
-        let pipelining = Pipelining {
-            order,
-            runs_alone: request.runs_alone(),
-            may_move: false,
-            is_followed: false,
-        };
-        self.start_in_pipeline(place, key, request, pipelining)
-    }
-
-    pub fn start_in_pipeline(
+    pub fn start(
         &mut self,
         place: &Place<'_>,
         key: K,

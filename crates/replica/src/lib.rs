@@ -89,8 +89,8 @@ pub use failover::{
 };
 pub use gateway::kept_bytes_max;
 pub use gateway::{
-    AllMetrics, AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin,
-    SpillReport, StandbyReport,
+    AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin, SpillReport,
+    StandbyReport,
 };
 pub use group::{ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests};
 pub use kv::{Skew, StoppedScript};

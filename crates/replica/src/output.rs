@@ -59,23 +59,22 @@ pub struct Output {
 impl Output {
     /// Takes the messages and orders that a turn has queued.
     pub(crate) fn collect(&mut self, gateway: &mut Gateway, group: &mut Group) {
-        group.messages().append(gateway.messages());
+        group.messages().append(&mut gateway.errands.messages);
         group.take_messages(&mut self.messages);
         group.take_archive_requests(&mut self.archive, &mut self.entry_reads);
         self.outdated = group.take_outdated();
-        gateway.mute_if_displaced(group);
-        let turn = gateway.end_turn();
-        self.flush.append(&mut turn.orders.flush);
-        self.close.append(&mut turn.orders.close);
-        self.resumed.append(&mut turn.orders.resumed);
-        self.witnesses.append(&mut turn.orders.witnesses);
-        self.backups.append(turn.backups);
-        self.migrations.append(turn.migrations);
-        self.applied.append(turn.applied);
-        self.links.append(turn.links);
-        self.shutdown = turn.shutdown;
+        let orders = gateway.end_turn(group, &mut self.links);
+        self.flush.append(&mut orders.flush);
+        self.close.append(&mut orders.close);
+        self.resumed.append(&mut orders.resumed);
+        self.witnesses.append(&mut orders.witnesses);
+        let errands = &mut gateway.errands;
+        self.backups.append(&mut errands.backups);
+        self.migrations.append(&mut errands.migrations.unsent);
+        self.applied.append(&mut errands.applied);
+        self.shutdown = errands.shutdown.take();
         let fatal = group.fatal().or(group.repair_stop());
-        self.fatal = fatal.map(str::to_owned).or(turn.fatal);
+        self.fatal = fatal.map(str::to_owned).or(gateway.sharded.fatal.take());
     }
 
     pub(crate) fn clear(&mut self) {

@@ -20,8 +20,8 @@ mod upkeep;
 use std::collections::VecDeque;
 
 use buggify::Point;
+use gateway::Rejoin;
 use gateway::report::Deferred;
-use gateway::{AllMetrics, Rejoin};
 use gateway::{ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
 use gateway::{RaftReport, ServerReport, StatusReport};
 use group::Received;
@@ -136,7 +136,7 @@ impl Replica {
         let message = match Received::from(message) {
             Received::Plain(message) => message,
             Received::Notice(group::Notice::SourcePassword(it)) => {
-                return self.gateway.hold_password(it);
+                return self.gateway.duties.passwords.hold(it);
             }
             Received::Notice(notice) => return self.group.on_notice(from, notice),
             Received::Unknown => return,
@@ -221,7 +221,7 @@ impl Replica {
     /// Returns true if this node knows a leader, has applied all entries that it knows are
     /// committed, and is not stopping. A health check needs [`Group::is_ready`] instead.
     pub fn is_ready(&self) -> bool {
-        !self.gateway.is_stopping() && self.group.is_current()
+        !self.gateway.drain.is_stopping() && self.group.is_current()
     }
 
     /// Returns the log's time, by which keys expire, if this node knows it.
@@ -255,11 +255,6 @@ impl Replica {
         Metrics::of(&self.gateway, &self.group)
     }
 
-    /// Also returns the figures that [`Metrics`] has no field for.
-    pub fn all_metrics(&self) -> AllMetrics {
-        AllMetrics::of(&self.gateway, &self.group)
-    }
-
     /// Returns a handle that follows this replica.
     pub fn apply_position(&self) -> ApplyPosition {
         self.apply_position.clone()
@@ -268,7 +263,7 @@ impl Replica {
     /// Sets the cluster's settings from this node's configuration. While the node leads, it writes each value to
     /// the log that differs from the last configured one.
     pub fn configure_cluster(&mut self, settings: Vec<ClusterSetting>) {
-        self.gateway.configure_cluster(settings);
+        self.gateway.duties.configured.values = settings;
     }
 
     /// Sets this node's zone and priority. Call it before any peer connects.
@@ -289,11 +284,6 @@ impl Replica {
     /// Returns a number that rises with each ACL LOAD. The shell answers a new one with [`UserNews::File`].
     pub fn acl_file_request(&self) -> u64 {
         self.gateway.acl_file_request()
-    }
-
-    /// Sets the fields of `INFO status` that only the shell knows, such as the free disk space.
-    pub fn set_status_fields(&mut self, fields: Vec<(String, String)>) {
-        self.gateway.set_status_fields(fields);
     }
 
     /// See [`Gateway::defer_status_fields`].
@@ -324,7 +314,7 @@ impl Replica {
     /// Returns the measurements of requests.
     #[inline]
     pub fn timing(&mut self) -> &mut gateway::Timing {
-        self.gateway.timing()
+        &mut self.gateway.timing
     }
 
     /// Counts the clients. This visits each of them.

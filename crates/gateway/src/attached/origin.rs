@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kv::export::{BlockKeys, Contents, Export, KeyReader, Survey};
 use kv::{Frozen, Spill, ViewLease};
 
-use crate::all_shards::{BLOCK_HEAD_BYTES, Cut};
+use crate::sharded::all_shards::{BLOCK_HEAD_BYTES, Cut};
 
 /// Waits for the next bytes of the shards' states. The error is the reason why no more come.
 pub(super) type Fetch<'a> = &'a mut dyn FnMut() -> Result<Vec<u8>, String>;

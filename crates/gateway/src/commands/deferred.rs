@@ -108,7 +108,7 @@ impl Gateway {
         let is_execution = matches!(deferred.spec.name, "sleep" | "debug" | "save" | "migrate");
         let times = (duration_us, if is_execution { duration_us } else { 0 });
         self.note_call(client, deferred.spec.id, &args, &reply, times);
-        self.audit_reply(client, Some(&reply));
+        self.auditor().record_reply(client, Some(&reply));
         if let Some(session) = self.sessions.find_mut(client) {
             session.end_reply(&reply);
             self.sessions.flush(client);

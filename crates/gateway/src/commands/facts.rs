@@ -6,8 +6,8 @@ use raft::{NodeId, Role};
 use shards::{Standing, Status};
 
 use crate::client::ClientPort;
+use crate::common_state::owns_common_state;
 use crate::node::Gateway;
-use crate::users::shards::owns_common_state;
 
 use super::prelude::*;
 
@@ -136,7 +136,7 @@ fn redis_mode(node: &Node) -> u64 {
         false => config.feature_level_found == 0 && !config.is_joined,
     };
     match is_new && owns_common_state(node.group) {
-        true => (node.gateway.configured(&kv::REDIS_MODE)).unwrap_or(kv::PLAIN_MODE),
+        true => (node.gateway.duties.configured.value(&kv::REDIS_MODE)).unwrap_or(kv::PLAIN_MODE),
         false => logged,
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 pub(super) use kv::number::parse_integer as integer;
 use resp::Encoder;
 
-use crate::all_shards::Counts;
+use crate::sharded::all_shards::Counts;
 
 /// Options that do not parse or that contradict each other.
 pub(super) const SYNTAX: &str = "ERR syntax error";

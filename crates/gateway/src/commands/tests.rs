@@ -672,12 +672,12 @@ fn shutdown_is_handed_to_the_shell() {
     let client = node.connect();
     assert_eq!(node.reply(client, "SHUTDOWN"), "");
     assert_eq!(
-        node.gateway.end_turn().shutdown,
+        node.gateway.errands.shutdown.take(),
         Some(Shutdown { now: false })
     );
     assert_eq!(node.reply(client, "SHUTDOWN NOSAVE"), "");
     assert_eq!(
-        node.gateway.end_turn().shutdown,
+        node.gateway.errands.shutdown.take(),
         Some(Shutdown { now: true })
     );
 }

@@ -18,9 +18,9 @@ use resp::{Encoder, Protocol};
 
 use crate::client::ClientId;
 use crate::commands::{self, run_session_command};
+use crate::common_state::owns_common_state;
 use crate::node::Node;
 use crate::session::login::Delay;
-use crate::users::shards::owns_common_state;
 
 use super::{Request, Run, Taken};
 

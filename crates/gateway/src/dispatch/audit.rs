@@ -48,7 +48,7 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Audited> {
-        let is_on = self.gateway.audit.is_on;
+        let is_on = self.gateway.audit.is_on();
         let is_wanted = |it: &AuditKind| is_on || it.is_always_logged();
         let own_kind = spec.audit_kind(args).filter(is_wanted);
         let session = self.session(client);
@@ -68,19 +68,19 @@ impl Node<'_> {
                 false => Break(Taken::No),
             };
         }
-        self.gateway.audit_reply(client, None);
-        let session = self
-            .gateway
-            .sessions
-            .find(client)
-            .expect("the client is connected");
+        self.gateway.auditor().record_reply(client, None);
+        let unknown =
+            self.gateway
+                .auditor()
+                .event(AuditKind::Flush, Some(client), "", Outcome::Unknown);
+        let session = &*self.gateway.sessions.connected(client);
         let event =
             |kind, spec: &CommandSpec, database, args: &[&[u8]], context: Context| AuditEvent {
                 args: shown_arguments(spec, database, args),
                 context: context.name(),
-                ..self
-                    .gateway
-                    .audit_event(kind, Some(client), &spec.full_name(), Outcome::Unknown)
+                kind,
+                command: spec.full_name().to_ascii_lowercase(),
+                ..unknown.clone()
             };
         let mut events = Vec::from_iter(
             own_kind.map(|it| (0, event(it, spec, session.db(), args, Context::Request))),
@@ -140,7 +140,7 @@ impl Node<'_> {
         match audited {
             Audited::Behind if taken != Taken::No => {
                 let args = shown_arguments(spec, session.db(), args);
-                let event = self.gateway.audit_event(
+                let event = self.gateway.auditor().event(
                     AuditKind::Flush,
                     Some(client),
                     &spec.full_name(),

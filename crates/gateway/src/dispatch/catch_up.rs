@@ -24,7 +24,7 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<String>> {
-        if self.gateway.is_draining() {
+        if self.gateway.drain.is_running() {
             self.send_on(client, run, spec, args)?;
         }
         self.route(client, run, spec, args)?;

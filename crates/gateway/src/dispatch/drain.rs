@@ -7,7 +7,7 @@ use kv::routing::Need;
 
 use crate::client::{ClientId, ClientPort};
 use crate::commands::{current_master, same_port};
-use crate::drain::Phase;
+use crate::drain::{self, Phase};
 use crate::node::Node;
 use crate::session::input::STALLED_BYTES_MAX;
 
@@ -28,28 +28,31 @@ impl Node<'_> {
         if self.session(client).info.port == ClientPort::Relayed {
             return Continue(());
         }
-        if self.gateway.drain_phase() == Some(Phase::ClosingAll) {
+        let now = self.gateway.now;
+        if self.gateway.drain.phase(now) == Some(Phase::ClosingAll) {
             self.gateway.sessions.stall(client);
             return Break(Taken::No);
         }
         let is_alone = self.is_alone(client, run);
         if !(is_alone && run.is_last) {
-            self.gateway.note_pipeline(client, spec);
+            drain::note_pipeline(self.session(client), spec);
         }
         // The rest of a pipeline must run, or the client would repeat its start too.
         let is_first = run.is_first && is_alone;
-        if is_first && self.gateway.closes_at(client, spec) {
+        let (drain, session) = (&self.gateway.drain, self.gateway.sessions.connected(client));
+        let awaits_quiet = drain.awaits_quiet(session, spec, now);
+        if is_first && drain.closes_at(session, spec, now) {
             self.gateway.sessions.quit(client);
             return Break(Taken::Yes);
         }
-        if is_first && run.is_last && self.gateway.asks_to_reconnect(client, spec) {
+        if is_first && run.is_last && drain.asks_to_reconnect(session, spec, now) {
             return Break(self.turn_away(client, run, spec, RECONNECT));
         }
         if let Some(error) = self.redirection(client, spec, args) {
             return Break(self.turn_away(client, run, spec, &error));
         }
         // The shell stops reading a client with more input, which would then seem quiet.
-        if run.input_bytes < STALLED_BYTES_MAX && self.gateway.awaits_quiet(client, spec) {
+        if run.input_bytes < STALLED_BYTES_MAX && awaits_quiet {
             self.gateway.sessions.stall(client);
             return Break(Taken::No);
         }

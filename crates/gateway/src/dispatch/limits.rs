@@ -9,9 +9,9 @@ use resp::{Limits, RequestParser};
 use wal::format::record_bytes;
 
 use crate::client::ClientId;
+use crate::duties::QUORATE_SET;
 use crate::errors;
 use crate::node::Node;
-use crate::settings::QUORATE_SET;
 
 use super::large::Size;
 use super::{Run, Taken};

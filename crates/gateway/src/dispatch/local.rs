@@ -142,7 +142,9 @@ impl Node<'_> {
             .find(client)
             .is_some_and(|it| it.audited.is_some())
         {
-            self.gateway.audit_reply(client, Some(&output[length..]));
+            self.gateway
+                .auditor()
+                .record_reply(client, Some(&output[length..]));
         }
         let is_push = command.is_some_and(|(spec, _)| is_push(spec.id));
         let Some(session) = self.gateway.sessions.find_mut(client) else {

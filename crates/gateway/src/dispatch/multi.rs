@@ -10,6 +10,7 @@ use super::{Run, Taken, Target};
 use crate::client::ClientId;
 use crate::commands::kinds::Kind;
 use crate::commands::{Schedule, transaction};
+use crate::errors::refused_exec;
 use crate::node::Node;
 
 /// A large transaction is judged again whenever it has grown by this much.
@@ -27,7 +28,7 @@ impl Node<'_> {
         let session = self.session(client);
         if name.eq_ignore_ascii_case(b"exec") {
             session.end_transaction();
-            return transaction::refused_exec(&refusal);
+            return refused_exec(&refusal);
         }
         match refusal.starts_with(b"NOPERM") {
             true => session.deny_transaction(),

@@ -8,8 +8,8 @@ use kv::{CommandSpec, Setting};
 
 use crate::client::ClientId;
 use crate::commands::{COMMANDS, check_config};
+use crate::duties::QUORATE_SET;
 use crate::node::Node;
-use crate::settings::QUORATE_SET;
 
 use super::{Request, Run, Target};
 

@@ -13,10 +13,11 @@ use crate::commands::kinds::{Kind, kind};
 use crate::commands::{COMMANDS, NodeState};
 use crate::node::Node;
 use crate::report::written;
-use crate::resumption::kept::Fate;
 use crate::resumption::{self as words, Attachment, Deadline, Notice, Position, REFUSAL};
 use crate::session::Multi;
 use crate::session::account::FREE_BYTES;
+use crate::sidecars::kept::Fate;
+use crate::sidecars::session_obstacle;
 
 const REPLY_LOST: &str = "UNCERTAIN the node that had the command has failed, and this node does not \
     have its reply; the command may or may not have taken effect";
@@ -257,7 +258,7 @@ impl Node<'_> {
             return self.reply_error(client, run, error.as_bytes());
         }
         // A node that lags may not have applied the rise of the level yet.
-        if let Some(obstacle) = self.session_obstacle() {
+        if let Some(obstacle) = session_obstacle(self.group) {
             return match self.is_catching_up() {
                 true => self.wait_for_room(client, run),
                 false => self.reply_error(client, run, format!("{REFUSAL} {obstacle}").as_bytes()),
@@ -312,7 +313,7 @@ impl Node<'_> {
             reached: Position::default(),
             renewed_us: 0,
         }));
-        self.renew_if_due(client, id, state.until_ms);
+        self.keeping().renew_if_due(client, id, state.until_ms);
         self.reply_literal(client, run, b"+OK\r\n")
     }
 
@@ -358,7 +359,7 @@ impl Node<'_> {
         let is_denied = (is_exec && multi.is_none_or(|it| it.is_denied))
             || self.lacks_rights(client, spec, args);
         let has_local_commands = is_exec && multi.is_some_and(Multi::has_local_commands);
-        let taken = match (self.gateway.kept.fate(id, number), is_denied) {
+        let taken = match (self.gateway.sidecars.kept.fate(id, number), is_denied) {
             (Fate::Refused, _) if is_denied || is_aborted => return None,
             (Fate::Refused, _) => self.reply_error(client, run, NEVER_RAN.as_bytes()),
             (Fate::Unknown, _) => self.reply_error(client, run, REPLY_LOST.as_bytes()),

@@ -7,7 +7,7 @@ use crate::client::ClientId;
 use crate::commands;
 use crate::node::Node;
 use crate::session::blocked::Blocked;
-use crate::sharding::place;
+use crate::sharded::place;
 
 use super::{Run, Taken};
 
@@ -52,7 +52,7 @@ impl Node<'_> {
         blocked: ClientId,
         reply: UnblockReply,
     ) -> Option<Taken> {
-        (self.gateway.relaying.as_ref()).filter(|it| it.relay.has_wait(blocked))?;
+        (self.gateway.sharded.relaying.as_ref()).filter(|it| it.relay.has_wait(blocked))?;
         let Some(context) = self.context(client).filter(|_| self.is_alone(client, run)) else {
             return Some(Taken::No);
         };

@@ -4,8 +4,8 @@ use kv::users::{CHANGE, Sha256, UsersFile};
 
 use crate::audit::{AuditKind, RULES_MAX, shortened, text};
 use crate::commands::COMMANDS;
+use crate::common_state::owns_common_state;
 use crate::node::{Gateway, Node};
-use crate::users::shards::owns_common_state;
 use crate::users::sources::UserNews;
 
 impl Gateway {
@@ -81,7 +81,9 @@ impl Node<'_> {
             .filter(|_| old != own)
             .and_then(|_| users.setting_change(node, old));
         if earlier.is_some() || self.offers_new_password() {
-            (self.gateway).audit_file(AuditKind::Users, "requirepass", Vec::new());
+            (self.gateway)
+                .auditor()
+                .record_file(AuditKind::Users, "requirepass", Vec::new());
         }
         for args in earlier.into_iter().chain([change]) {
             self.gateway.send_user_change(&args);
@@ -131,7 +133,9 @@ impl Node<'_> {
         }
         changes.extend(replacement.map(|it| ("requirepass", Vec::new(), it)));
         for (file, names, args) in changes {
-            self.gateway.audit_file(AuditKind::Users, file, names);
+            self.gateway
+                .auditor()
+                .record_file(AuditKind::Users, file, names);
             self.gateway.send_user_change(&args);
             self.gateway.access.next_offer_us = now_us + self.gateway.timeout_us();
         }

@@ -13,13 +13,13 @@ use raft::{LogIndex, NodeId};
 use resp::{Encoder, Protocol};
 use shards::SlotSet;
 
-use crate::all_shards::FarSubscribers;
 use crate::blocked::BlockedClients;
 use crate::client::ClientId;
 use crate::node::{Gateway, Node};
 use crate::resumption::Position;
-use crate::resumption::kept::KeptReplies;
 use crate::session::Sessions;
+use crate::sharded::all_shards::FarSubscribers;
+use crate::sidecars::kept::KeptReplies;
 use crate::watch::Watchers;
 
 /// The parts of a node that receive the effects of commands.
@@ -47,12 +47,12 @@ impl Observer for Gateway {
             changes,
             notifications,
             watchers: &mut self.watchers,
-            far_subscribers: &self.all_shards.subscribers,
+            far_subscribers: &self.sharded.all_shards.subscribers,
             sessions: &mut self.sessions,
             blocked: &mut self.blocked,
-            reports: &mut self.reports,
-            kept: &mut self.kept,
-            applied: &mut self.applied,
+            reports: &mut self.sharded.reports,
+            kept: &mut self.sidecars.kept,
+            applied: &mut self.errands.applied,
         }
     }
 
@@ -65,11 +65,13 @@ impl Observer for Gateway {
     }
 
     fn relayed_batch_begun(&mut self, relayed: &Relayed<'_>, epoch: u64) {
-        self.reports.begin_batch(relayed, epoch, self.now.mono_us);
+        self.sharded
+            .reports
+            .begin_batch(relayed, epoch, self.now.mono_us);
     }
 
     fn pop_returned(&mut self, pop: PopId) {
-        self.reports.returned(pop);
+        self.sharded.reports.returned(pop);
         self.blocked.keys.pops.returned(pop);
     }
 
@@ -84,15 +86,15 @@ impl Observer for Gateway {
         self.watchers.pubsub.backlog.forget();
         // Every replica finds these effects, and finds them again at each start. Only the batch's sender records them.
         let changes = group.store().take_user_changes();
-        if self.audit.is_own_batch {
-            changes.iter().for_each(|it| self.audit_user(it));
+        if self.audit.is_own_batch() {
+            changes.iter().for_each(|it| self.auditor().record_user(it));
         }
     }
 
     #[inline]
     fn report(&mut self, step: impl FnOnce() -> Applied) {
         if buggify::ENABLED {
-            self.applied.push(step());
+            self.errands.applied.push(step());
         }
     }
 }
@@ -117,8 +119,9 @@ impl Sink for Gateway {
         if outcome != WriteOutcome::Paused {
             self.blocked.note_began(&mut self.sessions, None, false);
         }
-        if self.audit.is_own_batch && outcome == WriteOutcome::Done {
-            self.audit_script(None, command.id, group.store());
+        if self.audit.is_own_batch() && outcome == WriteOutcome::Done {
+            self.auditor()
+                .record_script(None, command.id, group.store());
         }
     }
 }

@@ -437,7 +437,7 @@ impl<'a> Runner<'a> {
     /// the log cannot wait.
     pub(super) fn must_wait_for_client(&self) -> bool {
         let made_bytes = self.out.len() - self.out_start;
-        let is_enough = self.gateway.output_limits.stops_reads(made_bytes)
+        let is_enough = self.gateway.room.limits.stops_reads(made_bytes)
             || (made_bytes >= FREE_BYTES && self.gateway.sessions.account.is_short())
             || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));
         is_enough && self.may_wait() && self.client.is_some()

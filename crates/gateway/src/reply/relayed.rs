@@ -76,7 +76,9 @@ impl Node<'_> {
         }
         let gateway = &mut *self.gateway;
         (gateway.watchers).watch_reply(&mut gateway.sessions, client, &output[start..]);
-        gateway.audit_reply(client, Some(&output[start..]));
+        gateway
+            .auditor()
+            .record_reply(client, Some(&output[start..]));
         if let Some(session) = gateway.sessions.find_mut(client) {
             session.reply_mode.end();
             session.output.give_back(output);

@@ -14,9 +14,8 @@ use resp::Encoder;
 use shards::{SlotSet, Standing};
 
 use crate::client::ClientId;
-use crate::commands::transaction::refused_exec;
 use crate::commands::{COMMANDS, log_denial, log_late_denials};
-use crate::errors::{self, is_elsewhere};
+use crate::errors::{self, is_elsewhere, refused_exec};
 use crate::node::Gateway;
 use crate::outbox::plan::Plan;
 use crate::relayed_replies::RelayedReplies;
@@ -34,7 +33,7 @@ impl Gateway {
     /// Returns true if the entry that is being applied holds a relayed batch that takes effect.
     #[inline]
     pub fn is_in_relayed_batch(&self) -> bool {
-        self.reports.current_style().is_some()
+        self.sharded.reports.current_style().is_some()
     }
 
     /// Prepares the replies to that batch. It comes with a plan if this node has logged it.
@@ -48,36 +47,31 @@ impl Gateway {
                 (account.bytes_max.saturating_sub(account.bytes()))
                     .min(relay_bytes_max.unwrap_or(usize::MAX))
             }
-            None => self.kept_bytes_max(),
+            None => self.sessions.account.kept_bytes_max(),
         };
-        self.relayed_replies = RelayedReplies {
-            style: self.reports.current_style().unwrap_or_default(),
+        self.sharded.relayed_replies = RelayedReplies {
+            style: self.sharded.reports.current_style().unwrap_or_default(),
             counted,
             bytes_max: room_bytes.min(self.reply_bytes_max()),
             ..RelayedReplies::default()
         };
-    }
-
-    /// Returns the most bytes of reports that this node keeps. They alone never make the account short.
-    pub(crate) fn kept_bytes_max(&self) -> usize {
-        relay::KEPT_BYTES_MAX.min(self.sessions.account.bytes_max / 4)
     }
 }
 
 impl<'a> Reporter<'a> {
     /// Begins or continues the batch. End it with [`Reporter::pause`] or [`Reporter::finish`].
     pub fn new(gateway: &'a mut Gateway) -> Self {
-        let replies = std::mem::take(&mut gateway.relayed_replies);
+        let replies = std::mem::take(&mut gateway.sharded.relayed_replies);
         Reporter { gateway, replies }
     }
 
     pub fn pause(self) {
-        self.gateway.relayed_replies = self.replies;
+        self.gateway.sharded.relayed_replies = self.replies;
     }
 
     pub fn finish(self) {
         let RelayedReplies { out, ends, .. } = self.replies;
-        self.gateway.reports.end_batch(out, ends);
+        self.gateway.sharded.reports.end_batch(out, ends);
     }
 
     fn client(&self) -> Option<ClientId> {
@@ -126,7 +120,7 @@ impl<'a> Reporter<'a> {
             let shown = Some(client).filter(|_| !has_missed && command.id != SHARD_LOAN.id);
             (gateway.watchers).after_command(sessions, now, shown, &command.args, store);
         }
-        if gateway.audit.is_on && gateway.audit.is_own_batch && !has_missed {
+        if gateway.audit.is_on() && gateway.audit.is_own_batch() && !has_missed {
             // These remain if the lane's session has ended meanwhile.
             gateway.audit.lost_count += store.take_script_denials().len() as u64;
         }
@@ -155,7 +149,7 @@ impl<'a> Reporter<'a> {
         }
         replies.ends.push(replies.out.len() as u64);
         (replies.command_start, replies.transaction) = (replies.out.len(), None);
-        self.gateway.reports.end_record();
+        self.gateway.sharded.reports.end_record();
         self.gateway.watchers.note_relayed_writer(None);
     }
 
@@ -208,11 +202,8 @@ impl Sink for Reporter<'_> {
 
     #[inline]
     fn begin_record(&mut self, origin: &[u8]) {
-        let client = self.client().filter(|_| !origin.is_empty());
-        self.gateway.record_origin.0 = client;
-        if client.is_some() {
-            origin.clone_into(&mut self.gateway.record_origin.1);
-        }
+        let lane = self.client();
+        self.gateway.audit.begin_record(lane, origin);
     }
 
     fn begin_transaction(&mut self, start: Start) {
@@ -337,10 +328,12 @@ impl Sink for Reporter<'_> {
             .for_each(|it| replies.fail_command(it.as_bytes()));
         self.after_command(store, command);
         if !store.script_flushes().1.is_empty()
-            && self.gateway.audit.is_own_batch
+            && self.gateway.audit.is_own_batch()
             && error.is_none()
         {
-            self.gateway.audit_script(client, command.id, store);
+            self.gateway
+                .auditor()
+                .record_script(client, command.id, store);
         }
         if let Some(error) = error.filter(|_| self.replies.transaction.is_some()) {
             self.replies.transaction = None;

@@ -4,7 +4,7 @@ use group::entry::batch::{BatchReader, Record};
 use group::entry::command::{Command, Reader};
 use group::{Group, Start, misrouted_for, watches_hold};
 
-use crate::commands::transaction::refused_exec;
+use crate::errors::refused_exec;
 use crate::outbox::plan::Step;
 
 use super::{PartialReply, Point, Runner};

@@ -7,13 +7,13 @@ use kv::{WAIT_NOTE, WriteOutcome};
 use resp::Encoder;
 
 use crate::commands::{COMMANDS, apply_local_config};
+use crate::duties::QUORATE_SET;
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::resumption::Notice;
 use crate::session::ReplyEnd;
 use crate::session::account::FREE_BYTES;
-use crate::settings::QUORATE_SET;
 
 use super::{PausedPlan, Point, Runner};
 
@@ -39,8 +39,11 @@ impl<'a> Runner<'a> {
                 _ => None,
             })
         };
-        self.gateway
-            .audit_script(self.client.or_else(of_plan), command.id, group.store());
+        self.gateway.auditor().record_script(
+            self.client.or_else(of_plan),
+            command.id,
+            group.store(),
+        );
     }
 
     /// Notes where the reply that has just ended lies, if it has elements that must go back unless they are written.

@@ -125,6 +125,11 @@ impl Account {
             + self.shared_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the most bytes of replies that this node keeps for others. They alone never make the account short.
+    pub(crate) fn kept_bytes_max(&self) -> usize {
+        relay::KEPT_BYTES_MAX.min(self.bytes_max / 4)
+    }
+
     /// Returns the count above which the account is short. The rest of the limit holds one more reply of any size.
     #[inline]
     pub(crate) fn short_bytes(&self) -> usize {

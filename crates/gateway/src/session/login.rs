@@ -4,7 +4,9 @@ use bytes::Bytes;
 use kv::users::{Caller, HiddenDatabases, Proof, Sha256, User, UserId};
 use kv::{CommandFlags, CommandSpec, CommandTable};
 
-use super::Session;
+use super::{Session, Sessions};
+use crate::audit::{self, Actor, Unanswered, text};
+use crate::client::ClientId;
 
 /// A connection's user, and the proof that it gave.
 #[derive(Debug, Default)]
@@ -176,4 +178,20 @@ pub(crate) struct Round(pub(crate) u64);
 impl Round {
     /// The round of a login that stays provisional.
     pub(crate) const NEVER: Round = Round(u64::MAX);
+}
+
+impl audit::Clients for Sessions {
+    fn actor(&self, client: ClientId) -> Option<Actor> {
+        let session = self.find(client)?;
+        let user = session.is_authenticated().then(|| session.login.name());
+        Some(Actor {
+            user: text(user.unwrap_or_default()),
+            address: session.info.peer_addr.clone(),
+            name: text(session.name.bytes()),
+        })
+    }
+
+    fn unanswered(&mut self, client: ClientId) -> Option<&mut Option<Box<Unanswered>>> {
+        self.find_mut(client).map(|it| &mut it.audited)
+    }
 }

@@ -140,6 +140,12 @@ impl Sessions {
         entry.session.as_deref_mut()
     }
 
+    /// Returns the session of a connected client. Panics if the client is gone, which the caller must rule out.
+    #[inline]
+    pub(crate) fn connected(&mut self, client: ClientId) -> &mut Session {
+        self.find_mut(client).expect("the client is connected")
+    }
+
     /// Returns true if a client was evicted, and will not get its output.
     pub(crate) fn is_output_dropped(&self, client: ClientId) -> bool {
         self.find(client).is_some_and(|it| it.output.is_dropped())

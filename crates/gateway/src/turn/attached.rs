@@ -18,7 +18,7 @@ impl Node<'_> {
         let (attached, sessions) = (&mut gateway.attached, &mut gateway.sessions);
         attached.add_changes(sessions, changes, store);
         let chosen = (gateway.settings.rdb_target, gateway.now);
-        let keys = (store, &mut gateway.all_shards);
+        let keys = (store, &mut gateway.sharded.all_shards);
         attached.begin_copies(sessions, keys, chosen, &mut gateway.random, copies);
         attached.recording()
     }
@@ -65,12 +65,12 @@ impl Gateway {
     /// Returns the next bytes that a [`FullCopy`] of all shards reads, if they have arrived. The error is the
     /// reason why no more come.
     pub fn take_copy_input(&mut self, client: ClientId) -> Option<Result<Vec<u8>, String>> {
-        self.all_shards.take_piece(client)
+        self.sharded.all_shards.take_piece(client)
     }
 
     /// Lets the shards drop their frozen states, because a [`FullCopy`] has read all that it needs.
     pub fn end_copy_input(&mut self, client: ClientId) {
-        self.all_shards.end_cut(client);
+        self.sharded.all_shards.end_cut(client);
     }
 
     /// Takes a piece of a [`FullCopy`].

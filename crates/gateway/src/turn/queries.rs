@@ -18,7 +18,7 @@ impl Node<'_> {
         let store = self.group.store();
         if store.has_indexes() {
             // Queries never get more than the free memory allows, whatever `maxmemory-clients` is.
-            let (account, room) = (&self.gateway.sessions.account, self.gateway.output_room);
+            let (account, room) = (&self.gateway.sessions.account, self.gateway.room.free);
             let limit_bytes = account.bytes_max.min(room.account_bytes_max());
             store.limit_queries(limit_bytes as u64, account.bytes() as u64);
             let (waits, mut answers) = (&self.gateway.blocked.queries, Vec::new());

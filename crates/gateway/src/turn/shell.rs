@@ -1,7 +1,8 @@
-//! The shell's calls about connections and the host, which the replica passes on unchanged.
+//! The shell's calls about connections and the host.
 
 use crate::blocked::held::Held;
 use crate::client::{ClientId, ClientInfo, ClientState};
+use crate::drain;
 use crate::node::{Gateway, Node};
 use crate::report::Deferred;
 use crate::session::Session;
@@ -32,13 +33,12 @@ impl Gateway {
             .find(client)
             .is_some_and(|it| it.has_run_in_flight() || it.audited.is_some())
         {
-            self.audit_reply(client, None);
-            self.audit.note_departure(client, self.actor(client));
+            self.auditor().record_departure(client);
         }
         self.watchers.stop_watching(&mut self.sessions, client);
         self.blocked.abandon(&mut self.sessions, client);
         self.attached.remove(client);
-        if let Some(relaying) = &mut self.relaying {
+        if let Some(relaying) = &mut self.sharded.relaying {
             relaying.relay.remove(client);
         }
         if let Some(mut session) = self.sessions.remove(client) {
@@ -89,7 +89,7 @@ impl Gateway {
         if !session.output.is_empty() {
             return;
         }
-        if let Some(relaying) = &mut self.relaying {
+        if let Some(relaying) = &mut self.sharded.relaying {
             relaying.relay.client_has_read(client);
         }
         if let Some(rest) = session.resume_reads() {
@@ -102,7 +102,7 @@ impl Gateway {
     /// Returns true if the shell may pass on the client's requests.
     #[inline]
     pub fn client_wants_input(&mut self, client: ClientId) -> bool {
-        let is_stopping = self.is_stopping();
+        let is_stopping = self.drain.is_stopping();
         let Some(session) = self.sessions.find_mut(client) else {
             return false;
         };
@@ -174,6 +174,22 @@ impl Gateway {
             || self.is_closing_clients()
     }
 
+    /// Returns true if a client has just sent a request or got a reply.
+    pub fn client_is_busy(&self, client: ClientId) -> bool {
+        (self.sessions.find(client)).is_some_and(|it| drain::is_busy(it, self.now))
+    }
+
+    /// Returns true while the drain closes connections.
+    #[inline]
+    pub fn is_closing_clients(&self) -> bool {
+        self.drain.is_closing(self.now)
+    }
+
+    /// Keeps the drain going for a client whose replies may still be on their way.
+    pub fn prolong_drain(&mut self) {
+        self.drain.prolong(self.now);
+    }
+
     /// Returns true if work may wait until the client's output is written.
     #[inline]
     pub fn client_awaits_write(&self, client: ClientId) -> bool {
@@ -201,12 +217,7 @@ impl Gateway {
         self.stats.link_queue_bytes = bytes;
     }
 
-    /// Sets the fields of `INFO status` that only the shell knows.
-    pub fn set_status_fields(&mut self, fields: Vec<(String, String)>) {
-        self.defer_status_fields(Deferred::new(Box::new(|| fields)));
-    }
-
-    /// Sets those fields without writing them. The first INFO that shows them does that.
+    /// Sets the fields of `INFO status` that only the shell knows. The first INFO that shows them writes them.
     pub fn defer_status_fields(&mut self, fields: Deferred<Vec<(String, String)>>) {
         self.stats.status_fields = Some(fields);
     }
@@ -231,27 +242,6 @@ impl Gateway {
         self.blocked.receipt_for_turn(&self.outbox)
     }
 
-    /// Says whether the shell stores no receipt at the end of this turn.
-    #[inline]
-    pub fn delay_receipt(&mut self, is_delayed: bool) {
-        self.is_receipt_delayed = is_delayed;
-        self.receipt_awaited_us = self.receipt_awaited_us.filter(|_| is_delayed);
-    }
-
-    /// Returns the time for which batches have waited for a receipt.
-    pub fn receipt_wait_us(&self) -> u64 {
-        self.receipt_awaited_us
-            .map_or(0, |it| self.now.since_us(it))
-    }
-
-    /// Returns true if this turn has a receipt, or batches have waited for one.
-    #[inline]
-    pub fn turn_needs_receipt(&self) -> bool {
-        self.receipt_awaited_us.is_some()
-            || self.blocked.keys.pops.is_expected()
-            || self.blocked.has_new_receipt()
-    }
-
     /// Returns true if a receipt must precede the client's output.
     #[inline]
     pub fn output_needs_receipt(&self, client: ClientId) -> bool {
@@ -264,12 +254,6 @@ impl Gateway {
         let has_pops = self.blocked.has_unsent_pops(client)
             || (self.blocked.keys.pops.has_newly_sent() && may_have_pops());
         has_pops && !self.sessions.is_output_dropped(client)
-    }
-
-    /// Returns true if batches and the relay's messages must stay in this turn.
-    #[inline]
-    pub(crate) fn waits_for_receipt(&self) -> bool {
-        self.is_receipt_delayed && self.turn_needs_receipt()
     }
 
     /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.

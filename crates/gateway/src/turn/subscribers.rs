@@ -11,9 +11,9 @@ impl Node<'_> {
     pub fn report_subscribers(&mut self) -> bool {
         let own = self.gateway.config.node.0;
         let stored_count = self.group.store().subscribed_name_count(own);
-        let reported = &self.gateway.watchers.pubsub.reported;
-        !reported.is_settled(stored_count)
-            && !self.awaits_other_shards()
+        let (gateway, store) = (&mut *self.gateway, self.group.store());
+        !gateway.watchers.pubsub.reported.is_settled(stored_count)
+            && !(gateway.sharded).may_miss_messages(store, &gateway.watchers, gateway.now.mono_us)
             && self.write_subscriber_notes(stored_count)
     }
 
@@ -24,7 +24,7 @@ impl Node<'_> {
             // The last room on a full disk is for deletions.
             && !group.has_full_disk()
             && !gateway.outbox.target_disk_full()
-            && !gateway.is_stopping();
+            && !gateway.drain.is_stopping();
         let (reported, now_us) = (&mut gateway.watchers.pubsub.reported, gateway.now.mono_us);
         if !may_write || reported.is_overdue(now_us) {
             reported.release(&mut gateway.sessions);
@@ -32,7 +32,7 @@ impl Node<'_> {
         // A paused entry may hold a note that has left the outbox.
         let is_within_entry = group.store().applied() > group.consensus().applied.0;
         let is_report = |note: &WaitNote| matches!(note, WaitNote::Subscribers { .. });
-        let announcer = &mut gateway.all_shards.announcer;
+        let announcer = &mut gateway.sharded.all_shards.announcer;
         let is_under_way = gateway.outbox.notes().any(is_report) || announcer.is_under_way(now_us);
         if !may_write || is_within_entry || is_under_way {
             return false;

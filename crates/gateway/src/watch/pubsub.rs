@@ -12,11 +12,11 @@ use resp::{Encoder, Protocol};
 use shards::{Published, SlotSet};
 
 use crate::client::ClientId;
-use crate::resumption::backlog::Backlog;
 use crate::resumption::{Notice, Position};
 use crate::session::account::Message;
 use crate::session::holdings::name_bytes;
 use crate::session::{Session, Sessions};
+use crate::watch::backlog::Backlog;
 
 use super::reported::Reported;
 use super::subscribing::Subscribing;

@@ -1,6 +1,6 @@
 //! The observer's inputs from the shell.
 
-use replica::AllMetrics;
+use replica::Metrics;
 use replica::Traffic;
 use replica::report::Deferred;
 
@@ -9,7 +9,7 @@ use super::{CertificateReport, NodeInfo};
 /// The node's figures at one moment. `ShellReport` describes those that it repeats.
 #[derive(Debug)]
 pub struct Readings<'a> {
-    pub replica: &'a AllMetrics,
+    pub replica: &'a Metrics,
     pub traffic: &'a Traffic,
     pub peers: Vec<PeerLink>,
     pub resident_bytes: u64,

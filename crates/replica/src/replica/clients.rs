@@ -163,12 +163,12 @@ impl Replica {
 
     /// Records a client's failed TLS handshake.
     pub fn client_refused(&mut self, client: ClientId, reason: String) {
-        self.gateway.audit_handshake(client, reason);
+        self.gateway.auditor().record_handshake(client, reason);
     }
 
     /// Records a connection that the peer port has refused.
     pub fn peer_refused(&mut self, address: String, reason: &str) {
-        self.gateway.audit_peer(address, reason);
+        self.gateway.auditor().record_peer(address, reason);
     }
 
     pub fn keepalive_seconds(&self) -> u64 {
@@ -177,12 +177,12 @@ impl Replica {
 
     /// Keeps events for the audit log. The shell must take them in each turn.
     pub fn start_audit(&mut self) {
-        self.gateway.start_audit();
+        self.gateway.audit.start();
     }
 
     /// Returns the new events, and the count of lost ones, to which the shell adds its own.
     #[inline]
     pub fn audit_events(&mut self) -> (&mut Vec<gateway::AuditEvent>, &mut u64) {
-        self.gateway.audit_events()
+        self.gateway.audit.events()
     }
 }

@@ -9,7 +9,7 @@ impl Replica {
     /// Lends the process's allocator. A replica without one does not compact its memory, and notices the copies of
     /// its writes only at its samples.
     pub fn set_allocator(&mut self, allocator: &'static dyn Allocator) {
-        self.gateway.set_allocator(allocator);
+        self.gateway.duties.defrag.allocator = Some(allocator);
         self.group.set_allocator(allocator);
     }
 
@@ -17,7 +17,7 @@ impl Replica {
     #[inline]
     pub fn defrag(&mut self, now: Now) {
         if self.next_defrag_us().is_some() && self.upkeep.may_compact {
-            self.gateway.step_defrag(now, |allocator, pass, work| {
+            (self.gateway.duties.defrag).step(now.mono_us, |allocator, pass, work| {
                 self.group.defrag(allocator, pass, work)
             });
         }
@@ -26,11 +26,10 @@ impl Replica {
     /// Returns the time at which [`defrag`](Self::defrag) needs a turn, in [`Now::mono_us`].
     #[inline]
     pub fn next_defrag_us(&self) -> Option<u64> {
-        self.gateway.next_defrag_us().filter(|_| !self.is_busy())
-    }
-
-    /// Returns the bytes that compaction has moved since the start.
-    pub fn defrag_moved_bytes(&self) -> u64 {
-        self.gateway.defrag_moved_bytes()
+        self.gateway
+            .duties
+            .defrag
+            .next_step_us()
+            .filter(|_| !self.is_busy())
     }
 }

@@ -15,7 +15,7 @@ impl Replica {
     /// [`tick`](Self::tick). A replica without samples sets no limit for the others.
     pub fn sample_memory(&mut self, now: Now, measure: impl FnOnce() -> MemorySample) {
         self.set_now(now);
-        let is_configured = self.gateway.awaits_spill_yes(&self.group);
+        let is_configured = self.gateway.duties.configured.awaits_spill_yes(&self.group);
         self.group.end_overflow(is_configured);
         if !self.group.wants_memory_sample() {
             return;
@@ -23,10 +23,10 @@ impl Replica {
         let sample = measure();
         self.group.begin_overflow(sample, is_configured);
         let held_bytes = self.node().data_bytes_max();
-        (self.group).climb_ladder(sample, held_bytes, self.gateway.is_defragging());
+        (self.group).climb_ladder(sample, held_bytes, self.gateway.duties.defrag.is_running());
         self.node().set_memory_sample(sample);
         if self.group.pressure() >= Pressure::Compact {
-            self.gateway.hurry_defrag();
+            self.gateway.duties.defrag.hurry(now.mono_us);
         }
     }
 }

@@ -19,16 +19,8 @@ impl Replica {
         std::mem::take(&mut self.address_hints)
     }
 
-    #[inline]
-    pub(super) fn take_region_steps(&mut self) {
-        while let Some((step, deferred)) = self.gateway.take_region_step() {
-            let outcome = self.take_region_step(step);
-            self.node().answer_region_step(deferred, outcome);
-        }
-    }
-
     #[cold]
-    fn take_region_step(&mut self, step: RegionStep) -> Result<(), ChangeRefusal> {
+    pub(super) fn take_region_step(&mut self, step: RegionStep) -> Result<(), ChangeRefusal> {
         match step {
             RegionStep::State => Ok(()),
             RegionStep::Switchover(region) => self.group.switch_over(&region),

@@ -12,7 +12,7 @@ impl Replica {
     #[inline]
     pub(super) fn run_agent(&mut self) -> bool {
         let has_written = self.node().run_agent();
-        let awaited_ms = self.gateway.awaited_time_ms();
+        let awaited_ms = self.gateway.sharded.agent.awaited_time_ms();
         awaited_ms.is_some_and(|it| self.group.hasten_time(it)) || has_written
     }
 
@@ -25,27 +25,25 @@ impl Replica {
     /// Like [`peer_sending`](Self::peer_sending), for the link from a peer address.
     pub fn link_sending(&mut self, now: Now, address: &str, message_bytes: usize) {
         self.set_now(now);
-        if message_bytes >= raft::Raft::LARGE_MESSAGE_BYTES {
-            self.gateway.link_sending(address);
-        }
+        self.gateway.link_sending(address, message_bytes);
     }
 
     /// Reports that the link to a peer address has broken. `is_gone` is true if the connection was refused, so that
     /// no process listens there. Without this call, the relay notices a dead node only by its silence.
     pub fn link_broken(&mut self, now: Now, address: String, is_gone: bool) {
         self.set_now(now);
-        self.gateway.link_broken(address, is_gone);
+        self.gateway.sharded.link_broken(address, is_gone);
     }
 
     /// Reports how the shell protects the client ports. A new shard must protect its own as well.
     pub fn set_protection(&mut self, protection: Protection) {
-        self.gateway.set_protection(protection);
+        self.gateway.sharded.agent.terms_mut().protection = protection;
     }
 
     /// Returns the shards that promise less than another, each with the name of such a setting. Only a leader
     /// knows them.
     pub fn weak_shards(&self) -> impl Iterator<Item = (ShardId, &'static str)> {
-        self.gateway.weak_shards()
+        self.gateway.sharded.agent.weak_shards()
     }
 
     /// Sends a text about this shard to nodes of other shards, for their status. It may be lost.
@@ -55,7 +53,7 @@ impl Replica {
 
     /// Takes the newest bulletin of each shard that has sent one since the last call.
     pub fn take_bulletins(&mut self) -> BTreeMap<ShardId, String> {
-        self.gateway.take_bulletins()
+        self.gateway.sharded.take_bulletins()
     }
 
     /// Returns this shard's replicated state.

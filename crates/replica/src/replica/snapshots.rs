@@ -122,7 +122,8 @@ impl Replica {
         self.give_up_paused();
         let retired = self.group.install(snapshot);
         self.apply_position.finish(last);
-        self.group.check_own_numbers(self.gateway.next_sequence());
+        self.group
+            .check_own_numbers(self.gateway.outbox.next_sequence());
         self.node().snapshot_installed(skipped, retired.store());
         self.follow_leader();
         retired

@@ -17,7 +17,7 @@ impl Replica {
     pub fn source_login(&self, name: &str) -> Option<Vec<u8>> {
         let value = self.group.store().source_login(name)?;
         match name {
-            "masterauth" => self.gateway.password_for(value),
+            "masterauth" => self.gateway.duties.passwords.password_for(value),
             _ => Some(value),
         }
     }
@@ -32,7 +32,7 @@ impl Replica {
     /// Returns true if this node should run the links: it leads, and knows their latest positions.
     pub fn runs_links(&self) -> bool {
         let raft = self.group.raft();
-        raft.is_leader() && raft.has_applied_current_term() && !self.gateway.is_stopping()
+        raft.is_leader() && raft.has_applied_current_term() && !self.gateway.drain.is_stopping()
     }
 
     /// Sends a step to the log. The error is the reason why the log cannot take it.

@@ -120,7 +120,7 @@ impl Replica {
         }
         let mut group = Group::with_spill(config, &COMMANDS, recovered, snapshot, spill, now)?;
         let mut gateway = Gateway::new(&group, now);
-        group.check_own_numbers(gateway.next_sequence());
+        group.check_own_numbers(gateway.outbox.next_sequence());
         group.allow_large_writes(large_write_bytes_max);
         group.set_placement(placement);
         group.set_region(region);
@@ -129,12 +129,12 @@ impl Replica {
         if handles_revocation {
             group.allow_revocation();
         }
-        gateway.configure_cluster(cluster_settings);
+        gateway.duties.configured.values = cluster_settings;
         gateway.configure_node(output_limits, parameters);
-        gateway.set_drain_times(drain_times);
-        gateway.set_unready_client_timeout(unready_client_timeout_us);
+        gateway.drain.times = drain_times;
+        gateway.dismissal.timeout_us = unready_client_timeout_us;
         gateway.hold_feature_level(holds_feature_level, upgraded_ms);
-        gateway.set_protection(protection);
+        gateway.sharded.agent.terms_mut().protection = protection;
         let mut replica = Replica {
             gateway,
             group,
@@ -149,7 +149,7 @@ impl Replica {
             rejoin: None,
             address_hints: Vec::new(),
         };
-        replica.node().keep_for_sessions();
+        replica.node().begin_keeping();
         Ok(replica)
     }
 }

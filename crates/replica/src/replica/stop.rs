@@ -12,12 +12,12 @@ use super::stage::Stage;
 impl Replica {
     /// Changes the times for which the node drains before it stops or is removed.
     pub fn set_drain_times(&mut self, times: DrainTimes) {
-        self.gateway.set_drain_times(times);
+        self.gateway.drain.times = times;
     }
 
     /// Changes `unready-client-timeout`.
     pub fn set_unready_client_timeout(&mut self, timeout_us: u64) {
-        self.gateway.set_unready_client_timeout(timeout_us);
+        self.gateway.dismissal.timeout_us = timeout_us;
     }
 
     /// Transfers leadership, and stops reading from clients once they have had their time to move. Requests already
@@ -41,13 +41,13 @@ impl Replica {
 
     /// Returns true if the node stops or is being removed.
     pub fn is_leaving(&self) -> bool {
-        self.gateway.is_leaving()
+        self.gateway.drain.is_leaving()
     }
 
     /// Returns false once a stopping node wants no new connections.
     pub fn accepts_clients(&self) -> bool {
         let is_closing = self.group.raft().is_stopping() && self.is_closing_clients();
-        !is_closing && !self.gateway.is_stopping()
+        !is_closing && !self.gateway.drain.is_stopping()
     }
 
     /// Returns true while a drain closes connections.
@@ -70,32 +70,36 @@ impl Replica {
         if self.group.is_being_removed() {
             self.node().begin_drain();
         }
-        if !self.gateway.is_leaving() {
+        if !self.gateway.drain.is_leaving() {
             return;
         }
         let is_busy = self.is_busy();
         self.node().tick_drain(is_busy);
         self.announce_stop();
-        if self.gateway.is_stopping() && self.group.may_bind_leader() && self.has_finished_work() {
+        if self.gateway.drain.is_stopping()
+            && self.group.may_bind_leader()
+            && self.has_finished_work()
+        {
             self.node().close_clients();
         }
     }
 
     /// Ends the input of a stopping node that has drained, and tells the other members how far this one is.
     fn announce_stop(&mut self) {
-        let is_draining = self.gateway.is_draining();
-        if self.group.raft().is_stopping() && !is_draining && !self.gateway.is_stopping() {
+        let is_draining = self.gateway.drain.is_running();
+        if self.group.raft().is_stopping() && !is_draining && !self.gateway.drain.is_stopping() {
             self.node().begin_stop();
         }
-        let has_clients = is_draining || (self.gateway.is_stopping() && self.has_waiting_clients());
+        let has_clients =
+            is_draining || (self.gateway.drain.is_stopping() && self.has_waiting_clients());
         self.group.continue_stop(has_clients);
     }
 
     fn has_finished_work(&self) -> bool {
         !self.group.is_needed()
-            && !self.gateway.is_draining()
+            && !self.gateway.drain.is_running()
             && !self.has_waiting_clients()
-            && !self.gateway.is_relaying()
+            && !self.gateway.sharded.is_relaying()
             && !self.gateway.has_savers()
             && !self.group.is_flushing_archive()
             && !self.group.repair_needs_snapshot()

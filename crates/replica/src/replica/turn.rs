@@ -58,7 +58,7 @@ impl Replica {
                 break;
             }
         }
-        self.node().note_busy();
+        self.gateway.note_busy(self.group.store().paused_command());
         self.gateway.note_spill_wait(self.awaits_spill_disk());
         if !self.is_busy() {
             self.gateway.send_invalidations();
@@ -79,7 +79,7 @@ impl Replica {
         // The reply of a paused transaction has holes that no client waits for yet.
         if !self.is_busy() {
             self.node().take_search_jobs(&mut output.searches);
-            self.gateway.close_answered();
+            self.node().close_answered();
         } else {
             self.group
                 .store()
@@ -125,7 +125,7 @@ impl Replica {
             || self.upkeep.has_put_off_eviction()
             || match self.stage {
                 Stage::Ready => {
-                    self.gateway.has_shard_work()
+                    self.gateway.sharded.agent.has_work()
                         || self.group.store().has_search_work()
                         || self.group.store().has_spill_work()
                 }
@@ -143,10 +143,14 @@ impl Replica {
     fn ask_all_shards(&mut self) {
         let (gateway, group) = (&mut self.gateway, &mut self.group);
         gateway.ask_all_shards(group);
-        while let Some(request) = gateway.next_mark_request() {
+        while let Some(request) = gateway.sharded.next_mark_request() {
             match request {
-                MarkRequest::Step(id, step) => gateway.mark_stepped(id, group.step_mark(step)),
-                MarkRequest::Take(id, name) => gateway.mark_taken(id, group.take_mark(name)),
+                MarkRequest::Step(id, step) => {
+                    gateway.sharded.mark_stepped(id, group.step_mark(step))
+                }
+                MarkRequest::Take(id, name) => {
+                    gateway.sharded.mark_taken(id, group.take_mark(name))
+                }
             }
         }
     }
@@ -160,7 +164,7 @@ impl Replica {
 
     /// Passes the gateway's requests, batches and reads to the group.
     fn hand_over(&mut self) {
-        for request in self.gateway.take_requests() {
+        for request in std::mem::take(&mut self.gateway.errands.requests) {
             match request {
                 GroupRequest::Snapshot(saver) => {
                     let name = self.group.request_snapshot();
@@ -180,14 +184,17 @@ impl Replica {
                     let begun = self.group.change_members(&change);
                     self.node().await_change(deferred, begun);
                 }
+                GroupRequest::Region(step, deferred) => {
+                    let outcome = self.take_region_step(step);
+                    self.node().answer_region_step(deferred, outcome);
+                }
             }
         }
-        self.take_region_steps();
         self.node().write_wait_notes();
         let (gateway, group) = (&mut self.gateway, &mut self.group);
         let clocks = (group.stamp_ms(), group.leader_clock());
         gateway.send_batches(clocks, |batch, time_ms| group.propose_batch(batch, time_ms));
-        group.messages().append(gateway.messages());
+        group.messages().append(&mut gateway.errands.messages);
         self.ask_read_indexes(false);
     }
 
@@ -260,7 +267,7 @@ impl Replica {
         let is_own = header.gateway == config.node && header.incarnation == config.incarnation;
         match admission {
             Admission::Apply => {
-                self.gateway.audit_batch(is_own);
+                self.gateway.audit.begin_batch(is_own);
                 let plan = is_own
                     .then(|| self.gateway.take_plan(header.sequence, &copy))
                     .flatten();
@@ -272,10 +279,10 @@ impl Replica {
                 }
                 self.apply_batch(entry, None, plan.map(|plan| (plan, None)));
             }
-            Admission::Seen if is_own && self.gateway.is_unapplied(header.sequence) => {
+            Admission::Seen if is_own && self.gateway.outbox.is_unapplied(header.sequence) => {
                 self.group.stop_as_old_copy()
             }
-            Admission::Gap if is_own => self.gateway.batch_skipped(),
+            Admission::Gap if is_own => self.gateway.outbox.gap(),
             Admission::Seen | Admission::Gap => {}
         }
     }
@@ -289,7 +296,7 @@ impl Replica {
     ) {
         let (gateway, group) = (&mut self.gateway, &mut self.group);
         gateway
-            .timing()
+            .timing
             .begin_batch_slice(group.store().applied_steps());
         let (cursor, own) = match own {
             None if gateway.is_in_relayed_batch() => {

@@ -21,11 +21,7 @@ pub(super) fn loan_count(shards: &mut Shards) -> u64 {
 }
 
 fn order_waits(shards: &mut Shards, plain: Plain) -> u64 {
-    shards
-        .group(plain.0)
-        .replica(1)
-        .all_metrics()
-        .relay_order_waits
+    shards.group(plain.0).replica(1).metrics().relay_order_waits
 }
 
 #[test]

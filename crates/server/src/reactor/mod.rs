@@ -599,7 +599,7 @@ impl Reactor {
         self.next_publish_us = now.mono_us + PUBLISH_INTERVAL_US;
         self.sample_disk();
         self.judge_urgency();
-        let mut metrics = self.parts.replica.all_metrics();
+        let mut metrics = self.parts.replica.metrics();
         self.reclaim_space(now, metrics.applied_index);
         self.judge_readiness(now, &mut metrics);
         if now.mono_us >= self.next_host_us {

@@ -17,7 +17,7 @@ const STALE_AFTER: Duration = Duration::from_secs(2);
 /// One publication of the reactor.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
-    pub(crate) replica: replica::AllMetrics,
+    pub(crate) replica: replica::Metrics,
     pub(crate) peers: Vec<PeerStatistics>,
     pub(crate) links: LinkStatistics,
     pub(crate) snapshots: SnapshotStatistics,

@@ -31,10 +31,17 @@ enum Request {
 pub(super) fn begin(node: &mut Node, deferred: Deferred) {
     match parse(&deferred.args()) {
         Ok(Request::Shard) => describe_shard(node, deferred),
-        Ok(Request::Mark(step)) => node.gateway.ask_group(GroupRequest::Mark(step, deferred)),
+        Ok(Request::Mark(step)) => node
+            .gateway
+            .errands
+            .requests
+            .push(GroupRequest::Mark(step, deferred)),
         Ok(Request::File(step)) => {
             let client = deferred.client;
-            node.gateway.ask_backup(BackupRequest { client, step });
+            node.gateway
+                .errands
+                .backups
+                .push(BackupRequest { client, step });
             node.gateway.wait_for(deferred, Awaited::Backup, None);
         }
         Err(text) => node.gateway.answer(deferred, |out| out.error(text)),

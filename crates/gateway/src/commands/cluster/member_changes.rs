@@ -19,8 +19,8 @@ impl Node<'_> {
             Ok(Begun::Proposed(goal, answer)) => {
                 // The other node probably drains as long as this one would.
                 let drain_us = match goal {
-                    Goal::Removed { .. } if gateway.drain_times.notice_us > 0 => {
-                        gateway.drain_times.total_us()
+                    Goal::Removed { .. } if gateway.drain.times.notice_us > 0 => {
+                        gateway.drain.times.total_us()
                     }
                     _ => 0,
                 };

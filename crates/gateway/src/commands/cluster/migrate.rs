@@ -125,7 +125,8 @@ pub(crate) fn poll(node: &mut Node, client: ClientId) {
         proceed(gateway, *request, migration, outcome);
     }
     let captured = gateway.session(client).capture.as_ref();
-    let bytes = captured.map_or(0, |it| it.byte_count()) + gateway.migrations.bytes_of(client);
+    let bytes =
+        captured.map_or(0, |it| it.byte_count()) + gateway.errands.migrations.bytes_of(client);
     gateway.sessions.set_bytes_elsewhere(client, bytes);
 }
 
@@ -194,7 +195,7 @@ fn send_keys(
             "invalid port".into(),
         ))));
     };
-    let started = gateway.migrations.start(MigrateRequest {
+    let started = gateway.errands.migrations.start(MigrateRequest {
         client,
         host: String::from_utf8_lossy(arguments.host).into_owned(),
         port,
@@ -222,7 +223,7 @@ fn parse_read(reply: Bytes, key: &mut MigratedKey) -> Option<Bytes> {
 impl Gateway {
     /// Completes a [`MigrateRequest`].
     pub fn answer_migration(&mut self, client: ClientId, answer: MigrateAnswer) {
-        self.migrations.end(client);
+        self.errands.migrations.end(client);
         if let Some(Awaited::Migration(migration)) = self.awaited(client) {
             let mut restored = answer.restored.into_iter();
             migration.keys.retain(|_| restored.next() == Some(true));

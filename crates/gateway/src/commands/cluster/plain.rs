@@ -26,13 +26,13 @@ pub(crate) fn check_cluster_command(node: &mut Node, client: ClientId) -> Option
     let mut parts = session.client_library_name.bytes().split(|it| *it == b'(');
     let name = parts.next()?;
     let (_, library) = (DETECTING_LIBRARIES.iter()).find(|(it, _)| it.as_bytes() == name)?;
-    if node.gateway.misled_library.is_none() {
+    if node.gateway.stats.misled_library.is_none() {
         tracing::warn!(
             client = session.info.peer_addr,
             "{library} takes this node for a Redis Cluster, and may refuse commands on several keys; \
              unless you use cluster clients on this port, run: quorate cli config set redis-mode plain"
         );
-        node.gateway.misled_library = Some(library);
+        node.gateway.stats.misled_library = Some(library);
     }
     None
 }

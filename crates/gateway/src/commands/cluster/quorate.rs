@@ -128,7 +128,9 @@ fn change_members(node: &mut Node, deferred: Deferred) {
     match parse_change(&deferred.args()) {
         Ok(request) => node
             .gateway
-            .ask_group(GroupRequest::Members(request, deferred)),
+            .errands
+            .requests
+            .push(GroupRequest::Members(request, deferred)),
         Err(text) => node.gateway.answer(deferred, |out| out.error(text)),
     }
 }

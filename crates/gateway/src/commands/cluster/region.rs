@@ -11,6 +11,7 @@ use raft::{EntryId, NodeId};
 
 use crate::commands::prelude::*;
 use crate::commands::reply::Fields;
+use crate::node::GroupRequest;
 use crate::region_step::{RegionStep, Rejoin};
 use crate::report::written;
 use crate::{record, values};
@@ -127,7 +128,11 @@ impl Node<'_> {
 
 fn begin(node: &mut Node, deferred: Deferred) {
     match parse(&deferred.args()[2..]) {
-        Some(step) => node.gateway.region_steps.push((step, deferred)),
+        Some(step) => node
+            .gateway
+            .errands
+            .requests
+            .push(GroupRequest::Region(step, deferred)),
         None => node.gateway.answer(deferred, |out| out.error(SYNTAX)),
     }
 }

@@ -45,7 +45,7 @@ fn begin(node: &mut Node, deferred: Deferred) {
         }
         Ok(Some(request)) => {
             let (now_us, is_anonymous) = (node.gateway.now.mono_us, node.is_unguarded());
-            (node.gateway.sharding).request(deferred.client, request, is_anonymous, now_us);
+            (node.gateway.sharded).request(deferred.client, request, is_anonymous, now_us);
             node.gateway.wait_for(deferred, Awaited::Agent, None);
         }
         Ok(None) => {
@@ -98,7 +98,7 @@ fn resume(node: &mut Node, words: &[&[u8]]) -> Result<(), &'static str> {
 
 impl Gateway {
     pub(crate) fn answer_shard_request(&mut self, token: u64, result: Result<ShardId, String>) {
-        if let Some(client) = self.sharding.askers.remove(&token)
+        if let Some(client) = self.sharded.askers.remove(&token)
             && matches!(self.awaited(client), Some(Awaited::Agent))
         {
             self.answer_blocked(client, |out| match result {
@@ -187,7 +187,7 @@ fn status(node: &Node, out: &mut Encoder<'_>) {
     }
     key(out, "waiting");
     let gateway = &node.gateway;
-    bulks(out, gateway.sharding.agent.waiting(gateway.now.mono_us));
+    bulks(out, gateway.sharded.agent.waiting(gateway.now.mono_us));
 }
 
 /// The fields from `silent-ms` on are missing if this shard's leader has not heard the shard.

@@ -66,7 +66,8 @@ pub(crate) fn unsharded_error(node: &Node, client: ClientId) -> Option<String> {
         return Some(store.down_error());
     }
     let is_direct = node.gateway.sessions.find(client)?.is_direct();
-    let is_wanted = node.gateway.configured(&kv::REDIS_MODE) == Some(kv::REDIS_MODE.default);
+    let is_wanted =
+        node.gateway.duties.configured.value(&kv::REDIS_MODE) == Some(kv::REDIS_MODE.default);
     (is_direct && !is_wanted).then(|| NOT_SHARDED.to_owned())
 }
 
@@ -187,7 +188,7 @@ fn with_local_facts<'a>(node: &Node, id: NodeId, listed: Listed<'a>) -> Listed<'
     let is_myself = id == node.gateway.config.node;
     let member = node.group.members().get(&id);
     let is_leaving = match is_myself {
-        true => node.gateway.is_leaving(),
+        true => node.gateway.drain.is_leaving(),
         false => member.is_some_and(|it| it.stopping.is_some()),
     };
     Listed {

@@ -35,7 +35,7 @@ pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
     inquiry.unanswered.ask(now_us, |peer, _| due.push(*peer));
     if inquiry.spans_shards && !due.is_empty() {
         let ask = inquiry.ask.clone();
-        (gateway.all_shards).inquire(node.group, gateway.now, &ask, &due);
+        (gateway.sharded.all_shards).inquire(node.group, gateway.now, &ask, &due);
     }
 }
 
@@ -58,7 +58,9 @@ impl Node<'_> {
     pub fn on_ask_subscribers(&mut self, from: NodeId, ask: &AskSubscribers) {
         if let Some(answer) = self.answer_inquiry(ask) {
             self.gateway
-                .send_to_peer(from, PeerMessage::Subscribers(answer));
+                .errands
+                .messages
+                .push((from, PeerMessage::Subscribers(answer)));
         }
     }
 

@@ -3,7 +3,7 @@
 //! Connections are not in the log. The client's node sends the request as a peer message, and the
 //! command's own module makes the reply from the answers. The messages are named after PUBSUB.
 //!
-//! The CLIENT commands also go to the nodes of [other shards](crate::all_shards). The relay cannot take
+//! The CLIENT commands also go to the nodes of [other shards](crate::sharded::all_shards). The relay cannot take
 //! them, because they depend on the calling session, and one address must be unique among all shards.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +14,12 @@ use group::{AskSubscribers, PeerMessage};
 use kv::ShardRule;
 use raft::NodeId;
 
-use crate::all_shards;
 use crate::commands::answers_for_cluster;
 use crate::commands::prelude::*;
 use crate::round::Round;
 use crate::session::blocked::{Awaited, Blocked, Inquiry, Peer};
 use crate::session::ids::IdRange;
+use crate::sharded::all_shards;
 
 /// The largest request or answer. They share a connection with Raft's heartbeats.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -85,7 +85,7 @@ pub(super) fn ask(
         let far = far.map(|(shard, member)| (shard, NodeId(member.id)));
         let far = far.filter(|&(shard, peer)| selects(IdRange::new(Some(shard), peer)));
         asked.extend(far.map(|(shard, peer)| Peer::Far(shard, peer)));
-        (node.gateway.all_shards).inquire(node.group, node.gateway.now, &ask, &asked);
+        (node.gateway.sharded.all_shards).inquire(node.group, node.gateway.now, &ask, &asked);
     }
     if spec.shard_rule() == ShardRule::Clients && answers_for_cluster(node, request.client) {
         let state = node.group.store().shards();
@@ -101,7 +101,7 @@ pub(super) fn ask(
     unanswered.add(asked, 0);
     unanswered.ask(node.gateway.now.mono_us, |peer, _| {
         if let Peer::Member(peer) = *peer {
-            (node.gateway).send_to_peer(peer, PeerMessage::AskSubscribers(ask.clone()));
+            (node.gateway.errands.messages).push((peer, PeerMessage::AskSubscribers(ask.clone())));
         }
     });
     Inquiry {

@@ -32,11 +32,11 @@ pub(super) fn authenticate(
         && let Some(user) = user_of_login(node, username, digest)
     {
         node.log_in(client, &user, digest);
-        node.gateway.audit_login(client, command);
+        node.gateway.auditor().record_login(client, command);
         return true;
     }
     if sentinel::access::log_in(node, client, password) {
-        node.gateway.audit_login(client, command);
+        node.gateway.auditor().record_login(client, command);
         return true;
     }
     let denial = Denial::new(Reason::Login, command.as_bytes());
@@ -137,7 +137,9 @@ fn log_entry(
     context: Context,
     username: Option<&[u8]>,
 ) {
-    gateway.audit_denial(client, denial, context, username);
+    gateway
+        .auditor()
+        .record_denial(client, denial, context, username);
     let Some(session) = gateway.sessions.find(client) else {
         return;
     };

@@ -63,12 +63,6 @@ pub(crate) const DISCARD_WITHOUT_MULTI: &str = "ERR DISCARD without MULTI";
 pub(crate) const NESTED_MULTI: &str = "ERR MULTI calls can not be nested";
 pub(crate) const WATCH_INSIDE_MULTI: &str = "ERR WATCH inside MULTI is not allowed";
 
-/// The reply to an EXEC that is itself refused: the transaction is gone, and the reply says so.
-pub(crate) fn refused_exec(refusal: &[u8]) -> Vec<u8> {
-    let reason = refusal.strip_prefix(b"ERR ").unwrap_or(refusal);
-    [b"EXECABORT Transaction discarded because of: ", reason].concat()
-}
-
 /// Returns true if a pause of writes holds back any of the queued commands.
 pub(crate) fn is_paused_as_write(multi: &Multi, store: &kv::Store) -> bool {
     let mut reader = Reader::new(&multi.commands);

@@ -244,12 +244,12 @@ fn resetstat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Enco
     node.gateway.stats.reset(Base {
         connections: node.gateway.sessions.total(),
         evicted_clients: node.gateway.sessions.account.evicted_count,
-        input_bytes: node.gateway.host().net_input_bytes,
-        output_bytes: node.gateway.host().net_output_bytes,
-        threaded_reads: node.gateway.host().threaded_reads,
-        threaded_writes: node.gateway.host().threaded_writes,
+        input_bytes: node.gateway.stats.host.net_input_bytes,
+        output_bytes: node.gateway.stats.host.net_output_bytes,
+        threaded_reads: node.gateway.stats.host.threaded_reads,
+        threaded_writes: node.gateway.stats.host.threaded_writes,
     });
-    node.gateway.defrag.reset_stats();
+    node.gateway.duties.defrag.reset_stats();
     node.group.store().reset_stats();
     out.ok();
 }

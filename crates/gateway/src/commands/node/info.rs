@@ -5,13 +5,13 @@
 
 use kv::users::UserId;
 
-use crate::all_shards::{Census, Counts};
 use crate::commands::facts::{answers_for_cluster, is_standalone, peers};
 use crate::commands::modules;
 use crate::commands::prelude::*;
 use crate::commands::replication::{role, sentinel::reports};
 use crate::report::written;
 use crate::session::blocked::{Awaited, Blocked};
+use crate::sharded::all_shards::{Census, Counts};
 use crate::watch::pubsub::Topic;
 
 use super::memory::{Figures, percentage};
@@ -90,7 +90,11 @@ pub(crate) fn needs_counts(
 pub(crate) fn begin_counts(node: &mut Node, request: Deferred) {
     let (gateway, state) = (&mut *node.gateway, node.group.store().shards());
     let census = Census::new(gateway.random.next_u64(), state, gateway.now.mono_us);
-    gateway.all_shards.censuses.insert(request.client, census);
+    gateway
+        .sharded
+        .all_shards
+        .censuses
+        .insert(request.client, census);
     gateway.wait_for(request, Awaited::Counts, Some(Census::TIMEOUT_US));
 }
 
@@ -98,8 +102,8 @@ pub(crate) fn begin_counts(node: &mut Node, request: Deferred) {
 pub(crate) fn poll_counts(node: &mut Node, client: ClientId, out: &mut Encoder<'_>) {
     let (gateway, store) = (&mut *node.gateway, node.group.store());
     let now_us = gateway.now.mono_us;
-    let overview = gateway.sharding.agent.overview(now_us);
-    let total = match gateway.all_shards.censuses.get_mut(&client) {
+    let overview = gateway.sharded.agent.overview(now_us);
+    let total = match gateway.sharded.all_shards.censuses.get_mut(&client) {
         Some(census) => census.total(store, overview, now_us),
         None => Some(Err("the connection is closing".to_owned())),
     };
@@ -108,7 +112,7 @@ pub(crate) fn poll_counts(node: &mut Node, client: ClientId, out: &mut Encoder<'
     {
         let args = request.args.clone();
         let args = Vec::from_iter(args.iter().map(Vec::as_slice));
-        gateway.all_shards.censuses.remove(&client);
+        gateway.sharded.all_shards.censuses.remove(&client);
         report(node, client, &args, total, out);
     }
 }
@@ -200,14 +204,14 @@ fn clients(node: &Node, fields: &mut Fields) {
     });
     fields.add("clients_in_timeout_table", timed.count());
     fields.add("sessions", node.group.store().session_count());
-    fields.add("session_reply_bytes", gateway.kept.bytes());
+    fields.add("session_reply_bytes", gateway.sidecars.kept.bytes());
     let backlog = &gateway.watchers.pubsub.backlog;
     fields.add("session_message_bytes", backlog.bytes());
 }
 
 fn memory(node: &Node, fields: &mut Fields) {
     let store = node.group.store();
-    let host = node.gateway.host();
+    let host = &node.gateway.stats.host;
     let figures = Figures::of(node);
     let dataset = store.data_bytes();
     // Alerts compare `used_memory` with `maxmemory`, so it is the count that the limit applies to.
@@ -283,7 +287,7 @@ fn memory(node: &Node, fields: &mut Fields) {
     fields.add("mem_aof_buffer", node.entry_bytes());
     fields.add(
         "active_defrag_running",
-        u8::from(node.gateway.is_defragging()),
+        u8::from(node.gateway.duties.defrag.is_running()),
     );
     fields.add(
         "lazyfree_pending_objects",
@@ -293,7 +297,7 @@ fn memory(node: &Node, fields: &mut Fields) {
 
 fn stats(node: &Node, fields: &mut Fields) {
     let (gateway, stats) = (&node.gateway, &node.gateway.stats);
-    let (host, base, pubsub) = (gateway.host(), &stats.base, &gateway.watchers.pubsub);
+    let (host, base, pubsub) = (&gateway.stats.host, &stats.base, &gateway.watchers.pubsub);
     let connections = gateway.sessions.total().saturating_sub(base.connections);
     let store = node.group.store().stats();
     let rates = &stats.rates;
@@ -325,8 +329,14 @@ fn stats(node: &Node, fields: &mut Fields) {
     fields.add("expired_stale_perc", format_args!("{overdue:.2}"));
     fields.add("expired_time_cap_reached_count", 0);
     fields.add("evicted_keys", store.evicted_keys);
-    fields.add("active_defrag_hits", node.gateway.defrag.moved_blocks);
-    fields.add("active_defrag_misses", node.gateway.defrag.kept_blocks);
+    fields.add(
+        "active_defrag_hits",
+        node.gateway.duties.defrag.moved_blocks,
+    );
+    fields.add(
+        "active_defrag_misses",
+        node.gateway.duties.defrag.kept_blocks,
+    );
     fields.add("active_defrag_key_hits", 0);
     fields.add("active_defrag_key_misses", 0);
     let evicted_count = gateway.sessions.account.evicted_count;
@@ -357,8 +367,11 @@ fn stats(node: &Node, fields: &mut Fields) {
 
 fn cpu(node: &Node, fields: &mut Fields) {
     let seconds = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
-    fields.add("used_cpu_sys", seconds(node.gateway.host().cpu_sys_us));
-    fields.add("used_cpu_user", seconds(node.gateway.host().cpu_user_us));
+    fields.add("used_cpu_sys", seconds(node.gateway.stats.host.cpu_sys_us));
+    fields.add(
+        "used_cpu_user",
+        seconds(node.gateway.stats.host.cpu_user_us),
+    );
     fields.add("used_cpu_sys_children", "0.000000");
     fields.add("used_cpu_user_children", "0.000000");
 }

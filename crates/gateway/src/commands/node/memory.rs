@@ -51,7 +51,11 @@ impl Figures {
         let (gateway, store) = (&node.gateway, node.group.store());
         let allocations = store.allocations();
         let report = node.memory_report_with(allocations);
-        let allocated_bytes = gateway.live_bytes().unwrap_or(report.allocated_bytes());
+        let allocated_bytes = gateway
+            .duties
+            .defrag
+            .live_bytes()
+            .unwrap_or(report.allocated_bytes());
         let replicas = gateway.sessions.iter().filter(|(_, it)| it.is_attached);
         let replica_bytes = replicas.map(|(_, it)| it.total_bytes() as u64).sum();
         Figures {
@@ -60,7 +64,7 @@ impl Figures {
             startup_bytes: gateway.stats.startup_bytes.unwrap_or(0),
             overhead_bytes: allocated_bytes.saturating_sub(store.data_bytes()),
             dataset_percentage: percentage(report.data_bytes, allocated_bytes),
-            fragmentation: percentage(gateway.host().rss_bytes, allocated_bytes) / 100.0,
+            fragmentation: percentage(gateway.stats.host.rss_bytes, allocated_bytes) / 100.0,
             replica_bytes,
             normal_bytes: report.client_bytes.saturating_sub(replica_bytes),
             report,
@@ -70,10 +74,10 @@ impl Figures {
 
 /// `MEMORY MALLOC-STATS`
 fn malloc_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(allocated) = node.gateway.live_bytes() else {
+    let Some(allocated) = node.gateway.duties.defrag.live_bytes() else {
         return out.bulk(b"Stats not supported for the current allocator");
     };
-    let host = node.gateway.host();
+    let host = &node.gateway.stats.host;
     let (resident, peak) = (host.rss_bytes, host.rss_peak_bytes);
     let lines = format!("Allocated: {allocated}\nResident: {resident}\nPeak resident: {peak}\n");
     out.bulk(lines.as_bytes());
@@ -81,7 +85,7 @@ fn malloc_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut E
 
 /// `MEMORY PURGE`. The work goes on after the reply.
 fn purge(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    node.gateway.defrag.request();
+    node.gateway.duties.defrag.request();
     out.ok();
 }
 
@@ -90,7 +94,7 @@ fn stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<
     let (store, figures) = (node.group.store(), Figures::of(node));
     let keys: usize = (0..kv::DATABASE_COUNT).map(|db| store.key_count(db)).sum();
     let (report, total) = (&figures.report, figures.allocated_bytes);
-    let peak = node.gateway.host().rss_peak_bytes.max(total);
+    let peak = node.gateway.stats.host.rss_peak_bytes.max(total);
     let counts = [
         ("peak.allocated", peak),
         ("total.allocated", total),

@@ -46,7 +46,9 @@ const SAVE_IN_PROGRESS: &str = "ERR Background save already in progress";
 /// `SAVE`: replies when the snapshot is durable. Only this connection waits for it.
 fn save(node: &mut Node, deferred: Deferred) {
     node.gateway
-        .ask_group(GroupRequest::Snapshot(Some(deferred)));
+        .errands
+        .requests
+        .push(GroupRequest::Snapshot(Some(deferred)));
 }
 
 impl Gateway {
@@ -75,7 +77,7 @@ pub(crate) fn poll_save(node: &Node, name: u64, out: &mut Encoder<'_>) {
 
 /// Returns true if a snapshot is requested or under way.
 fn is_saving(node: &Node) -> bool {
-    let mut requests = node.gateway.requests().iter();
+    let mut requests = node.gateway.errands.requests.iter();
     node.group.compaction().is_running()
         || requests.any(|request| matches!(request, GroupRequest::Snapshot(_)))
 }
@@ -90,7 +92,10 @@ fn bgsave(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<
     if is_saving(node) {
         return out.error(SAVE_IN_PROGRESS);
     }
-    node.gateway.ask_group(GroupRequest::Snapshot(None));
+    node.gateway
+        .errands
+        .requests
+        .push(GroupRequest::Snapshot(None));
     out.simple("Background saving started");
 }
 
@@ -145,7 +150,7 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
         status(!node.group.consensus().disk_full),
     );
     fields.add("aof_last_cow_size", 0);
-    fields.add("aof_current_size", node.gateway.host().log_bytes);
+    fields.add("aof_current_size", node.gateway.stats.host.log_bytes);
     // The log continues the last snapshot, as an append-only file continues its base.
     fields.add("aof_base_size", last.map_or(0, |last| last.bytes));
     fields.add("aof_pending_rewrite", 0);
@@ -157,8 +162,11 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
     fields.add("aof_delayed_fsync", 0);
     fields.add("snapshot_index", last.map_or(0, |last| last.last.index.0));
     fields.add("snapshot_bytes", last.map_or(0, |last| last.bytes));
-    fields.add("snapshot_disk_bytes", node.gateway.host().snapshot_bytes);
-    fields.add("log_disk_bytes", node.gateway.host().log_bytes);
+    fields.add(
+        "snapshot_disk_bytes",
+        node.gateway.stats.host.snapshot_bytes,
+    );
+    fields.add("log_disk_bytes", node.gateway.stats.host.log_bytes);
     fields.add("log_first_index", node.group.consensus().first.0);
     fields.add("log_bytes_since_snapshot", compaction.log_bytes());
 }

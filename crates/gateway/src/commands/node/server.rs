@@ -120,7 +120,7 @@ fn shutdown(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encode
     if abort {
         return out.error("ERR No shutdown in progress.");
     }
-    node.gateway.ask_shutdown(Shutdown {
+    node.gateway.errands.shutdown = Some(Shutdown {
         now: nosave || at_once,
     });
 }

@@ -7,6 +7,7 @@ use crate::commands::facts::{endpoint, is_plain};
 use crate::node::Node;
 use crate::record;
 use crate::resumption::Obstacle;
+use crate::sidecars::session_obstacle;
 
 /// A node is slow if its requests wait for this long.
 const SLOW_US: u64 = 1_000_000;
@@ -31,27 +32,15 @@ record! {
     "voter" pub is_voter: bool = node.group.is_voter();
     /// True if the node serves, or runs a long command as all others do.
     "available" pub is_available: bool = node.group.is_available() && node.group.refusal().is_none();
-    "leaving" pub is_leaving: bool = node.gateway.is_leaving();
+    "leaving" pub is_leaving: bool = node.gateway.drain.is_leaving();
     "slow" pub is_slow: bool =
         node.group.request_delay_us() >= SLOW_US && node.group.store().paused_command().is_none();
     /// A reading of the node's monotonic clock, for the deadlines of requests.
     "clock" pub clock_us: Option<u64> = Some(node.gateway.now.mono_us);
     /// The reason why the cluster opens no sessions.
-    "obstacle" pub obstacle: Option<Obstacle> = node.session_obstacle();
+    "obstacle" pub obstacle: Option<Obstacle> = session_obstacle(node.group);
     /// The members' addresses for clients. Only a client that has logged in gets them.
     "member_" pub members: BTreeMap<u64, String> = members(node, client);
-}
-
-impl Node<'_> {
-    pub(crate) fn session_obstacle(&self) -> Option<Obstacle> {
-        if self.group.store().shards().is_sharded() {
-            Some(Obstacle::Shards)
-        } else if self.group.machine().feature_level() < levels::SESSIONS {
-            Some(Obstacle::Level)
-        } else {
-            None
-        }
-    }
 }
 
 fn members(node: &Node, client: ClientId) -> BTreeMap<u64, String> {

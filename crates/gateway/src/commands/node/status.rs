@@ -91,7 +91,7 @@ record! {
     /// The setting `feature-level-hold`.
     "feature_level_hold" pub holds_level: bool = gateway.settings.holds_feature_level;
     /// The time for which the node has known a higher level than the cluster has, or 0.
-    "feature_level_held_seconds" pub held_seconds: u64 = gateway.held_seconds(group);
+    "feature_level_held_seconds" pub held_seconds: u64 = gateway.duties.upgrade.held_seconds(group, gateway.now);
     /// The lead of the node's wall clock over the median of the voters.
     "clock_off_ms" pub clock_off_ms: Option<i64> =
         group.log_clock().off_ms(gateway.config.node, &group.ids(true).collect());
@@ -149,19 +149,19 @@ record! {
     "memory_accounts" pub memory: Option<MemoryReport> = Some(node.memory_report());
     /// A client library that needs `redis-mode plain`, if one has connected and the cluster lacks that mode.
     "needs_plain_mode" pub misled_library: Option<String> =
-        node.gateway.misled_library.filter(|_| !is_plain(node, false)).map(Into::into);
+        node.gateway.stats.misled_library.filter(|_| !is_plain(node, false)).map(Into::into);
     /// True if the default user does not ask for this node's configured password.
     "requirepass_ignored" pub ignores_requirepass: Option<bool> = node.ignores_requirepass().then_some(true);
     /// The reason why a setting of the cluster in this node's configuration cannot take effect.
-    "setting_refused" pub refused_setting: Option<String> = node.check_configured_settings().map(|it| it.of_configuration());
+    "setting_refused" pub refused_setting: Option<String> = node.review().check_configured_settings().map(|it| it.of_configuration());
     /// Sentences about a `maxmemory` that is configured as a share.
-    "share_note_" pub share_notes: BTreeMap<u64, String> = numbered(node.share_notes());
+    "share_note_" pub share_notes: BTreeMap<u64, String> = numbered(node.gateway.duties.configured.share_notes(node.group, node.gateway.now));
     /// On the leader, a sentence for each value that stays in force although its line is gone.
-    "line_note_" pub line_notes: BTreeMap<u64, String> = numbered(node.line_notes());
+    "line_note_" pub line_notes: BTreeMap<u64, String> = numbered(node.review().line_notes());
     /// The part of the data that belongs to loans, and so does not count towards `maxmemory`.
     "exempt_bytes" pub exempt_bytes: Option<u64> = Some(node.group.store().exempt_bytes()).filter(|it| *it > 0);
     /// A sentence for each setting of this node that waits for a feature level.
-    "setting_waits_" pub waiting_settings: BTreeMap<u64, String> = numbered(node.waiting_settings());
+    "setting_waits_" pub waiting_settings: BTreeMap<u64, String> = numbered(node.gateway.duties.configured.waiting(node.group));
     /// True if a certificate without a user gets all rights.
     "certificate_fallback_open" pub has_open_fallback: Option<bool> = node.has_open_fallback().then_some(true);
     "acl_file_awaits_level" pub has_early_users: Option<bool> = node.gateway.access.sources.awaits_level().then_some(true);

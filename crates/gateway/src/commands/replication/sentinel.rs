@@ -189,7 +189,11 @@ fn failover(node: &mut Node, request: Deferred) {
         None => "NOGOODSLAVE No suitable replica to promote",
         Some(id) => {
             drop(args);
-            return node.gateway.ask_group(GroupRequest::Failover(id, request));
+            return node
+                .gateway
+                .errands
+                .requests
+                .push(GroupRequest::Failover(id, request));
         }
     };
     node.gateway.answer(request, |out| out.error(refusal));

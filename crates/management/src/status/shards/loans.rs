@@ -2,7 +2,6 @@
 //!
 //! Every replica of a shard has the same loans. An operation counts only at the node of its client.
 
-use replica::AllMetrics;
 use replica::{Metrics, record};
 use serde_json::{Value, json};
 use shards::ShardId;
@@ -53,7 +52,7 @@ impl LoanWatch {
     pub(in crate::status) fn observe(
         &mut self,
         now_us: u64,
-        metrics: &AllMetrics,
+        metrics: &Metrics,
         is_sample: bool,
     ) {
         let recent_us = self.crowded_us.filter(|it| now_us < it + CROWDED_US);
@@ -236,8 +235,8 @@ mod tests {
 
     #[test]
     fn rates_cover_the_last_sample_and_a_crowd_is_remembered() {
-        let (mut watch, mut metrics) = (LoanWatch::default(), AllMetrics::default());
-        let mut look = |seconds: u64, metrics: &AllMetrics| {
+        let (mut watch, mut metrics) = (LoanWatch::default(), Metrics::default());
+        let mut look = |seconds: u64, metrics: &Metrics| {
             watch.observe(seconds * 1_000_000, metrics, seconds.is_multiple_of(5));
             let it = LoanReport::of(metrics, &watch);
             (

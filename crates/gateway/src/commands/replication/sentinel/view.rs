@@ -27,7 +27,7 @@ pub(crate) fn current_master(node: &Node) -> Option<NodeId> {
 /// Returns true if a member takes clients, as far as this node knows.
 pub(super) fn serves_clients(node: &Node, id: NodeId) -> bool {
     match id == node.gateway.config.node {
-        true => node.group.serves(id) && !node.gateway.is_leaving(),
+        true => node.group.serves(id) && !node.gateway.drain.is_leaving(),
         false => node.group.stays(id),
     }
 }

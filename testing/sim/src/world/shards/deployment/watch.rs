@@ -327,7 +327,7 @@ impl Deployment<'_> {
             .listed_members()
             .filter(|it| *it.0 != node.id);
         let readings = Readings {
-            replica: &replica.all_metrics(),
+            replica: &replica.metrics(),
             traffic: &replica.traffic(),
             peers: peers
                 .map(|(id, it)| PeerLink {

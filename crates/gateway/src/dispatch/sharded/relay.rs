@@ -1,0 +1,460 @@
+//! Gives the requests of a sharded cluster's plain clients to the [`relay`].
+//!
+//! The requests that a client has at the relay count as one run in flight. So a command without keys waits for
+//! them, and they wait for it.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use bytes::Bytes;
+use group::entry::batch::Watch;
+use group::entry::command::Reader;
+use kv::routing::{Need, Reach, Refusal, deletes_documents, names_channels};
+use kv::{Bound, CommandFlags, CommandSpec, SPLIT_COMMANDS, ShardRule, Store};
+use relay::{Context, Operation, Request};
+use resp::Protocol;
+use shards::loans::Stored as _;
+use shards::{Route, Standing};
+
+use crate::client::{ClientId, ClientPort};
+use crate::commands::COMMANDS;
+use crate::commands::kinds::{Kind, kind};
+use crate::node::Node;
+use crate::session::{ContextFacts, Multi, Session};
+use crate::sharded::place;
+
+use super::feeds::lists_feeds;
+use super::pipelines::{is_plain, pipelining};
+use super::search::{UNRELAYABLE, is_unrelayable};
+use crate::dispatch::multi::leaves_queue;
+use crate::dispatch::{Run, Taken, Target};
+
+const CHANGES_SESSION: &str = "ERR a relayed transaction cannot subscribe or change the protocol, nothing was \
+    written; send that command before MULTI";
+
+/// The version that a session keeps for a watch whose real one the relay has.
+const AT_RELAY: u64 = 0;
+
+/// The names of the databases, for the SELECT that a relayed transaction gets.
+const DATABASES: [&[u8]; kv::DATABASE_COUNT as usize] = [
+    b"0", b"1", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9", b"10", b"11", b"12", b"13", b"14",
+    b"15",
+];
+
+/// The way in which the relay runs a request.
+#[derive(Clone, Copy, Debug)]
+enum Form {
+    Whole(Need),
+    /// It runs once for each slot of its keys, because it is MIGRATE, or a shard is below the feature level of loans.
+    Split,
+    /// It may use any keys. It borrows them, unless it is divisible and only reads, or `split-commands` is on.
+    Crossing,
+}
+
+impl Node<'_> {
+    /// Returns true if this node relays for a client, instead of redirecting it.
+    pub(in crate::dispatch) fn relays_for(&self, client: ClientId) -> bool {
+        let session = self.gateway.sessions.find(client);
+        let standing = self.group.store().shards().standing();
+        matches!(standing, Standing::Open | Standing::Retired)
+            && session.is_some_and(|session| session.info.port == ClientPort::Data)
+    }
+
+    /// Returns true if a request of the direct port needs the relay, because its key may be lent. A WAIT needs
+    /// the relay once such a request has used it.
+    pub(super) fn follows_loan(
+        &self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> bool {
+        let store = self.group.store();
+        let session = self.gateway.sessions.find(client);
+        let Some(session) = session.filter(|it| it.info.port == ClientPort::Direct) else {
+            return false;
+        };
+        if self.counts_relayed_writes(client, spec) {
+            return store.shards().standing() != Standing::Closed;
+        }
+        let is_exec = matches!(kind(spec.id), Kind::Exec);
+        let has_watches = is_exec && session.watches().iter().any(|it| it.version == AT_RELAY);
+        (has_watches || store.has_loans())
+            && (is_exec || session.multi().is_none())
+            && matches!(self.need(client, spec, args), Ok(Need::Slot(slot))
+                if store.shards().route(slot) == Route::Here && (has_watches || store.has_loans_in(slot)))
+            && !names_channels(spec)
+    }
+
+    /// Breaks if the request is the relay's, or must wait. Otherwise returns its refusal, if it has one.
+    pub(super) fn offer_to_relay(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Option<String>> {
+        let state = self.group.store().shards();
+        let holds_databases = state.is_first() && state.standing() == Standing::Open;
+        let session = self.gateway.session(client);
+        let (in_transaction, is_tracking) = (session.multi().is_some(), session.tracker.is_some());
+        // A command stays behind the scripts of its pipeline at the relay, instead of waiting for their replies.
+        let follows_relayed = session.awaits_relayed_reads()
+            && !in_transaction
+            && is_on_data(spec.id)
+            && !spec.key_specs.is_empty();
+        let rule = spec.shard_rule();
+        if rule == ShardRule::Tracking {
+            self.pass_end_of_tracking(client, run)?;
+            self.start_listening(client, run, spec, args)?;
+        }
+        let form = match self.need(client, spec, args) {
+            Ok(Need::Slot(slot)) if self.reads_here(client, run, spec, slot) => {
+                return Continue(None);
+            }
+            need if self.crosses(client, (spec, args), need) => Form::Crossing,
+            Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => {
+                Form::Split
+            }
+            Err(Refusal::CrossSlot) if !in_transaction && relay::migrates_keys(spec, args) => {
+                Form::Split
+            }
+            Err(refusal) => return Continue(Some(refusal.to_string())),
+            Ok(_) if !in_transaction && lists_feeds(spec, args) => Form::Whole(Need::Keyspace),
+            Ok(Need::Keyspace) if rule == ShardRule::Feeds => return Continue(None),
+            Ok(Need::FirstShard) if holds_databases && !follows_relayed => return Continue(None),
+            Ok(need @ (Need::Slot(_) | Need::FirstShard)) => Form::Whole(need),
+            Ok(need) if !in_transaction && self.spans_shards(client, spec) => Form::Whole(need),
+            Ok(need) if rule == ShardRule::Broadcast && self.relays_message(client, run, args) => {
+                Form::Whole(need)
+            }
+            Ok(_) => return Continue(None),
+        };
+        // Invalidations wait for the requests in flight, so those must end.
+        let holds_invalidations = is_tracking
+            && self.session(client).awaits_relayed_reads()
+            && self.gateway.watchers.tracking.has_queued(client);
+        if holds_invalidations || self.is_paused(client, spec, args) {
+            return Break(Taken::No);
+        }
+        let is_common = rule == ShardRule::FlushScripts && self.counts_script_flushes();
+        let (kind, session) = (kind(spec.id), self.gateway.session(client));
+        session.last_command = COMMANDS.by_id(spec.id);
+        match session.multi() {
+            Some(_) if !leaves_queue(spec, kind) => {
+                Break(self.queue(client, run, spec, kind, args))
+            }
+            Some(multi) if multi.changes_connection => Continue(Some(CHANGES_SESSION.to_owned())),
+            Some(_) if is_unrelayable(session, matches!(form, Form::Crossing)) => {
+                Continue(Some(UNRELAYABLE.to_owned()))
+            }
+            _ if run.target != Target::Undecided || !session.may_relay() => Break(Taken::No),
+            _ if is_common => Break(self.start_script_flush(client, run, spec, args)),
+            _ if matches!(form, Form::Whole(Need::Flush)) => {
+                self.start_deletion(client, run, spec, args)
+            }
+            _ if spec.may_pop() => self.start_relayed_pop((client, run), spec, args, form),
+            _ => Break(self.start_relayed((client, run), spec, args, form)),
+        }
+    }
+
+    /// Starts a request that may be a pop. The latest replies stand for the keys that other shards have.
+    fn start_relayed_pop(
+        &mut self,
+        (client, run): (ClientId, &mut Run),
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        form: Form,
+    ) -> ControlFlow<Taken, Option<String>> {
+        let Some(mut forecast) = self.forecast(client, Some((spec, args))) else {
+            return Break(self.start_relayed((client, run), spec, args, form));
+        };
+        if forecast.room_bytes == 0 {
+            forecast.room_bytes = self.gateway.blocked.held.relayed_bytes;
+        }
+        // The report of a blocking pop has its elements twice.
+        if spec.flags.contains(CommandFlags::BLOCKING) {
+            forecast.room_bytes *= 2;
+        }
+        let bytes = self.admit_pop(client, run, forecast)?;
+        let taken = self.start_relayed((client, run), spec, args, form);
+        if taken == Taken::Yes {
+            self.session(client).relayed_mut().has_pops = true;
+            (self.gateway.sessions).promise_relayed(client, |it| it + bytes);
+        }
+        Break(taken)
+    }
+
+    /// Returns true if a request is a lone read of this shard, which needs no relay. If its key leaves before it runs,
+    /// it is [repeated](crate::reply) at the relay.
+    ///
+    /// Writes always take the lane, which keeps them behind an earlier one that has got `UNCERTAIN`.
+    #[inline]
+    fn reads_here(&self, client: ClientId, run: &Run, spec: &CommandSpec, slot: u16) -> bool {
+        let store = self.group.store();
+        let is_free =
+            |it: &Session| !it.has_run_in_flight() && it.multi().is_none() && is_plain(it);
+        run.is_last
+            && run.target == Target::Undecided
+            && matches!(kind(spec.id), Kind::Read)
+            && store.shards().route(slot) == Route::Here
+            && !store.has_loans_in(slot)
+            && !spec.flags.contains(CommandFlags::BLOCKING)
+            && !matches!(spec.bound, Bound::Script)
+            && self.gateway.sessions.find(client).is_some_and(is_free)
+            && self.gateway.busy_script().is_none()
+            && relay::Sessions::is_fit(self)
+    }
+
+    /// Starts a flush, or an FT.DROPINDEX with DD. Returns its refusal, if it has one.
+    #[cold]
+    fn start_deletion(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Option<String>> {
+        if let Some(error) = self.await_definitions(client, run)? {
+            return Continue(Some(error));
+        }
+        // An alias may change between two shards.
+        let name = deletes_documents(spec, args).then(|| self.group.store().index_name(0, args[1]));
+        let (name, mut args) = (name.flatten(), args.to_vec());
+        if let Some(name) = &name {
+            args[1] = name;
+        }
+        Break(self.start_relayed((client, run), spec, &args, Form::Whole(Need::Flush)))
+    }
+
+    /// Returns true if a request may need keys of several shards, and all shards can lend them.
+    #[inline]
+    fn crosses(
+        &self,
+        client: ClientId,
+        (spec, args): (&CommandSpec, &[&[u8]]),
+        need: Result<Need, Refusal>,
+    ) -> bool {
+        let session = || self.gateway.sessions.find(client);
+        let is_exec = || matches!(kind(spec.id), Kind::Exec);
+        let crosses = match need {
+            // A script without keys may use any. So may one of another database, which can select database 0.
+            Ok(Need::Nothing | Need::FirstShard) => session().is_some_and(|it| match it.multi() {
+                Some(multi) => is_exec() && multi.has_script && !multi.aborted,
+                None => matches!(spec.bound, Bound::Script),
+            }),
+            Ok(_) => false,
+            // Each of its commands was checked when it was queued.
+            Err(_) if is_exec() => true,
+            Err(Refusal::CrossSlot) if relay::is_split(spec, args) => true,
+            // A misplaced password of MIGRATE looks like a key, and a loan would write it to the log.
+            Err(_) if names_channels(spec) || spec.shard_rule() == ShardRule::Migrate => false,
+            Err(_) => {
+                session().is_some_and(|it| Reach::default().add(spec, it.queued_db(), args).is_ok())
+            }
+        };
+        crosses && self.group.store().may_borrow() && self.gateway.old_shard().is_none()
+    }
+
+    fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {
+        match spec.shard_rule() {
+            ShardRule::EachWritten => self.counts_relayed_writes(client, spec),
+            _ => relay::spans_shards(spec),
+        }
+    }
+
+    /// Returns true for a WAIT that only the relay can answer, because the client may have written through it.
+    #[inline]
+    pub(super) fn counts_relayed_writes(&self, client: ClientId, spec: &CommandSpec) -> bool {
+        let gateway = &*self.gateway;
+        spec.shard_rule() == ShardRule::EachWritten
+            && (gateway.sessions.find(client)).is_some_and(|it| it.multi().is_none())
+            && (gateway.sharded.relaying.as_ref()).is_some_and(|it| it.relay.is_connected(client))
+    }
+
+    fn start_relayed(
+        &mut self,
+        (client, run): (ClientId, &Run),
+        spec: &CommandSpec,
+        args: &[&[u8]],
+        form: Form,
+    ) -> Taken {
+        let wants_totals = spec.shard_rule() == ShardRule::Query
+            && self
+                .shard_levels()
+                .all(|it| it >= Some(levels::SHARD_TOTALS));
+        self.survey_shards();
+        let mut facts = self.context_facts(client);
+        if let Some(facts) = facts.as_mut().filter(|_| lists_feeds(spec, args)) {
+            // The list is the same in all databases, and later shards have only this one.
+            facts.database = 0;
+        }
+        let session = self.session(client);
+        let new_facts = facts.filter(|it| session.relayed_mut().context != Some(*it));
+        let context = new_facts.map(|it| context_of(session, it));
+        let has_script =
+            matches!(spec.bound, Bound::Script) || session.multi().is_some_and(|it| it.has_script);
+        // Only the shard that runs a script sees its flushes and refusals.
+        if has_script {
+            let origin = self.gateway.auditor().actor(client).origin();
+            self.gateway.relay().name_client(client, origin);
+        }
+        let session = self.session(client);
+        let is_tracking = session.tracker.is_some();
+        if (is_tracking || session.is_tracked_by_relay()) && facts.is_some() {
+            self.pass_tracking(client);
+        }
+        let (gateway, store) = (&mut *self.gateway, self.group.store());
+        let place = place(self.group, gateway.now);
+        let Some(session) = gateway.sessions.find_mut(client) else {
+            return Taken::No;
+        };
+        if spec.shard_rule() == ShardRule::EachWritten
+            && let Some(relaying) = &mut gateway.sharded.relaying
+            && let index @ 1.. = std::mem::take(&mut session.last_logged).0
+        {
+            relaying.relay.note_local_write(&place, client, index);
+        }
+        let queued = session.multi().map(|it| data_commands(it, session.db()));
+        let own_watches = queued.is_some().then(|| {
+            let watches = session.watches().iter();
+            Vec::from_iter(watches.filter(|it| it.version != AT_RELAY).cloned())
+        });
+        let operation = match &queued {
+            Some(commands) => Operation::Transaction(commands),
+            None => Operation::Command(spec, args),
+        };
+        // Only database 0 has slots, and watches concern a whole transaction.
+        let stays_whole = session.db() != 0 || (queued.is_some() && !session.watches().is_empty());
+        let (form, is_joint_read) = refine(form, (&operation, stays_whole), store);
+        let request = Request {
+            operation,
+            is_joint_read,
+            need: match form {
+                Form::Whole(need) => Some(need),
+                Form::Split => None,
+                Form::Crossing => Some(Need::FirstShard),
+            },
+            crosses: matches!(form, Form::Crossing),
+            has_watches: session.watches().iter().any(|it| it.version == AT_RELAY),
+            own_watches: own_watches.as_deref().unwrap_or_default(),
+            context,
+            source_of: &|digest| store.script_source(digest),
+        };
+        let relaying = gateway.sharded.relaying(&gateway.config);
+        relaying.relay.want_totals(wants_totals);
+        relaying.relay.let_any_borrow(store.may_any_borrow());
+        if matches!(spec.bound, Bound::Script) || queued.is_some() || spec.container == "script" {
+            relaying
+                .relay
+                .follow_script_flushes(store.script_flush_count());
+        }
+        let company = (relaying.chains_transactions, !run.is_last);
+        let pipelining = pipelining(session, &request, store, company);
+        let (runs_alone, need) = (pipelining.runs_alone, request.need);
+        if !(relaying.relay).start(&place, client, request, pipelining) {
+            return Taken::No;
+        }
+        // An XREAD that runs in parts has no BLOCK.
+        let may_wait =
+            spec.flags.contains(CommandFlags::BLOCKING) && !is_joint_read && need.is_some();
+        session.begin_relayed(runs_alone, may_wait);
+        if new_facts.is_some() {
+            session.relayed_mut().context = new_facts;
+        }
+        if !may_wait {
+            session.relayed_mut().note_start(place.now_us);
+        }
+        session.may_have_pops |= may_wait && matches!(kind(spec.id), Kind::Write);
+        if is_tracking {
+            self.note_tracked_request(client, spec, args);
+        }
+        let sequel = self.sequel_of((spec, need), args);
+        let session = self.session(client);
+        session.relayed_mut().sequel = sequel;
+        match kind(spec.id) {
+            Kind::Exec => {
+                let (multi, _) = session.end_transaction();
+                let mut reader = Reader::new(&multi.commands);
+                let has_others =
+                    std::iter::from_fn(|| reader.command().ok()).any(|it| !is_on_data(it.id));
+                session.relayed_mut().exec = has_others.then(|| Box::new(multi));
+            }
+            // The relay has the versions. This session needs the keys to find the transaction's slot.
+            Kind::Watch => {
+                let (db, version) = (session.db(), AT_RELAY);
+                let keys = args[1..].iter().map(|key| Bytes::copy_from_slice(key));
+                session.watch(keys.map(|key| Watch { db, key, version }));
+            }
+            _ => {}
+        }
+        Taken::Yes
+    }
+
+    /// Returns a session's context, unless its requests in flight have it already.
+    pub(in crate::dispatch) fn context(&mut self, client: ClientId) -> Option<Context> {
+        let (facts, session) = (self.context_facts(client)?, self.session(client));
+        // The caller may not pass it on.
+        session.relayed_mut().context = None;
+        Some(context_of(session, facts))
+    }
+
+    #[inline]
+    fn context_facts(&self, client: ClientId) -> Option<ContextFacts> {
+        let session = self.gateway.sessions.find(client);
+        let session = session.filter(|it| !it.has_run_in_flight())?;
+        Some(ContextFacts {
+            caller: self.gateway.caller_of(session),
+            protocol: session.protocol,
+            database: session.db(),
+            no_touch: session.no_touch,
+        })
+    }
+}
+
+fn context_of(session: &Session, facts: ContextFacts) -> Context {
+    Context {
+        caller: facts.caller.encode().to_vec(),
+        is_resp3: facts.protocol == Protocol::Resp3,
+        database: facts.database,
+        no_touch: facts.no_touch,
+        address: session.info.peer_addr.clone(),
+    }
+}
+
+/// Returns the final form of an operation, and true if it is a joint read.
+#[inline]
+fn refine(
+    form: Form,
+    (operation, stays_whole): (&Operation<'_>, bool),
+    store: &Store,
+) -> (Form, bool) {
+    if !matches!(form, Form::Crossing) || stays_whole || !operation.is_divisible() {
+        return (form, false);
+    }
+    match (store.setting(&SPLIT_COMMANDS), operation) {
+        // These are the values `no` and `outside-multi`.
+        (0, _) | (2, Operation::Transaction(_)) => (Form::Crossing, !operation.is_write()),
+        _ => (Form::Split, false),
+    }
+}
+
+/// Returns the commands of a transaction that a shard runs, with a SELECT before each change of their database.
+/// The session commands run on this node, when the reply has come.
+fn data_commands(multi: &Multi, mut database: u8) -> Vec<(&'static CommandSpec, Vec<&[u8]>)> {
+    let (mut reader, mut commands) = (Reader::new(&multi.commands), Vec::new());
+    for command in std::iter::from_fn(|| reader.command().ok()).filter(|it| is_on_data(it.id)) {
+        if std::mem::replace(&mut database, command.db) != command.db {
+            let args = vec![b"SELECT", DATABASES[usize::from(database)]];
+            commands.extend(COMMANDS.lookup(b"select").map(|spec| (spec, args)));
+        }
+        commands.extend(
+            COMMANDS
+                .by_id(command.id)
+                .map(|spec| (spec, command.args.to_vec())),
+        );
+    }
+    commands
+}
+
+fn is_on_data(id: kv::CommandId) -> bool {
+    matches!(kind(id), Kind::Read | Kind::Write)
+}

@@ -1,0 +1,157 @@
+//! Decides how a sharded cluster runs the `FT.*` commands, and the flushes that drop indexes.
+//!
+//! A definition is [common state](shards::common). A query on database 0 takes the relay on both ports, because cluster
+//! clients send it to any one node. Some requests have a [`Sequel`] at this node, once the relay has their reply.
+
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use group::entry::command::Reader;
+use kv::routing::{Need, deletes_documents};
+use kv::{CommandFlags, CommandSpec, ShardRule as Rule};
+use shards::Standing;
+
+use crate::client::{ClientId, ClientPort};
+use crate::commands::COMMANDS;
+use crate::dispatch::{Run, Taken};
+use crate::node::Node;
+use crate::session::Session;
+use crate::session::blocked::Sequel;
+
+const CHANGE_IN_TRANSACTION: &str = "ERR a transaction cannot change a search index in a sharded cluster, \
+    because it cannot wait for the other shards, nothing was done; send the command outside of MULTI";
+
+const QUERY_IN_TRANSACTION: &str = "ERR a transaction runs in one shard, and a search of database 0 needs all, \
+    nothing was done; send the command outside of MULTI";
+
+pub(super) const UNRELAYABLE: &str = "ERR a relayed transaction cannot have a search together with WATCH, SELECT, \
+    a script or a cursor, nothing was done; send the search outside of MULTI";
+
+impl Node<'_> {
+    /// Returns true if [`Node::judge_search`] decides about a request.
+    #[inline]
+    pub(super) fn is_search_of_shards(
+        &self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> bool {
+        let session = || self.gateway.sessions.find(client);
+        let needs_all = match spec.shard_rule() {
+            Rule::Query => session().is_some_and(|it| it.queued_db() == 0),
+            Rule::IndexChange => true,
+            // The first shard deletes the documents of the other databases, and drops their index in the same entry.
+            Rule::IndexRemoval => session().is_some_and(|it| {
+                it.multi().is_some() || it.db() == 0 || !deletes_documents(spec, args)
+            }),
+            _ => false,
+        };
+        needs_all && !self.lacks_level(spec, args)
+    }
+
+    /// Breaks if the request is the relay's, or must wait. Otherwise returns its refusal, if it has one.
+    pub(super) fn judge_search(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> ControlFlow<Taken, Option<String>> {
+        let (is_query, store) = (spec.shard_rule() == Rule::Query, self.group.store());
+        let session = self.gateway.session(client);
+        let may_relay = matches!(session.info.port, ClientPort::Data | ClientPort::Direct);
+        match store.shards().standing() {
+            _ if session.multi().is_some() => Continue(Some(match is_query {
+                true => QUERY_IN_TRANSACTION.to_owned(),
+                false => CHANGE_IN_TRANSACTION.to_owned(),
+            })),
+            _ if !is_query && !deletes_documents(spec, args) => self
+                .judge_definition(client, run, spec)
+                .map_break(|()| Taken::No),
+            Standing::Open if may_relay => self.offer_to_relay(client, run, spec, args),
+            Standing::Retired if may_relay && is_query => {
+                self.offer_to_relay(client, run, spec, args)
+            }
+            _ => self
+                .judge_on_shard(client, run, spec, args)
+                .map_break(|()| Taken::No),
+        }
+    }
+
+    /// Refuses a new definition that a shard could not take.
+    fn judge_definition(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+        spec: &CommandSpec,
+    ) -> ControlFlow<(), Option<String>> {
+        let adds = spec.flags.contains(CommandFlags::DENYOOM);
+        let Some(shard) = self.lagging_shard().filter(|_| adds) else {
+            return Continue(None);
+        };
+        Continue(self.catch_up(client, run)?.or(Some(format!(
+            "ERR search indexes need feature level {}, and shard {shard} is below it, nothing was changed; \
+             upgrade it",
+            spec.feature_level
+        ))))
+    }
+
+    /// Holds a request that deletes keys on all shards until this node knows the indexes that must go with them.
+    /// Returns the error if it cannot learn them.
+    pub(super) fn await_definitions(
+        &mut self,
+        client: ClientId,
+        run: &mut Run,
+    ) -> ControlFlow<Taken, Option<String>> {
+        let store = self.group.store();
+        if !store.allows_crossing() || store.shards().standing() != Standing::Open {
+            return Continue(None);
+        }
+        match self.catch_up(client, run) {
+            Continue(error) => Continue(error),
+            Break(()) => Break(Taken::No),
+        }
+    }
+
+    /// Returns the sequel of a command that the relay takes, if it has one.
+    #[inline]
+    pub(super) fn sequel_of(
+        &self,
+        (spec, need): (&CommandSpec, Option<Need>),
+        args: &[&[u8]],
+    ) -> Option<Box<Sequel>> {
+        let store = self.group.store();
+        let has_sequel = match (spec.shard_rule(), need) {
+            (Rule::Query, _) => true,
+            (Rule::IndexRemoval, Some(Need::Flush)) => true,
+            (rule, Some(Need::Flush)) => {
+                store.shards().standing() == Standing::Open
+                    && store.has_index_in(|database| database == 0 || rule == Rule::FlushAll)
+            }
+            _ => false,
+        };
+        let spec = has_sequel.then(|| COMMANDS.by_id(spec.id))??;
+        let args = args.iter().map(|arg| arg.to_vec()).collect();
+        Some(Box::new(Sequel { spec, args }))
+    }
+}
+
+/// Returns true if the relay cannot take a session's transaction. With a query it needs an inner connection, which has
+/// no watches, one database, no loans, and no cursor of this node.
+pub(super) fn is_unrelayable(session: &Session, crosses: bool) -> bool {
+    let Some(multi) = session.multi().filter(|it| it.has_search) else {
+        return false;
+    };
+    let (mut has_query, mut needs_lane) = (false, crosses || !session.watches().is_empty());
+    let mut reader = Reader::new(&multi.commands);
+    while let Ok(command) = reader.command() {
+        let opens_cursor =
+            || (command.args.iter()).any(|it| it.eq_ignore_ascii_case(b"withcursor"));
+        match COMMANDS.by_id(command.id).map(CommandSpec::shard_rule) {
+            Some(Rule::Cursor) => return true,
+            Some(Rule::Query) if opens_cursor() => return true,
+            rule => has_query |= rule == Some(Rule::Query),
+        }
+        needs_lane |= command.db != session.db();
+    }
+    has_query && needs_lane
+}

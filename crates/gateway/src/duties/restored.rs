@@ -1,0 +1,30 @@
+//! Foresees the eviction with which a restored cluster would begin on smaller machines.
+
+use group::MemorySample;
+use kv::{MAXMEMORY, MAXMEMORY_POLICY, SPILL, Setting, Store};
+
+use super::ClusterSetting;
+
+/// Returns the size above which a node with this configuration and memory would evict a restored state's keys.
+/// `store` needs only the state's settings. Returns `None` if the node would evict nothing.
+pub fn kept_bytes_max(
+    store: &Store,
+    configured: &[ClusterSetting],
+    memory: MemorySample,
+) -> Option<u64> {
+    // The node logs only the values that differ from the old cluster's configuration.
+    let changed = |setting: &Setting| {
+        let own = configured.iter().find(|it| it.setting.name == setting.name);
+        own.filter(|it| !it.matches(store.configured_setting(setting)))
+    };
+    let value = |setting| changed(setting).map_or(store.setting(setting), |it| it.value);
+    if value(&MAXMEMORY_POLICY) == 0 || value(&SPILL) != 0 {
+        return None;
+    }
+    // Other machines do not bring back a share that CONFIG SET has replaced.
+    let is_commanded =
+        store.configured_setting(&MAXMEMORY).is_some() && store.is_commanded(&MAXMEMORY);
+    let limit = changed(&MAXMEMORY).filter(|it| it.value > 0 && !(it.is_share() && is_commanded));
+    let limits = [limit.map(|it| it.value), memory.cache_bytes_max()];
+    limits.into_iter().flatten().min()
+}

@@ -1,0 +1,167 @@
+//! A node's part in the replicated sessions of sidecars. [`crate::resumption`] has the words between the two.
+//!
+//! Every replica keeps the replies to the requests of sessions. A node also keeps the sessions of its attached
+//! connections alive, and tells their subscribers their position.
+
+mod keeper;
+pub(crate) mod kept;
+
+use group::Group;
+use kv::{SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
+
+use crate::client::ClientId;
+use crate::outbox::Outbox;
+use crate::resumption::{Notice, Obstacle};
+use crate::session::Sessions;
+use crate::watch::backlog::{BACKLOG_BYTES_MAX, Backlog};
+
+use self::keeper::Draft;
+use self::kept::KeptReplies;
+
+pub use self::keeper::{Answerer, Keeper, Keeps};
+
+/// A session with a connection is renewed when half of its life is over. Those with a quarter over
+/// share that entry, so that an idle cluster writes few.
+const DUE_MS: u64 = SESSION_LIFE_MS / 2;
+const EARLY_MS: u64 = SESSION_LIFE_MS * 3 / 4;
+
+/// The time for which a renewal may be under way.
+const RENEWAL_US: u64 = 10_000_000;
+
+/// The most sessions in one note. Every leader accepts a batch of this size.
+const RENEWED_PER_NOTE: usize = 1_024;
+
+/// The replies that this replica keeps for sessions.
+#[derive(Debug, Default)]
+pub struct Sidecars {
+    pub(crate) kept: KeptReplies,
+    draft: Draft,
+}
+
+/// The parts of a node that the work for sessions needs.
+pub(crate) struct Keeping<'a> {
+    pub(crate) sidecars: &'a mut Sidecars,
+    pub(crate) backlog: &'a mut Backlog,
+    pub(crate) sessions: &'a mut Sessions,
+    pub(crate) outbox: &'a mut Outbox,
+    pub(crate) group: &'a Group,
+    pub(crate) now_us: u64,
+}
+
+impl Keeping<'_> {
+    /// Follows a complete entry, or the start from a snapshot.
+    #[inline]
+    pub(crate) fn end_entry(&mut self) {
+        let store = self.group.store();
+        if store.session_count() == 0 {
+            if self.backlog.next().is_some() {
+                self.forget();
+            }
+            return;
+        }
+        let bytes_max = self.sessions.account.kept_bytes_max();
+        self.sidecars.kept.trim(bytes_max);
+        self.sessions.account.kept_bytes = self.sidecars.kept.bytes();
+        self.backlog
+            .end_entry(store.applied(), bytes_max.min(BACKLOG_BYTES_MAX));
+        if self.backlog.must_tell() {
+            self.tell_positions();
+        }
+    }
+
+    /// Frees all kept replies and messages, as when a snapshot has skipped some.
+    pub(crate) fn forget(&mut self) {
+        *self.sidecars = Sidecars::default();
+        self.sessions.account.kept_bytes = 0;
+        *self.backlog = Backlog::default();
+    }
+
+    /// Does the work for sessions that may wait for a second.
+    pub(crate) fn check(&mut self, is_stopping: bool) {
+        let store = self.group.store();
+        if store.session_count() == 0 {
+            return;
+        }
+        self.sidecars.kept.retain(|id| store.session(id).is_some());
+        self.sessions.account.kept_bytes = self.sidecars.kept.bytes();
+        self.tell_positions();
+        if session_obstacle(self.group).is_none()
+            && self.group.raft().leader().is_some()
+            && !is_stopping
+        {
+            self.renew_sessions();
+        }
+    }
+
+    /// An idle subscriber gets no message, and so needs another way to keep up with the backlog.
+    fn tell_positions(&mut self) {
+        let Some(position) = self.backlog.tell() else {
+            return;
+        };
+        let clients = self.sessions.select(|it| {
+            let is_behind = it
+                .attachment
+                .as_ref()
+                .is_some_and(|it| it.reached < position);
+            is_behind && it.is_subscribed() && it.takes_messages()
+        });
+        let notice = Notice::Reached(position).to_bytes();
+        for client in clients {
+            let session = self.sessions.connected(client);
+            (session.attachment.iter_mut()).for_each(|it| it.reached = position);
+            session.output.push(&notice);
+            self.sessions.flush(client);
+        }
+    }
+
+    fn renew_sessions(&mut self) {
+        let store = self.group.store();
+        let (now_us, log_ms) = (self.now_us, self.group.due_ms());
+        let left = self.sessions.iter().filter_map(|(client, session)| {
+            let it = session.attachment.as_ref()?;
+            let is_under_way = it.renewed_us > 0 && now_us < it.renewed_us + RENEWAL_US;
+            let left_ms = store.session(it.session)?.until_ms.saturating_sub(log_ms);
+            (left_ms < EARLY_MS && !is_under_way).then_some((client, it.session, left_ms))
+        });
+        let left = Vec::from_iter(left);
+        if !left.iter().any(|it| it.2 < DUE_MS) {
+            return;
+        }
+        for part in left.chunks(RENEWED_PER_NOTE) {
+            self.renew(part.iter().map(|it| (it.0, it.1)));
+        }
+    }
+
+    /// Renews the session that a client has just attached. Connections that last only for a moment
+    /// escape the periodic check.
+    pub(crate) fn renew_if_due(&mut self, client: ClientId, session: u64, until_ms: u64) {
+        if until_ms < self.group.due_ms() + DUE_MS && session_obstacle(self.group).is_none() {
+            self.renew([(client, session)].into_iter());
+        }
+    }
+
+    fn renew(&mut self, sessions: impl Iterator<Item = (ClientId, u64)>) {
+        let now_us = self.now_us;
+        let ids = sessions.map(|(client, id)| {
+            let attachment = self.sessions.connected(client).attachment.iter_mut();
+            attachment.for_each(|it| it.renewed_us = now_us);
+            id
+        });
+        let args = SessionNote::Renew(ids.collect()).to_args();
+        let timeout_us = self.group.config().request_timeout_ms * 1_000;
+        self.outbox.close_batch(now_us, timeout_us);
+        self.outbox
+            .push_own(WAIT_NOTE, args.iter().map(Vec::as_slice));
+    }
+}
+
+/// Returns the reason why this cluster offers no sessions.
+pub(crate) fn session_obstacle(group: &Group) -> Option<Obstacle> {
+    if group.store().shards().is_sharded() {
+        Some(Obstacle::Shards)
+    } else if group.machine().feature_level() < levels::SESSIONS {
+        Some(Obstacle::Level)
+    } else {
+        None
+    }
+}

@@ -1,0 +1,236 @@
+//! Keeps the replies to the requests of sessions. Every replica does that, so that any of them can
+//! answer a repeated request.
+
+use group::entry::batch::Numbered;
+use group::entry::command::Command;
+use group::{Group, Sink, Start};
+use kv::users::{Context, Denial};
+use kv::{ClientSession, CommandSpec, Handler, Read, ReadEnv, ReadOutcome, Sequel, WriteOutcome};
+use resp::Encoder;
+
+use super::Sidecars;
+use crate::errors::refused_exec;
+use crate::relayed_replies::RelayedReplies;
+
+/// An observer that keeps replies.
+pub trait Keeps {
+    fn sidecars(&mut self) -> &mut Sidecars;
+
+    fn kept_bytes_max(&self) -> usize;
+
+    /// Returns a random number for a read.
+    fn next_seed(&mut self) -> u64;
+}
+
+/// A sink that can stand within a [`Keeper`].
+pub trait Answerer: Sink<Observer: Keeps> {
+    /// Returns the reply that the current write has made in this turn, if a client gets it.
+    fn written(&self) -> Option<&[u8]>;
+
+    /// Returns true if the next write's reply goes to a client.
+    fn has_client(&self) -> bool;
+}
+
+/// The reply to the session's request that is being applied. It outlasts a pause.
+#[derive(Debug, Default)]
+pub(super) struct Draft {
+    /// The request, and the number of its user.
+    request: Option<(Numbered, u64)>,
+    reply: RelayedReplies,
+}
+
+/// The sink of a batch in a cluster with sessions. It passes all writes on to the sink within.
+pub struct Keeper<'a, S> {
+    inner: &'a mut S,
+    draft: Draft,
+}
+
+impl<'a, S: Answerer> Keeper<'a, S> {
+    /// Applies the records of a batch, as [`Group::apply_batch`] does.
+    #[inline]
+    pub fn apply(
+        group: &mut Group,
+        payload: &[u8],
+        cursor: Option<group::Cursor>,
+        inner: &'a mut S,
+    ) -> Option<group::Cursor> {
+        if group.store().session_count() == 0 {
+            return group.apply_batch(payload, cursor, inner);
+        }
+        let draft = std::mem::take(&mut inner.observer().sidecars().draft);
+        let mut keeper = Keeper { inner, draft };
+        let cursor = group.apply_batch(payload, cursor, &mut keeper);
+        if cursor.is_none() {
+            keeper.draft.request = None;
+        }
+        keeper.inner.observer().sidecars().draft = keeper.draft;
+        cursor
+    }
+
+    /// Returns the reply that is being made, if the current record belongs to a session.
+    #[inline]
+    fn reply(&mut self) -> Option<&mut RelayedReplies> {
+        self.draft.request.map(|_| &mut self.draft.reply)
+    }
+
+    fn end_command(&mut self) {
+        let reply = &mut self.draft.reply;
+        match &mut reply.transaction {
+            Some((count, _)) => {
+                *count += 1;
+                reply.command_start = reply.out.len();
+            }
+            None => self.end_record(),
+        }
+    }
+
+    fn end_record(&mut self) {
+        let (gateway, reply) = (self.inner.observer(), &mut self.draft.reply);
+        if let Some((numbered, user)) = self.draft.request.take() {
+            let is_whole = numbered.is_kept && !reply.is_cut;
+            // A command that waits has no reply yet.
+            if !(is_whole && reply.out.is_empty()) {
+                let (bytes_max, kept) = (gateway.kept_bytes_max(), &mut gateway.sidecars().kept);
+                kept.keep(numbered.id, user, is_whole.then_some(&reply.out));
+                kept.trim(bytes_max);
+            }
+        }
+        reply.clear();
+    }
+}
+
+impl<S: Answerer> Sink for Keeper<'_, S> {
+    type Observer = S::Observer;
+
+    #[inline]
+    fn observer(&mut self) -> &mut S::Observer {
+        self.inner.observer()
+    }
+
+    #[inline]
+    fn advance(&mut self, group: &Group) -> bool {
+        self.inner.advance(group)
+    }
+
+    fn begin_request(&mut self, numbered: &Numbered, session: &ClientSession) {
+        let (gateway, reply) = (self.inner.observer(), &mut self.draft.reply);
+        gateway.sidecars().kept.begin(numbered, session);
+        reply.clear();
+        reply.style.protocol = numbered.id.protocol;
+        reply.bytes_max = gateway.kept_bytes_max() / 2;
+        self.draft.request = Some((*numbered, session.user));
+    }
+
+    fn refuse_request(&mut self, group: &Group) {
+        self.inner.refuse_request(group);
+    }
+
+    fn begin_transaction(&mut self, start: Start) {
+        if let Some(reply) = self.reply() {
+            match &start {
+                Start::Runs => reply.transaction = Some((0, 0)),
+                Start::Overtaken => reply.encoder().null_array(),
+                Start::OutOfMemory(reason) => reply.fail_record(&refused_exec(reason.as_bytes())),
+                Start::Refused(error) => reply.fail_record(error.as_bytes()),
+            }
+            if start != Start::Runs {
+                self.end_record();
+            }
+        }
+        self.inner.begin_transaction(start);
+    }
+
+    fn end_transaction(&mut self, group: &Group) {
+        if let Some(reply) = self.reply() {
+            let mut head = Vec::new();
+            let count = reply.transaction.map_or(0, |it| it.0);
+            Encoder::new(&mut head, reply.style.protocol).array(count);
+            reply.out.splice(0..0, head);
+            self.end_record();
+        }
+        self.inner.end_transaction(group);
+    }
+
+    fn deny(&mut self, group: &Group, command: &Command<'_>, denial: &Denial) {
+        if let Some(reply) = self.reply() {
+            let context = match reply.transaction {
+                Some(_) => Context::Transaction,
+                None => Context::Request,
+            };
+            reply.fail_command(denial.error(context).as_bytes());
+            self.end_command();
+        }
+        // The client's own node has answered a read from its plan.
+        let spec = group.store().commands().by_id(command.id);
+        if !spec.is_some_and(|it| matches!(it.handler, Handler::Read(_))) {
+            self.inner.deny(group, command, denial);
+        }
+    }
+
+    fn read(&mut self, group: &Group, spec: &CommandSpec, command: &Command<'_>) -> bool {
+        let (store, seed) = (group.store(), self.observer().next_seed());
+        let Some(reply) = self.reply() else {
+            return true;
+        };
+        let env = ReadEnv {
+            wall_ms: store.time_ms(),
+            seed,
+        };
+        let mut read = Read::new(spec, command.db, &command.args, env);
+        read.is_no_touch = true;
+        let mut steps = reply.transaction.map_or(0, |(_, steps)| steps);
+        let out = &mut reply.encoder();
+        let result = store.answer(&read, &mut steps, out);
+        reply.is_cut |= out.is_cut();
+        reply.transaction.iter_mut().for_each(|it| it.1 = steps);
+        if result.outcome == ReadOutcome::Paused {
+            return false;
+        }
+        if let Some(Sequel::Error(error)) = result.sequel.as_deref() {
+            reply.fail_command(error.as_bytes());
+        }
+        // The client's own node has reported them.
+        store.take_script_denials();
+        self.end_command();
+        true
+    }
+
+    #[inline]
+    fn begin_write(&mut self, group: &Group) -> (&mut S::Observer, Encoder<'_>) {
+        if self.draft.request.is_none() || self.inner.has_client() {
+            return self.inner.begin_write(group);
+        }
+        (self.inner.begin_write(group).0, self.draft.reply.encoder())
+    }
+
+    #[inline]
+    fn end_write(
+        &mut self,
+        group: &Group,
+        command: &Command<'_>,
+        outcome: WriteOutcome,
+        mut is_cut: bool,
+    ) {
+        if self.draft.request.is_some() {
+            let reply = &mut self.draft.reply;
+            reply.is_cut |= is_cut;
+            match self.inner.written() {
+                Some(bytes) => reply.extend(bytes),
+                None => is_cut = false,
+            }
+            match outcome {
+                WriteOutcome::Paused => {}
+                WriteOutcome::Done => self.end_command(),
+                WriteOutcome::Stopped => {
+                    let error = group.store().stop_error().into_bytes();
+                    match reply.transaction.take() {
+                        Some(_) => reply.fail_record(&refused_exec(&error)),
+                        None => reply.fail_record(&error),
+                    }
+                    self.end_record();
+                }
+            }
+        }
+        self.inner.end_write(group, command, outcome, is_cut);
+    }
+}
