@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 
+use gateway::{ClientId, ClientInfo};
+use group::entry::features::FeatureLevels;
+use group::{Config, Now, PeerInfo, PeerMessage};
+use kv::SearchJob;
 use raft::{ClusterId, NodeId, Recovered};
-use replica::{
-    ClientId, ClientInfo, Config, FeatureLevels, Now, Output, PeerInfo, PeerMessage, Replica,
-    SearchJob,
-};
+use replica::{Output, Replica, Startup};
 
 const NODES: u64 = 3;
 
@@ -31,7 +32,13 @@ impl Group {
             mono_us: 1,
         };
         let start = |id| {
-            Replica::new(config(NodeId(id)), Recovered::default(), None, now).expect("it can start")
+            Replica::open(Startup::plain(
+                config(NodeId(id)),
+                Recovered::default(),
+                None,
+                now,
+            ))
+            .expect("it can start")
         };
         let mut group = Group {
             replicas: (1..=NODES).map(start).collect(),
@@ -73,7 +80,7 @@ impl Group {
     /// Sends one request for each client, and returns the total bytes of the replies.
     pub(crate) fn exchange(&mut self, requests: &[Vec<u8>]) -> usize {
         for (index, job) in self.done_jobs.drain(..) {
-            self.replicas[index].search_job_done(self.now, job);
+            self.replicas[index].at(self.now).node().end_search_job(job);
         }
         for (client, request) in self.clients.iter().zip(requests) {
             self.replicas[0].client_received(self.now, *client, request);
@@ -114,9 +121,9 @@ impl Group {
             .extend(messages.map(|(to, message)| (from, to, message)));
         (self.waiting_jobs).extend(output.searches.drain(..).map(|job| (index, job)));
         for client in output.flush.drain(..) {
-            let bytes = replica.client_output(client).len();
+            let bytes = replica.gateway.client_output(client).len();
             self.reply_bytes += bytes;
-            replica.client_written(client, bytes);
+            replica.gateway.client_written(client, bytes);
         }
         let written = output.writes.pop();
         if let Some(last) = &written {

@@ -206,7 +206,7 @@ impl Gateway {
                 .hand_over(propose, now_us, clocks, &mut self.errands.messages);
     }
 
-    /// Notes the bytes that wait to be sent to a peer.
+    /// Notes the bytes that wait to be sent to a peer, for CLUSTER LINKS.
     #[inline]
     pub fn set_peer_queue(&mut self, peer: NodeId, bytes: u64) {
         self.stats.links.entry(peer).or_default().queued_bytes = bytes;

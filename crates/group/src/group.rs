@@ -404,7 +404,8 @@ impl Group {
         self.raft.peer_connected(peer);
     }
 
-    /// Notes that bytes of an unfinished message have come from a peer.
+    /// Reports that a part of a message of `message_bytes` has come from a peer. Without this call, a large message
+    /// on a slow link looks like silence.
     pub fn peer_sending(&mut self, peer: NodeId, message_bytes: usize) {
         self.raft.peer_sending(peer, message_bytes);
     }
@@ -433,7 +434,8 @@ impl Group {
         }
     }
 
-    /// Returns false if [`persisted`](Self::persisted) can wait for the next message or tick.
+    /// Returns false if `persisted` can wait for the next message or tick. A finished
+    /// write then need not wake the caller.
     #[inline]
     pub fn awaits_disk(&self) -> bool {
         !self.held.is_empty() || self.raft.awaits_disk()

@@ -7,8 +7,8 @@ pub(crate) mod charter;
 
 use std::time::Duration;
 
+use group::ChangeRefusal;
 use management::config::Address;
-use replica::ChangeRefusal;
 use resp::Value;
 
 use crate::console::{CallError, Console};

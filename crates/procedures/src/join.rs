@@ -1,6 +1,6 @@
 //! `quorate serve --join`: asks a cluster for the id of a new node.
 
-use replica::FeatureLevels;
+use group::entry::features::FeatureLevels;
 use wal::Charter;
 
 use crate::admin::{Admin, charter::answered};

@@ -9,8 +9,9 @@ mod nodes;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use gateway::RegionReport;
 use management::{config::Address, status::NodeInfo};
-use replica::{RegionReport, parse_report};
+use replica::parse_report;
 
 use crate::console::{Console, Waiting};
 use crate::{admin::Admin, outcome::Failure, survey};

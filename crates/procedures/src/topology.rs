@@ -1,7 +1,7 @@
 //! The nodes in a reply of CLUSTER NODES. Unlike CLUSTER SLOTS, it includes nodes that are down.
 
+use gateway::report::Value as _;
 use management::config::Address;
-use replica::report::Value as _;
 use shards::{SlotRange, SlotSet};
 
 /// One line: `id host:port@peer-port[,name] flags master ping-sent pong-received epoch link slots...`.

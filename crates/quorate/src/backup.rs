@@ -20,8 +20,8 @@ use std::{
 
 use bucket::{Address, AddressError};
 use clap::{Args, Subcommand};
+use gateway::BACKUP_PIECE_BYTES_MAX;
 use jiff::Timestamp;
-use replica::BACKUP_PIECE_BYTES_MAX;
 use resp::Value;
 use serde_json::json;
 use snapshot::{Report, format::finished_name, verify};
@@ -335,7 +335,7 @@ fn describe(
     deleted: Option<&[Address]>,
     format: Format,
 ) -> Result<ExitCode, Failure> {
-    let summary = replica::summary(&report.meta.head);
+    let summary = group::summary(&report.meta.head);
     let summary = summary.map_err(|error| about(file, error))?;
     let text = format!(
         "{}: good: {} keys at entry {} of cluster {:016x}, as of {} s ago, {}",

@@ -120,7 +120,7 @@ fn adopted(config: &Config, state: &State) -> Result<Meta, String> {
         .into_iter()
         .map(|(id, address)| (NodeId(id), address.to_string()))
         .collect();
-    let head = replica::adopt(&state.meta.head, &members).map_err(|error| error.to_string())?;
+    let head = group::adopt(&state.meta.head, &members).map_err(|error| error.to_string())?;
     Ok(Meta {
         cluster: cluster_of(config, &state.identity),
         head,
@@ -145,7 +145,7 @@ fn describe(
     wall_ms: u64,
     arguments: &RestoreArguments,
 ) -> Result<ExitCode, Failure> {
-    let summary = replica::summary(&meta.head).map_err(Failure::running)?;
+    let summary = group::summary(&meta.head).map_err(Failure::running)?;
     let keys = shard_keys.unwrap_or(summary.keys);
     let mut text = format!(
         "{}: {} keys at entry {}, for node {} of the new cluster {:016x}",
@@ -203,7 +203,7 @@ fn describe(
 }
 
 /// Says how far the archive's state hashes have confirmed the replay.
-fn checks_text(checks: replica::CheckCounts) -> String {
+fn checks_text(checks: group::CheckCounts) -> String {
     let (compared, skipped) = (grouped(checks.compared), grouped(checks.skipped));
     match (checks.compared, checks.skipped) {
         (0, 0) => String::new(),

@@ -132,7 +132,7 @@ impl Snapshots {
     pub(crate) fn meta(&self) -> Result<Meta, Failure> {
         let (backup, _) = &self.parts[0];
         let (meta, _) = backup.open()?;
-        replica::summary(&meta.head).map_err(|error| backup.failure(error))?;
+        group::summary(&meta.head).map_err(|error| backup.failure(error))?;
         Ok(meta)
     }
 

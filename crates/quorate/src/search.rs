@@ -42,7 +42,7 @@ pub(crate) struct Filter {
 /// Refuses an unknown name, because an empty result would look like an answer.
 fn command_name(text: &str) -> Result<String, String> {
     let name = text.trim().replace(' ', "|").to_ascii_lowercase();
-    let is_known = replica::COMMANDS
+    let is_known = gateway::COMMANDS
         .lookup_full_name(name.as_bytes())
         .is_some();
     match is_known || name == "wait-note" {

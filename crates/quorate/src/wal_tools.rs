@@ -11,9 +11,9 @@ use std::{
 };
 
 use clap::Subcommand;
+use group::storage;
 use raft::{EntryKind, LogIndex};
 use replica::inspect::{BatchStart, DecodedBatch};
-use replica::storage;
 use serde_json::{Value, json};
 use server::inspect::{self, Place, time_text, write_text};
 use wal::{
@@ -283,7 +283,7 @@ fn batch_meaning(preview: &[u8]) -> Option<String> {
         first,
     } = BatchStart::decode(preview).ok()?;
     let gateway = gateway.0;
-    let first = match first.map(|id| replica::COMMANDS.by_id(id).ok_or(id.0)) {
+    let first = match first.map(|id| gateway::COMMANDS.by_id(id).ok_or(id.0)) {
         None => "a transaction".to_owned(),
         Some(Ok(spec)) => spec.full_name().replace('|', " ").to_ascii_uppercase(),
         Some(Err(id)) if id == replica::inspect::PART.0 => "a part of a bulk write".to_owned(),
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_batch_says_whose_it_is_and_how_it_begins() {
-        let set = replica::COMMANDS.lookup(b"set").expect("a command");
+        let set = gateway::COMMANDS.lookup(b"set").expect("a command");
         let mut payload = vec![1];
         for number in [2_u64, 3, 4] {
             payload.extend(number.to_le_bytes());

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gateway::COMMANDS;
 use harness::{
     Cluster, Connection, Node, Plan, Shards, encode, output, poll, quorate, text, wait_until,
 };
 use kv::{CommandSpec, Handler};
 use kv_testing::syntax::{self, Part};
-use replica::COMMANDS;
 
 const MIB: i64 = 1 << 20;
 

@@ -139,7 +139,7 @@ fn manual() -> Vec<String> {
 fn the_manual_lists_the_commands_of_the_table() {
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let mut refused = String::new();
-    for spec in replica::COMMANDS.all() {
+    for spec in gateway::COMMANDS.all() {
         let name = spec.name.to_uppercase();
         match spec.refusal {
             Some(reason) => refused.push_str(&format!("| {name} | {reason} |\n")),

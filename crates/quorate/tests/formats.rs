@@ -51,10 +51,11 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use gateway::COMMANDS;
 use harness::{
     Cluster, Connection, Node, Plan, free_ports, output, poll, quorate, text, wait_until,
 };
-use replica::{COMMANDS, UsersFile};
+use kv::users::UsersFile;
 use resp::Value;
 use server::KnownMembers;
 
@@ -237,7 +238,7 @@ fn a_data_directory_of_level_2_gives_its_state() {
 fn a_backup_of_level_2_gives_its_state() {
     let backup = fixture().with_file_name("backup-2.snapshot");
     let scope = (0x57d8_9c49_4afb_f63e, 1);
-    let loaded = snapshot::load::<replica::SnapshotLoader>(
+    let loaded = snapshot::load::<group::SnapshotLoader>(
         &vfs::StdVfs::new(),
         &backup,
         scope,

@@ -60,7 +60,7 @@ fn a_plain_info_has_every_number_that_zabbix_reads() {
     let info = text(&cluster.node(1).ask(&["INFO"]));
     let number = |heading: &str, name: &str| {
         let section = info.split("# ").find(|it| it.starts_with(heading))?;
-        let fields = replica::report::lines(section);
+        let fields = gateway::report::lines(section);
         let (_, value) = fields.iter().find(|it| it.0 == name)?;
         value.trim_end_matches('%').parse::<f64>().ok()
     };

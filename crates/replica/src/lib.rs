@@ -12,7 +12,7 @@
 //! # What goes where
 //!
 //! Anything about a client belongs to [`gateway`], and anything replicated to [`group`]. This crate holds
-//! only code that needs both, and exports the names that a shell needs.
+//! only code that needs both. A shell calls the two directly for everything else.
 //!
 //! | module | job |
 //! |---|---|
@@ -25,7 +25,7 @@
 //! | `replica/pressure` | samples the node's memory, and takes the steps against a shortage |
 //! | `replica/regions` | takes the steps of QUORATE REGION |
 //! | `replica/attached` | passes copies and changes to Redis replicas |
-//! | `replica/{archiving,clients,defrag,shards,snapshots,sources,stop}` | the shell's other calls |
+//! | `replica/{defrag,snapshots,sources,stop}` | the shell's other calls |
 //! | `output`, `apply_position` | the shell's work, and its view of the entry that is being applied |
 //! | `failover` | the operator's side of a failover: survey, seal and fork |
 //! | `reopening` | the order in which the operator then enrols the closed shards |
@@ -46,54 +46,13 @@ mod output;
 mod reopening;
 mod replica;
 
-pub use gateway::{
-    ACL_REASONS, AFTER_ENTRY, BACKUP_PIECE_BYTES_MAX, Backlog, BackupAnswer, BackupRequest,
-    BackupStep, COMMANDS, ClientId, ClientInfo, ClientPort, ClientState, ClusterSetting, FullCopy,
-    HostStats, Latencies, Metrics, NodeParameter, OutputLimits, RECEIPT_BYTES_MAX, Shutdown,
-    Traffic, UserNews, Witness,
-};
-pub use gateway::{
-    AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
-};
-pub use gateway::{
-    MemberReport, MemoryReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
-};
-pub use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
-pub use gateway::{RequestTimes, Timing};
-pub use gateway::{SentStep, SourceWrites, Step, StepOutcome};
-pub use gateway::{record, report, values};
-pub use group::entry::features::{FeatureLevelError, FeatureLevels};
-pub use group::storage::StorageError;
-pub use group::{
-    Applied, AskCopies, AskSubscribers, ClockRequest, ClockResponse, Config, Copies, Disconnect,
-    DiskState, Forward, ForwardRefused, HeadSummary, KEYS_LOST, LoadedSnapshot, Membership,
-    MemorySample, NodeInfo, Notice, Now, PeerInfo, PeerMessage, Placement, Pressure, Refusal,
-    Retired, SentinelConfig, Snapshot, SnapshotError, SnapshotLoader, StartError, StateHash,
-    Stopping, Subscribers, Write, admission, adopt, founding, storage, summary,
-};
-pub use group::{CheckCounts, Replay, ReplayError, ReplayStep};
-pub use kv::export::Payload;
-pub use kv::users::UsersFile;
-pub use kv::{
-    Allocator, DATABASE_COUNT, DecodedBlock, OldKeys, SHARD_STEP, SearchJob, SearchJobKind,
-    compression, following, is_panic_caught,
-};
-pub use kv::{
-    FileRange, SPILL_FILE_BYTES, Section, SectionBuilder, Spill, SpillDisk, SpillHealth, SpillState,
-};
+use group::{LoadedSnapshot, Replay, ReplayError};
 
 pub use apply_position::ApplyPosition;
 pub use failover::{
     Failover, FailoverError, Region, check_switchover, fail_over, parse_report, rehearse_failover,
     take_back,
 };
-pub use gateway::kept_bytes_max;
-pub use gateway::{
-    AuditEvent, AuditKind, AuditOutcome, DrainTimes, Held, RegionReport, Rejoin, SpillReport,
-    StandbyReport,
-};
-pub use group::{ChangeRefusal, Condition, DiskSample, Fork, GAVE_WAY, RegionRole, Requests};
-pub use kv::{Skew, StoppedScript};
 pub use output::Output;
 pub use reopening::{Enrolment, ShardReport};
 pub use replica::Replica;
@@ -101,5 +60,5 @@ pub use replica::startup::Startup;
 
 /// Begins to replay an archived log on a snapshot, with the commands that a node has.
 pub fn replay(snapshot: LoadedSnapshot, point: archive::Point) -> Result<Replay, ReplayError> {
-    Replay::new(snapshot, point, &COMMANDS)
+    Replay::new(snapshot, point, &gateway::COMMANDS)
 }

@@ -11,36 +11,36 @@ use raft::{NodeId, ReadEntries, SendSnapshot};
 pub struct Output {
     /// Messages to send now, in order per peer.
     pub messages: Vec<(NodeId, PeerMessage)>,
-    /// Messages to other shards, each with a peer address. Pass them to [`crate::Replica::link_message`] of the
+    /// Messages to other shards, each with a peer address. Pass them to [`Gateway::link_message`] of the
     /// node there. They may be lost.
     pub links: Vec<(String, Vec<u8>)>,
     /// Log writes, in order. Report each with [`crate::Replica::persisted`] once it is durable.
     pub writes: Vec<Write>,
-    /// Entries to read back from the log on disk, answered by [`crate::Replica::entries_read`].
+    /// Entries to read back from the log on disk, answered by [`Group::entries_read`].
     pub entry_reads: Vec<ReadEntries>,
     /// A snapshot to write in the background. Report the result with
     /// [`crate::Replica::snapshot_written`], once it is durable under its final name, or with
-    /// [`crate::Replica::snapshot_failed`].
+    /// [`Group::snapshot_failed`].
     pub snapshot: Option<Snapshot>,
     /// Followers that need the newest snapshot. Report each outcome with
-    /// [`crate::Replica::snapshot_sent`].
+    /// [`Group::snapshot_sent`].
     pub send_snapshots: Vec<SendSnapshot>,
-    /// Work in the archive's store. [`crate::Replica::archive_done`] answers each request.
+    /// Work in the archive's store. [`Group::archive_done`] answers each request.
     pub archive: Vec<archive::Request>,
-    /// Keys to send to other servers. [`crate::Replica::answer_migration`] answers each request.
+    /// Keys to send to other servers. [`Gateway::answer_migration`] answers each request.
     pub migrations: Vec<MigrateRequest>,
-    /// Requests for snapshot files. [`crate::Replica::answer_backup`] answers each.
+    /// Requests for snapshot files. [`Gateway::answer_backup`] answers each.
     pub backups: Vec<BackupRequest>,
-    /// Copies to write in the background. Pass each piece to [`crate::Replica::copy_produced`], and then
-    /// call [`crate::Replica::copy_ended`].
+    /// Copies to write in the background. Pass each piece to [`Gateway::copy_produced`], and then
+    /// call [`Gateway::copy_ended`].
     pub copies: Vec<FullCopy>,
-    /// Work on search indexes. Run each job on any thread, and pass it to [`crate::Replica::search_job_done`].
+    /// Work on search indexes. Run each job on any thread, and pass it to [`gateway::Node::end_search_job`].
     pub searches: Vec<kv::SearchJob>,
     /// Clients that have output to be written.
     pub flush: Vec<ClientId>,
     /// Clients to disconnect once their output is written.
     pub close: Vec<ClientId>,
-    /// Clients whose sockets may be read again after [`crate::Replica::client_wants_input`] said no.
+    /// Clients whose sockets may be read again after [`Gateway::client_wants_input`] said no.
     pub resumed: Vec<ClientId>,
     /// The members, in the first turn and after each change.
     pub membership: Option<Membership>,

@@ -1,14 +1,11 @@
 //! The replica, and the inputs and questions of its shell.
 
-mod archiving;
 mod attached;
-mod clients;
 mod defrag;
 mod early_reads;
 mod leased_reads;
 mod pressure;
 mod regions;
-mod shards;
 mod snapshots;
 mod sources;
 mod stage;
@@ -20,13 +17,9 @@ mod upkeep;
 use std::collections::VecDeque;
 
 use buggify::Point;
-use gateway::Rejoin;
-use gateway::report::Deferred;
-use gateway::{ClusterSetting, Gateway, HostStats, Metrics, Node, Traffic, UserNews};
-use gateway::{RaftReport, ServerReport, StatusReport};
-use group::Received;
-use group::{Config, Disconnect, Group, Now, PeerInfo, PeerMessage, Placement};
-use raft::{Entry, NodeId, Raft, ReadRequestId, WriteId};
+use gateway::{Gateway, Metrics, Node, Rejoin};
+use group::{Config, Group, Now, PeerInfo, PeerMessage, Received};
+use raft::{Entry, NodeId, Raft, WriteId};
 
 use crate::apply_position::ApplyPosition;
 
@@ -36,19 +29,21 @@ use self::upkeep::Upkeep;
 /// One replica with its clients; see the [crate] documentation. The shell must follow five
 /// rules:
 ///
-/// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass each input as it arrives.
+/// 1. Call [`tick`](Self::tick) every [`Config::tick_ms`], and pass each input as it arrives. An input that goes
+///    straight to the gateway or the group gets its time from [`at`](Self::at).
 /// 2. End each turn with one [`drain`](Self::drain), and carry out its [`Output`](crate::Output). Keep writes in
 ///    order. Send each peer's messages in order and at most once: a refusal proves that a batch is
 ///    not in the log only if it had no duplicate.
 /// 3. Report a write as [`persisted`](Self::persisted) only when it and all earlier writes are
 ///    durable. Every acknowledgement depends on this.
-/// 4. Call [`receipt_for_output`](Self::receipt_for_output) before writing to a client. Otherwise its popped
+/// 4. Call [`Gateway::receipt_for_output`] before writing to a client. Otherwise its popped
 ///    elements go back when it disconnects.
 /// 5. Read the clock for `drain` after the turn's inputs. A process can sleep between an earlier reading and a
 ///    request, and would then answer by a lease that has ended.
 #[derive(Debug)]
 pub struct Replica {
-    gateway: Gateway,
+    /// The clients, and the parts that serve them. The shell calls it directly.
+    pub gateway: Gateway,
     group: Group,
     /// Committed entries that wait to be applied.
     unapplied: VecDeque<Entry>,
@@ -70,6 +65,26 @@ pub struct Replica {
 }
 
 impl Replica {
+    /// Sets the time of the input that comes next.
+    #[inline]
+    pub fn at(&mut self, now: Now) -> &mut Self {
+        self.set_now(now);
+        self
+    }
+
+    /// Returns the gateway with a view of its group, as commands see them.
+    #[inline]
+    pub fn node(&mut self) -> Node<'_> {
+        Node::new(&mut self.gateway, &self.group)
+    }
+
+    /// Returns the group, for the shell's reports about links, disks, snapshots and the archive. Only a turn may
+    /// poll it or apply its entries.
+    #[inline]
+    pub fn group_mut(&mut self) -> &mut Group {
+        &mut self.group
+    }
+
     /// Advances timers. Call it every [`Config::tick_ms`].
     pub fn tick(&mut self, now: Now) {
         self.set_now(now);
@@ -117,19 +132,6 @@ impl Replica {
         self.gateway.peer_connected(peer);
     }
 
-    /// Reports the end of a connection to a peer.
-    pub fn peer_disconnected(&mut self, now: Now, peer: NodeId, reason: Disconnect) {
-        self.set_now(now);
-        self.group.peer_disconnected(peer, reason);
-    }
-
-    /// Reports that a part of a message of `message_bytes` has come from a peer. Without this call, a large message
-    /// on a slow link looks like silence.
-    pub fn peer_sending(&mut self, now: Now, peer: NodeId, message_bytes: usize) {
-        self.set_now(now);
-        self.group.peer_sending(peer, message_bytes);
-    }
-
     /// Handles a peer's message. Invalid messages are dropped.
     pub fn peer_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
         self.set_now(now);
@@ -173,65 +175,15 @@ impl Replica {
         self.group.persisted(write);
     }
 
-    /// Returns false if [`persisted`](Self::persisted) can wait for the next message or tick. A finished
-    /// write then need not wake the caller.
-    pub fn awaits_disk(&self) -> bool {
-        self.group.awaits_disk()
-    }
-
-    /// Takes entries that were read back from the log on disk.
-    pub fn entries_read(&mut self, now: Now, request: ReadRequestId, entries: Vec<Entry>) {
-        self.set_now(now);
-        self.group.entries_read(request, entries);
-    }
-
-    /// Reports that the log's disk is short of space, or has space again. While it is short, only entries that fit
-    /// into [`disk_room`](Self::disk_room) are taken: others would wait in front of votes.
-    pub fn disk_space(&mut self, now: Now, low: bool) {
-        self.set_now(now);
-        self.group.set_disk_full(low);
-    }
-
-    /// Reports the bytes of entries that the log still takes on a disk that is short of space.
-    pub fn disk_room(&mut self, bytes: u64) {
-        self.group.set_disk_room(bytes);
-    }
-
-    /// Returns true if a snapshot is asked for or being written.
-    pub fn is_taking_snapshot(&self) -> bool {
-        self.group.compaction().is_running()
-    }
-
-    /// Notes the bytes that wait to be sent to other shards.
-    pub fn set_link_queue(&mut self, bytes: u64) {
-        self.gateway.set_link_queue(bytes)
-    }
-
-    /// Notes the bytes that wait to be sent to a peer, for CLUSTER LINKS.
-    #[inline]
-    pub fn set_peer_queue(&mut self, peer: NodeId, bytes: u64) {
-        self.gateway.set_peer_queue(peer, bytes)
-    }
-
-    /// Takes figures about the host, for INFO and for the limit on a reply.
-    pub fn set_host_stats(&mut self, host: HostStats) {
-        self.node().set_host_stats(host);
+    /// Sends a text about this shard to nodes of other shards, for their status. It may be lost.
+    pub fn send_bulletin(&mut self, addresses: &[String], text: &str) {
+        self.gateway.send_bulletin(&self.group, addresses, text);
     }
 
     /// Returns true if this node knows a leader, has applied all entries that it knows are
     /// committed, and is not stopping. A health check needs [`Group::is_ready`] instead.
     pub fn is_ready(&self) -> bool {
         !self.gateway.drain.is_stopping() && self.group.is_current()
-    }
-
-    /// Returns the log's time, by which keys expire, if this node knows it.
-    pub fn log_time_ms(&self) -> Option<u64> {
-        self.group.log_clock().time_ms()
-    }
-
-    /// Returns how far a member's wall clock is ahead of the voters' median, if both are known.
-    pub fn clock_off_ms(&self, member: NodeId) -> Option<i64> {
-        self.group.clock_off_ms(member)
     }
 
     /// Returns the group, for inspection.
@@ -260,86 +212,9 @@ impl Replica {
         self.apply_position.clone()
     }
 
-    /// Sets the cluster's settings from this node's configuration. While the node leads, it writes each value to
-    /// the log that differs from the last configured one.
-    pub fn configure_cluster(&mut self, settings: Vec<ClusterSetting>) {
-        self.gateway.duties.configured.values = settings;
-    }
-
-    /// Sets this node's zone and priority. Call it before any peer connects.
-    pub fn set_placement(&mut self, placement: Placement) {
-        self.group.set_placement(placement);
-    }
-
-    /// Takes the contents of a file about users. The first `acl-file` must come before the first client.
-    pub fn user_news(&mut self, news: UserNews) {
-        self.gateway.user_news(news);
-    }
-
-    /// Returns the contents of `acl-file` once they are settled, for [`UserNews::Baseline`] at the next start.
-    pub fn take_acl_baseline(&mut self) -> Option<crate::UsersFile> {
-        self.gateway.take_acl_baseline()
-    }
-
-    /// Returns a number that rises with each ACL LOAD. The shell answers a new one with [`UserNews::File`].
-    pub fn acl_file_request(&self) -> u64 {
-        self.gateway.acl_file_request()
-    }
-
-    /// See [`Gateway::defer_status_fields`].
-    pub fn defer_status_fields(&mut self, fields: Deferred<Vec<(String, String)>>) {
-        self.gateway.defer_status_fields(fields);
-    }
-
-    /// See [`Node::status_records`].
-    pub fn status_records(&mut self) -> (ServerReport, RaftReport, StatusReport) {
-        self.node().status_records()
-    }
-
-    /// Returns the fields of `INFO server raft status`.
-    pub fn status_report(&mut self) -> String {
-        self.node().status_report()
-    }
-
-    /// Returns the counts and latencies of this node's commands.
-    pub fn traffic(&self) -> Traffic {
-        self.gateway.traffic()
-    }
-
-    /// Returns the latencies of each command that has run, unless it waits by design.
-    pub fn command_latencies(&self) -> Vec<(String, gateway::Latencies)> {
-        self.gateway.command_latencies()
-    }
-
-    /// Returns the measurements of requests.
-    #[inline]
-    pub fn timing(&mut self) -> &mut gateway::Timing {
-        &mut self.gateway.timing
-    }
-
-    /// Counts the clients. This visits each of them.
-    pub fn clients_report(&self) -> gateway::ClientsReport {
-        self.gateway.clients_report()
-    }
-
-    /// Returns the nodes that have waits in the replicated state, dropped ones included. A node may appear twice.
-    pub fn waiting_gateways(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.group.waiting_gateways()
-    }
-
-    /// Returns true if a node has a wait that was not dropped.
-    pub fn has_active_waits(&self, node: NodeId) -> bool {
-        self.group.store().waits_of(node.0).next().is_some()
-    }
-
     /// Returns the configuration.
     pub fn config(&self) -> &Config {
         self.group.config()
-    }
-
-    /// Returns the number of messages that wait for the disk.
-    pub fn held_messages(&self) -> usize {
-        self.group.held_messages()
     }
 
     /// Returns the data. It may be in the middle of an entry.
@@ -347,19 +222,9 @@ impl Replica {
         self.group.store()
     }
 
-    /// Returns a hash of the replicated state. It is equal on replicas that have applied the same index.
-    pub fn state_hash(&self) -> u64 {
-        self.group.machine().state_hash()
-    }
-
     #[inline]
     fn set_now(&mut self, now: Now) {
         self.gateway.set_now(now);
         self.group.set_now(now);
-    }
-
-    /// Returns the node as commands see it.
-    fn node(&mut self) -> Node<'_> {
-        Node::new(&mut self.gateway, &self.group)
     }
 }

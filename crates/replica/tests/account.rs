@@ -212,11 +212,20 @@ fn clients_share_the_room_for_requests_that_are_read_ahead() {
     let (mut world, first) = world_with("8mb");
     let second = world.client(1);
     let replica = world.replica(1);
-    replica.set_client_read_ahead(first.id, 3 * MIB);
-    assert_eq!(replica.client_state(second.id).read_ahead_room_bytes, MIB);
-    replica.client_disconnected(first.id);
+    replica.gateway.set_client_read_ahead(first.id, 3 * MIB);
     assert_eq!(
-        replica.client_state(second.id).read_ahead_room_bytes,
+        replica
+            .gateway
+            .client_state(second.id)
+            .read_ahead_room_bytes,
+        MIB
+    );
+    replica.gateway.client_disconnected(first.id);
+    assert_eq!(
+        replica
+            .gateway
+            .client_state(second.id)
+            .read_ahead_room_bytes,
         4 * MIB
     );
 }
@@ -255,7 +264,7 @@ fn the_timeout_spares_a_client_that_reads_or_has_requests_held_back() {
     );
     for _ in 0..5 {
         world.run_ms(1_000);
-        world.replica(1).client_written(reader.id, 1_000);
+        world.replica(1).gateway.client_written(reader.id, 1_000);
     }
     assert_eq!(
         clients.map(|it| is_closed(&mut world, it)),

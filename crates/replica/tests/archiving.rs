@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use archive::{Catalog, Done, Job, Kind, Name, Object, Request, Segment, Span, State, Status};
-use replica::{Config, FeatureLevels, PeerMessage};
+use group::entry::features::FeatureLevels;
+use group::{Config, PeerMessage};
 
 use crate::common::{Fate, TICK_MS, World};
 
@@ -62,7 +63,11 @@ impl Site {
                 for Request { id: request, job } in std::mem::take(&mut self.world.node(id).archive)
                 {
                     let (result, now) = (self.carry_out(job), self.world.now);
-                    self.world.replica(id).archive_done(now, request, result);
+                    self.world
+                        .replica(id)
+                        .at(now)
+                        .group_mut()
+                        .archive_done(request, result);
                 }
             }
             self.world.run_ms(TICK_MS);
@@ -99,7 +104,11 @@ impl Site {
     }
 
     fn status(&mut self, id: u64) -> Status {
-        self.world.replica(id).archive_status().expect("an archive")
+        self.world
+            .replica(id)
+            .group()
+            .archive_status()
+            .expect("an archive")
     }
 
     /// Returns the number of entries in a node's log.
@@ -147,7 +156,11 @@ fn a_full_disk_holds_nothing() {
     site.write(60);
     let (follower, now) = (site.world.follower(), site.world.now);
     assert!(site.log_length(follower) >= 60);
-    site.world.replica(follower).disk_space(now, true);
+    site.world
+        .replica(follower)
+        .at(now)
+        .group_mut()
+        .set_disk_full(true);
     site.world.run_ms(TICK_MS);
     assert!(site.log_length(follower) < 15);
 }
@@ -249,7 +262,7 @@ fn followers_say_that_a_leader_without_the_setting_uploads_nothing() {
     site.write(1);
     site.world.crash(leader);
     assert_eq!(site.world.leader(), follower);
-    assert_eq!(site.world.replica(follower).archive_status(), None);
+    assert_eq!(site.world.replica(follower).group().archive_status(), None);
     site.run_until(|site| site.status(other).state == State::NoUploader);
     let status = site.status(other);
     assert!(

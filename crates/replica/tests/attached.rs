@@ -38,10 +38,10 @@ fn write_copy(world: &mut World, client: Client) -> String {
     assert_eq!(copy.client(), client.id);
     let replica = world.replica(client.node);
     let written = copy.write(&mut |piece| {
-        replica.copy_produced(now, client.id, piece);
+        replica.at(now).gateway.copy_produced(client.id, piece);
         ControlFlow::Continue(())
     });
-    replica.copy_ended(client.id, written.is_continue());
+    replica.gateway.copy_ended(client.id, written.is_continue());
     received(world, client)
 }
 
@@ -109,6 +109,7 @@ fn a_second_replica_joins_the_stream_with_a_select_and_without_an_end_mark() {
     });
     world
         .replica(1)
+        .gateway
         .copy_ended(second.id, written.is_continue());
     let start = bytes.iter().position(|byte| *byte == b'R').expect("a file");
     let length = format!("${}\r\n", bytes.len() - start);

@@ -64,7 +64,7 @@ fn assert_keys_everywhere(world: &mut World, count: usize) {
         let client = world.client(node);
         assert_eq!(call(world, client, "DBSIZE"), count.to_string());
     }
-    let hashes = [1, 2, 3].map(|node| world.replica(node).state_hash());
+    let hashes = [1, 2, 3].map(|node| world.replica(node).group().machine().state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
@@ -147,7 +147,7 @@ fn a_snapshot_holds_the_whole_write_although_another_follows() {
     send_bulk(&mut world, writers[1], "MSET", "two:# #");
     turn_until(&mut world, |world| world.replica(3).is_within_entry());
     let now = world.now;
-    world.replica(3).request_snapshot(now);
+    world.replica(3).at(now).group_mut().request_snapshot();
     turn_until(&mut world, |world| world.node(3).stored.is_some());
     assert_eq!(world.replica(3).metrics().keys, KEYS as u64);
     world.crash(3);

@@ -1,7 +1,7 @@
 //! The log's time, as each node of a cluster knows it.
 
 use crate::common::{Fate, World};
-use replica::PeerMessage;
+use group::PeerMessage;
 
 #[test]
 fn a_node_that_does_not_hear_the_leader_goes_on_with_its_time() {
@@ -22,7 +22,9 @@ fn a_node_that_does_not_hear_the_leader_goes_on_with_its_time() {
     assert_eq!(world.replica(deaf).raft().leader(), None);
     let time_ms = |id| {
         let replica = world.nodes[id as usize - 1].replica.as_ref();
-        replica.and_then(|it| it.log_time_ms()).expect("it knows")
+        replica
+            .and_then(|it| it.group().log_clock().time_ms())
+            .expect("it knows")
     };
     let apart_ms = time_ms(leader).abs_diff(time_ms(deaf));
     assert!(apart_ms <= 20, "{apart_ms} ms apart");
@@ -43,7 +45,8 @@ fn a_node_that_returns_takes_the_time_of_the_new_leader_at_once() {
         }
         world.run_ms(away_ms);
         let apart_ms = |world: &World| {
-            let times = (world.nodes.iter()).filter_map(|it| it.replica.as_ref()?.log_time_ms());
+            let times = (world.nodes.iter())
+                .filter_map(|it| it.replica.as_ref()?.group().log_clock().time_ms());
             times
                 .clone()
                 .max()
@@ -143,7 +146,7 @@ fn absolute_times_follow_clocks_that_were_set_and_the_status_shows_the_differenc
 
         set_clocks(&mut world, 0);
         assert_eq!(reported(&mut world).0, 0);
-        let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+        let hashes = [1, 2, 3].map(|id| world.replica(id).group().machine().state_hash());
         assert_eq!(hashes, [hashes[0]; 3]);
     }
 }
@@ -200,8 +203,14 @@ fn an_abandoned_entry_does_not_advance_the_time() {
     world.run_ms(5_000);
     for _ in 0..20 {
         world.run_ms(10);
-        let [own_ms, other_ms] =
-            [old, old % 3 + 1].map(|id| world.replica(id).log_time_ms().expect("a time"));
+        let [own_ms, other_ms] = [old, old % 3 + 1].map(|id| {
+            world
+                .replica(id)
+                .group()
+                .log_clock()
+                .time_ms()
+                .expect("a time")
+        });
         assert!(world.replica(old).raft().last_time_ms() > other_ms + 10_000);
         assert!(own_ms.abs_diff(other_ms) <= 200, "{own_ms}, {other_ms}");
     }
@@ -220,6 +229,6 @@ fn a_wrong_wall_clock_fails_no_wait_before_its_node_knows_the_time() {
     world.start(follower);
     let client = world.client(follower);
     assert_eq!(world.show(client, &["SET", "k", "v"]), "OK");
-    assert_eq!(world.replica(follower).log_time_ms(), None);
+    assert_eq!(world.replica(follower).group().log_clock().time_ms(), None);
     assert_eq!(world.show(client, &["BLPOP", "queue", "0.3"]), "nil");
 }

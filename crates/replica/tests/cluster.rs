@@ -351,7 +351,9 @@ fn keys_expire_on_every_node_by_the_time_of_the_log() {
     assert_eq!(world.show(b, &["GET", "e"]), "nil");
     assert_eq!(world.show(a, &["EXISTS", "e"]), "0");
     world.run_ms(100);
-    let hashes: Vec<u64> = (1..=3).map(|id| world.replica(id).state_hash()).collect();
+    let hashes: Vec<u64> = (1..=3)
+        .map(|id| world.replica(id).group().machine().state_hash())
+        .collect();
     assert_eq!(hashes[0], hashes[1]);
     assert_eq!(hashes[1], hashes[2]);
 }
@@ -421,14 +423,22 @@ fn a_full_disk_on_the_leader_refuses_writes_on_every_node_and_serves_reads() {
     let (a, b) = (world.client(leader), world.client(follower));
     assert_eq!(world.show(a, &["SET", "d", "1"]), "OK");
     let now = world.now;
-    world.replica(leader).disk_space(now, true);
+    world
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .set_disk_full(true);
     for client in [a, b] {
         let reply = world.show(client, &["SET", "d", "2"]);
         assert!(reply.starts_with("-DISKFULL"), "{reply}");
         assert_eq!(world.show(client, &["GET", "d"]), "1");
     }
     let now = world.now;
-    world.replica(leader).disk_space(now, false);
+    world
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .set_disk_full(false);
     // The follower finds out when it resends the refused batch.
     world.run_ms(2 * crate::common::TICK_MS);
     assert_eq!(world.show(b, &["SET", "d", "3"]), "OK");
@@ -437,7 +447,7 @@ fn a_full_disk_on_the_leader_refuses_writes_on_every_node_and_serves_reads() {
 
 fn set_disk_space(world: &mut World, id: u64, is_low: bool) {
     let now = world.now;
-    world.replica(id).disk_space(now, is_low);
+    world.replica(id).at(now).group_mut().set_disk_full(is_low);
 }
 
 #[test]
@@ -519,7 +529,7 @@ fn a_cluster_whose_disks_are_all_full_elects_a_leader_and_serves_reads() {
 }
 
 fn fill_disk(world: &mut World, id: u64, room_bytes: u64) {
-    world.replica(id).disk_room(room_bytes);
+    world.replica(id).group_mut().set_disk_room(room_bytes);
     set_disk_space(world, id, true);
 }
 
@@ -608,7 +618,7 @@ fn a_request_that_announces_too_much_is_refused_at_once_in_its_place_and_not_kep
 fn a_node_on_all_addresses_names_the_one_that_the_client_dialled() {
     let mut world = World::ready_with(1, |config| config.info.lacks_client_host = true);
     world.set_cluster_mode();
-    let info = replica::ClientInfo {
+    let info = gateway::ClientInfo {
         local_addr: "192.0.2.7:7001".into(),
         ..Default::default()
     };

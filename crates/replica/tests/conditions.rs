@@ -1,6 +1,6 @@
 //! A node in each condition behaves as the table of conditions says.
 
-use replica::{Condition, Requests};
+use group::{Condition, Requests};
 
 use crate::common::{World, show};
 
@@ -18,7 +18,11 @@ pub(crate) fn cluster_with(condition: Condition) -> (World, u64, u64) {
         Condition::OverfullStandby => return (crate::memory::standbys::with_overfull(), 2, 1),
         Condition::BehindOnFullDisk => {
             let now = world.now;
-            world.replica(follower).disk_space(now, true);
+            world
+                .replica(follower)
+                .at(now)
+                .group_mut()
+                .set_disk_full(true);
         }
         Condition::Emptied => {
             assert_eq!(crate::snapshots::emptied(&mut world).0, follower);

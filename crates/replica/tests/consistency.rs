@@ -1,8 +1,8 @@
 //! Replicas compare state hashes, and a replica that has diverged stops.
 
 use crate::common::{Client, Fate, World};
+use group::{Config, PeerMessage, StateHash};
 use raft::LogIndex;
-use replica::{Config, PeerMessage, StateHash};
 
 /// Entries between two comparisons.
 const INTERVAL: u64 = 4;
@@ -43,7 +43,7 @@ fn bend(world: &mut World, id: u64) {
         world.show(client, &["GET", "victim"]) == "straight"
     });
     let now = world.now;
-    world.replica(id).request_snapshot(now);
+    world.replica(id).at(now).group_mut().request_snapshot();
     world.settle();
     world.crash(id);
     let node = world.node(id);

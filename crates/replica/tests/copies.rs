@@ -1,7 +1,8 @@
 //! WAIT and WAITAOF through leaders and followers: they wait until other disks have a client's writes.
 
 use crate::common::{Client, Fate, TICK_MS, World, show};
-use replica::{FeatureLevels, PeerMessage};
+use group::PeerMessage;
+use group::entry::features::FeatureLevels;
 
 /// A ready cluster of three: its leader, a follower, and the other follower.
 fn three() -> (World, [u64; 3]) {
@@ -145,7 +146,10 @@ fn wait_is_ended_by_its_timeout_by_client_unblock_and_by_a_stop() {
     let unblocked = "-UNBLOCKED client unblocked via CLIENT UNBLOCK";
     assert_eq!(world.replies(clients[1]), [unblocked, "PONG"]);
     let now = world.now;
-    world.replica(follower).client_disconnected(clients[2].id);
+    world
+        .replica(follower)
+        .gateway
+        .client_disconnected(clients[2].id);
     world.replica(follower).begin_shutdown(now);
     world.run_ms(TICK_MS);
     assert_eq!(world.replies(clients[3]), ["2", "PONG"]);

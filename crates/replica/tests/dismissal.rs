@@ -1,7 +1,7 @@
 //! A node that cannot serve closes the connections of applications, and one that thaws runs no stale write.
 
-use replica::Condition;
-use replica::{ClientPort, PeerMessage};
+use gateway::ClientPort;
+use group::{Condition, PeerMessage};
 
 use crate::common::{Client, Fate, World};
 use crate::conditions::cluster_with;
@@ -13,7 +13,7 @@ const CLOSED_MS: u64 = 5_500 + TIMEOUT_MS;
 
 pub(crate) fn turn_on(world: &mut World) {
     for replica in world.nodes.iter_mut().flat_map(|it| &mut it.replica) {
-        replica.set_unready_client_timeout(TIMEOUT_MS * 1_000);
+        replica.gateway.dismissal.timeout_us = TIMEOUT_MS * 1_000;
     }
 }
 
@@ -232,7 +232,7 @@ fn no_connection_from_before_a_thaw_writes_whatever_the_timeout_is() {
     for timeout_ms in [0, TIMEOUT_MS, 60_000] {
         let mut world = World::ready(3);
         let (leader, node) = (world.leader(), world.follower());
-        (world.replica(node)).set_unready_client_timeout(timeout_ms * 1_000);
+        (world.replica(node)).gateway.dismissal.timeout_us = timeout_ms * 1_000;
         let earlier = ["GET k", "PING", "CONFIG GET timeout", "MULTI", "PING"];
         let [used, pooled, operator, queuing, resending] =
             earlier.map(|line| client_after(&mut world, node, line));
@@ -280,8 +280,8 @@ fn the_only_node_holds_writes_after_a_thaw_until_their_clients_could_leave() {
     send(&mut world, gone, "SET gone late");
     send(&mut world, patient, "SET patient 1");
     world.run_ms(100);
-    assert!(world.replica(1).client_state(gone.id).is_paused);
-    world.replica(1).client_disconnected(gone.id);
+    assert!(world.replica(1).gateway.client_state(gone.id).is_paused);
+    world.replica(1).gateway.client_disconnected(gone.id);
     world.run_ms(500);
     assert_eq!(world.replies(patient), ["OK"]);
     assert_eq!(ask(&mut world, patient, "KEYS *"), "[patient]");

@@ -1,7 +1,7 @@
 //! A node that stops or is removed sends its clients to other nodes first.
 
-use replica::{ClientPort, ClusterSetting, FeatureLevels};
-use replica::{DrainTimes, Held};
+use gateway::{ClientPort, ClusterSetting, DrainTimes, Held};
+use group::entry::features::FeatureLevels;
 
 use crate::common::{Client, World, show};
 
@@ -18,11 +18,11 @@ pub(crate) fn set_times(world: &mut World) {
 
 fn set_times_holding(world: &mut World, held: Held) {
     for replica in world.nodes.iter_mut().flat_map(|it| &mut it.replica) {
-        replica.set_drain_times(DrainTimes {
+        replica.gateway.drain.times = DrainTimes {
             notice_us: NOTICE_MS * 1_000,
             closing_us: CLOSING_MS * 1_000,
             held,
-        });
+        };
     }
 }
 
@@ -57,7 +57,7 @@ fn stop_ms(world: &mut World, node: u64) -> u64 {
 /// Runs the notice to its end, while each client sends a request every 100 ms.
 fn outlast_notice(world: &mut World, clients: &[Client]) {
     let node = clients[0].node;
-    while !world.replica(node).is_closing_clients() {
+    while !world.replica(node).gateway.is_closing_clients() {
         for &client in clients {
             assert!(!ask(world, client, "INCR n").starts_with('-'));
         }
@@ -90,7 +90,7 @@ fn a_stopping_leader_hands_over_turns_unready_and_serves_until_its_clients_have_
     assert_eq!(ask(&mut world, late, "GET n"), "1");
     assert!(!world.replica(old).shutdown_finished());
     for client in [client, late] {
-        world.replica(old).client_disconnected(client.id);
+        world.replica(old).gateway.client_disconnected(client.id);
     }
     assert!(stop_ms(&mut world, old) <= QUIET_MS);
 }
@@ -228,7 +228,7 @@ fn a_single_request_stays_with_the_pipeline_that_began_before_the_closing() {
     let client = world.client(node);
     stop(&mut world, node);
     let incr = &["INCR", "n"][..];
-    while !world.replica(node).is_closing_clients() {
+    while !world.replica(node).gateway.is_closing_clients() {
         world.pipeline(client, &[incr, incr]);
         world.run_ms(100);
     }
@@ -279,7 +279,7 @@ fn only_clients_that_understand_a_redirection_get_one() {
     let mut world = cluster(3);
     for node in 1..=3 {
         let mode = ClusterSetting::parse("redis-mode", "cluster").expect("valid");
-        world.replica(node).configure_cluster(vec![mode]);
+        world.replica(node).gateway.duties.configured.values = vec![mode];
     }
     let old = world.leader();
     let [direct, watcher] = [(); 2].map(|()| world.client_at(old, ClientPort::Direct));
@@ -392,11 +392,11 @@ fn the_shell_can_prolong_a_drain_up_to_its_limit() {
     world.run_ms(NOTICE_MS - 500);
     ask(&mut world, busy, "INCR n");
     assert_eq!(
-        [busy, idle].map(|it| world.replica(node).client_is_busy(it.id)),
+        [busy, idle].map(|it| world.replica(node).gateway.client_is_busy(it.id)),
         [true, false]
     );
     world.run_until("the stop ends", |it| {
-        it.replica(node).prolong_drain();
+        it.replica(node).gateway.prolong_drain();
         it.replica(node).shutdown_finished()
     });
     let late_ms = (world.now.mono_us - began_us) / 1_000 - NOTICE_MS - CLOSING_MS;

@@ -4,7 +4,10 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::common::{TICK_MS, World};
-use replica::{ClusterSetting, FeatureLevels, Output, PeerMessage};
+use gateway::ClusterSetting;
+use group::PeerMessage;
+use group::entry::features::FeatureLevels;
+use replica::Output;
 
 /// The bytes that `maxmemory` counts for a key of these tests, without a time to live.
 const KEY_BYTES: usize = 46;
@@ -65,7 +68,7 @@ fn read_hot_keys(world: &mut World, node: u64) {
 
 fn assert_equal_states(world: &mut World) {
     world.run_ms(1_000);
-    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    let hashes = [1, 2, 3].map(|id| world.replica(id).group().machine().state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
@@ -95,7 +98,8 @@ fn eviction_waits_for_the_next_turn_if_other_upkeep_has_spent_the_time() {
         for_keys(&mut world, follower, "GET #", HOT);
         let (now, clock_us) = (world.local_now(follower), AtomicU64::new(0));
         let (replica, mut output) = (world.replica(follower), Output::default());
-        (replica.timing()).set_stopwatch(move || clock_us.fetch_add(reading_us, Ordering::Relaxed));
+        (replica.gateway.timing)
+            .set_stopwatch(move || clock_us.fetch_add(reading_us, Ordering::Relaxed));
         replica.tick(now);
         let mut has_reported = false;
         for reports in expected {
@@ -169,7 +173,7 @@ fn a_new_leader_knows_the_reads_and_a_snapshot_carries_the_victims() {
     world.kill(old);
     churn(&mut world, reader, "SET # v", 300..600);
     let now = world.now;
-    world.replica(new).request_snapshot(now);
+    world.replica(new).at(now).group_mut().request_snapshot();
     world.run_ms(2_000);
     world.start(old);
     world.run_until("the snapshot is installed", |world| {
@@ -261,7 +265,8 @@ fn the_policies_wait_for_feature_level_5() {
         let settings = [("maxmemory", "5000"), ("maxmemory-policy", "allkeys-lfu")];
         let settings =
             settings.map(|(name, text)| ClusterSetting::parse(name, text).expect("valid"));
-        (1..=3).for_each(|id| world.replica(id).configure_cluster(settings.to_vec()));
+        (1..=3)
+            .for_each(|id| world.replica(id).gateway.duties.configured.values = settings.to_vec());
         world.run_ms(3_000);
     };
     configure(&mut world);

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use crate::common::{Client, Fate, World, show};
-use replica::PeerMessage;
+use group::PeerMessage;
 
 fn is_forward(message: &PeerMessage) -> bool {
     matches!(message, PeerMessage::Forward(_))
@@ -206,7 +206,7 @@ fn a_peer_that_sends_rubbish_for_a_batch_harms_nobody() {
         [header(peer, incarnation, 7), header(peer, incarnation, 8)].concat(),
     ];
     for bytes in rubbish {
-        let forward = PeerMessage::Forward(replica::Forward {
+        let forward = PeerMessage::Forward(group::Forward {
             term: raft::Term(1),
             batch: bytes.into(),
             deadline_us: None,
@@ -221,7 +221,9 @@ fn a_peer_that_sends_rubbish_for_a_batch_harms_nobody() {
     let client = world.client(other);
     assert_eq!(world.show(client, &["INCR", "n"]), "1");
     world.run_ms(500);
-    let hashes: Vec<u64> = (1..=3).map(|id| world.replica(id).state_hash()).collect();
+    let hashes: Vec<u64> = (1..=3)
+        .map(|id| world.replica(id).group().machine().state_hash())
+        .collect();
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
@@ -236,7 +238,7 @@ fn a_node_whose_numbers_were_used_before_stops() {
     for number in [node, world.node(node).incarnation, 1] {
         batch.extend(number.to_le_bytes());
     }
-    let forward = PeerMessage::Forward(replica::Forward {
+    let forward = PeerMessage::Forward(group::Forward {
         term: raft::Term(1),
         batch: batch.into(),
         deadline_us: None,

@@ -1,7 +1,7 @@
 //! The pace at which a cluster removes expired keys.
 
 use crate::common::{TICK_MS, World};
-use replica::FeatureLevels;
+use group::entry::features::FeatureLevels;
 
 /// Makes `ARGV[2]` keys with the prefix `ARGV[1]`, which live for a millisecond.
 const FILL: &str = "for n = 1, ARGV[2] do redis.call('PSETEX', ARGV[1] .. ':' .. n, 1, '') end";
@@ -69,7 +69,7 @@ fn the_leader_adds_no_time_entry_between_small_batches() {
     }
     world.run_ms(100);
     assert_eq!(expiring(&mut world), 0);
-    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    let hashes = [1, 2, 3].map(|id| world.replica(id).group().machine().state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 

@@ -2,7 +2,8 @@
 //! that do not are excluded.
 
 use crate::common::{World, show};
-use replica::{Config, FeatureLevels, StartError};
+use group::entry::features::FeatureLevels;
+use group::{Config, StartError};
 
 /// A cluster of the first release, which knows level 1 alone.
 fn of_first_release(count: u64, config: fn(&mut Config)) -> World {
@@ -68,7 +69,7 @@ fn the_level_rises_with_the_last_node_and_clients_do_not_notice() {
     let leader = world.leader();
     let members = ask(&mut world, leader, &["QUORATE", "MEMBERS"]);
     assert_eq!(members.matches("feature-level 2").count(), 4, "{members}");
-    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    let hashes = [1, 2, 3].map(|id| world.replica(id).group().machine().state_hash());
     assert!(hashes.iter().all(|hash| *hash == hashes[0]));
 }
 
@@ -151,7 +152,7 @@ fn a_program_that_does_not_know_the_level_does_not_start_on_its_log_or_its_snaps
         if has_snapshot {
             let now = world.now;
             for id in 1..=3 {
-                world.replica(id).request_snapshot(now);
+                world.replica(id).at(now).group_mut().request_snapshot();
             }
             world.run_until("snapshots", |world| {
                 world.nodes.iter().all(|node| node.stored.is_some())
@@ -180,7 +181,7 @@ fn a_snapshot_of_a_level_that_is_not_known_is_not_installed() {
     }
     await_level(&mut world, &[1, 2, 3], 2);
     let now = world.now;
-    world.replica(1).request_snapshot(now);
+    world.replica(1).at(now).group_mut().request_snapshot();
     world.run_until("a snapshot", |world| world.nodes[0].stored.is_some());
     let stored = world.nodes[0].stored.clone().expect("a snapshot");
 
@@ -247,7 +248,7 @@ fn a_level_survives_a_restart_of_all_and_a_snapshot_tells_it() {
     }
     await_level(&mut world, &[1, 2, 3], 2);
     let now = world.now;
-    world.replica(2).request_snapshot(now);
+    world.replica(2).at(now).group_mut().request_snapshot();
     world.run_until("a snapshot", |world| world.nodes[1].stored.is_some());
     for id in 1..=3 {
         world.crash(id);

@@ -1,7 +1,7 @@
 //! The rules of a cluster that follows other servers. The tests play the part of the links.
 
-use replica::following::{Link, Phase, Progress, STEP, StreamPosition};
-use replica::{COMMANDS, SourceWrites, Step, StepOutcome};
+use gateway::{COMMANDS, SourceWrites, Step, StepOutcome};
+use kv::following::{Link, Phase, Progress, STEP, StreamPosition};
 
 use crate::common::{Client, World};
 
@@ -41,7 +41,7 @@ impl Following {
 
     fn progress(&mut self, source: usize) -> Progress {
         let leader = self.world.leader();
-        self.world.replica(leader).sources()[source]
+        self.world.replica(leader).store().sources()[source]
             .progress
             .clone()
     }
@@ -72,7 +72,9 @@ impl Following {
         let sent = self
             .world
             .replica(node)
-            .send_step(now, step)
+            .at(now)
+            .node()
+            .send_step(step)
             .expect("a small step");
         self.world.run_ms(20);
         self.world
@@ -111,7 +113,7 @@ impl Following {
 
     fn assert_equal_states(&mut self) {
         self.world.run_ms(200);
-        let hashes = [1, 2, 3].map(|node| self.world.replica(node).state_hash());
+        let hashes = [1, 2, 3].map(|node| self.world.replica(node).group().machine().state_hash());
         assert_eq!(hashes, [hashes[0]; 3]);
     }
 }

@@ -1,7 +1,8 @@
 //! A node is ready if it would answer in time, and a voter counts if it takes part in commits.
 
+use gateway::ClientPort;
+use group::PeerMessage;
 use raft::NodeId;
-use replica::{ClientPort, PeerMessage};
 
 use crate::common::{Fate, TICK_MS, World};
 
@@ -65,7 +66,10 @@ fn a_leader_whose_disk_hangs_hands_over_after_two_election_timeouts() {
         let (mut world, [leader, one, other]) = started();
         let worker = world.client(leader);
         world.node(leader).disk_stalled = true;
-        world.replica(leader).delay_receipt(waits_for_receipt);
+        world
+            .replica(leader)
+            .gateway
+            .delay_receipt(waits_for_receipt);
         world.send(worker, &[&["BLPOP", "jobs", "0"]]);
         let timeout_ms = world.replica(leader).config().election_timeout_ms;
         world.run_ms(2 * timeout_ms - 2 * TICK_MS);
@@ -154,7 +158,7 @@ fn a_stalled_node_returns_an_element_that_it_cannot_send() {
     assert_eq!(ask(&mut world, leader, "RPUSH jobs one"), "1");
     world.send(worker, &[&["BLPOP", "jobs", "0"]]);
     world.run_ms(100);
-    assert!(world.replica(hung).output_needs_receipt(worker.id));
+    assert!(world.replica(hung).gateway.output_needs_receipt(worker.id));
     assert_eq!(ask(&mut world, leader, "BLPOP jobs 15"), "[jobs one]");
     assert!(world.node(hung).closed.contains(&worker.id));
 }

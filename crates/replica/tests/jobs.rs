@@ -175,8 +175,8 @@ impl Factory {
             return;
         };
         let replica = self.world.replica(client.node);
-        if replica.client_is_idle(client.id) {
-            replica.client_disconnected(client.id);
+        if replica.gateway.client_is_idle(client.id) {
+            replica.gateway.client_disconnected(client.id);
             self.workers[place] = None;
         }
     }
@@ -253,7 +253,7 @@ impl Factory {
             "seed {seed}: hardly anything was pushed"
         );
         let hashes: BTreeSet<u64> = (1..=NODES)
-            .map(|node| self.world.replica(node).state_hash())
+            .map(|node| self.world.replica(node).group().machine().state_hash())
             .collect();
         assert_eq!(hashes.len(), 1, "seed {seed}: the replicas differ");
     }

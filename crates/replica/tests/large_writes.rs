@@ -1,11 +1,11 @@
 //! Large writes beside nearly full disks.
 
-use replica::DiskSample;
+use group::DiskSample;
 
 use crate::common::World;
 
 fn report_free_disk(world: &mut World, id: u64, free_bytes: u64) {
-    world.replica(id).sample_disk(DiskSample {
+    world.replica(id).group_mut().set_disk_sample(DiskSample {
         free_bytes,
         ..DiskSample::default()
     });

@@ -1,6 +1,6 @@
 //! With `read-lease`, every node answers reads by itself, and never with stale data.
 
-use replica::FeatureLevels;
+use group::entry::features::FeatureLevels;
 
 use crate::common::{Client, Fate, TICK_MS, World};
 
@@ -79,7 +79,7 @@ fn every_member_reads_by_itself_while_leases_are_on() {
             }
             world.run_ms(170);
         }
-        assert_eq!(world.replica(leader).leased_read_counts(), (40, 0));
+        assert_eq!(world.replica(leader).gateway.leased_read_counts(), (40, 0));
         assert_eq!(ask(&mut world, 1, "CONFIG SET read-lease off"), "OK");
         world.run_ms(2 * TICK_MS);
         for node in 1..=count {

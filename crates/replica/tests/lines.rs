@@ -1,6 +1,7 @@
 //! Settings of the cluster whose lines are removed from the nodes' configurations.
 
-use replica::{ClusterSetting, FeatureLevels};
+use gateway::ClusterSetting;
+use group::entry::features::FeatureLevels;
 
 use crate::common::World;
 
@@ -13,7 +14,7 @@ fn restart(world: &mut World, ids: &[u64], lines: &[(&str, &str)]) {
         let lines = Result::from_iter(lines).expect("valid");
         world.kill(id);
         world.start(id);
-        world.replica(id).configure_cluster(lines);
+        world.replica(id).gateway.duties.configured.values = lines;
         world.leader();
         world.run_ms(500);
     }
@@ -90,7 +91,7 @@ fn each_removed_line_gives_way_to_the_default() {
     restart(&mut world, &[1, 2, 3], &[]);
     assert_eq!(values(&mut world), defaults);
     assert_eq!(notes(&mut world), "");
-    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    let hashes = [1, 2, 3].map(|id| world.replica(id).group().machine().state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 

@@ -68,8 +68,8 @@ fn others_wait_for_a_long_script_and_see_all_of_it_or_nothing() {
     assert!(["500000", "500000!"].contains(&read.as_str()), "{read}");
     assert_eq!(rest(&mut world, writer, 1), ["7"]);
     world.run_ms(100);
-    let hash = world.replica(1).state_hash();
-    assert!((2..=3).all(|id| world.replica(id).state_hash() == hash));
+    let hash = world.replica(1).group().machine().state_hash();
+    assert!((2..=3).all(|id| world.replica(id).group().machine().state_hash() == hash));
     assert_eq!(world.replica(leader).raft().term(), term);
 }
 
@@ -135,7 +135,7 @@ fn a_client_that_leaves_changes_nothing() {
         ],
     );
     await_pause(&mut world, 1);
-    world.replica(1).client_disconnected(client.id);
+    world.replica(1).gateway.client_disconnected(client.id);
     world.send(other, &[&["MGET", "k", "n"]]);
     assert_eq!(rest(&mut world, other, 1), ["[500000 2]"]);
 }
@@ -152,8 +152,8 @@ fn a_node_that_dies_within_a_script_runs_it_again() {
     world.start(node);
     assert_eq!(rest(&mut world, client, 1), ["500000"]);
     world.await_ready();
-    let hash = world.replica(leader).state_hash();
-    assert_eq!(world.replica(node).state_hash(), hash);
+    let hash = world.replica(leader).group().machine().state_hash();
+    assert_eq!(world.replica(node).group().machine().state_hash(), hash);
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn a_snapshot_waits_for_the_end_of_a_script() {
     world.send(client, &[&["EVAL", LONG, "1", "k", TURNS]]);
     await_pause(&mut world, 1);
     let (now, taken) = (world.now, world.node(1).snapshots_taken);
-    world.replica(1).request_snapshot(now);
+    world.replica(1).at(now).group_mut().request_snapshot();
     while paused(&mut world, 1) {
         assert_eq!(world.node(1).snapshots_taken, taken);
         world.settle_once();
@@ -197,7 +197,7 @@ fn a_snapshot_of_another_node_ends_a_script_that_is_paused() {
     let other = world.client(leader);
     world.call(other, &["INCR", "n"]);
     let now = world.now;
-    world.replica(leader).request_snapshot(now);
+    world.replica(leader).at(now).group_mut().request_snapshot();
     world.run_until("a snapshot", |world| world.node(leader).stored.is_some());
     let stored = world.node(leader).stored.clone().expect("a snapshot");
     world.install(node, stored);
@@ -331,7 +331,7 @@ fn a_script_that_only_reads_can_be_killed_at_its_node() {
     // A read-only script is abandoned when its client disconnects.
     world.send(caller, &[&["EVAL_RO", endless, "0"]]);
     await_pause(&mut world, node);
-    world.replica(node).client_disconnected(caller.id);
+    world.replica(node).gateway.client_disconnected(caller.id);
     world.run_ms(20);
     assert!(!paused(&mut world, node));
     assert_eq!(world.show(other, &["EVAL_RO", "return 1", "0"]), "1");
@@ -500,7 +500,7 @@ fn endless_scripts_do_not_queue_in_the_log() {
     world.run_ms(50);
     assert_eq!(world.replica(leader).raft().last_index(), last);
     for &client in &others {
-        world.replica(node).client_disconnected(client.id);
+        world.replica(node).gateway.client_disconnected(client.id);
     }
     let writer = world.client(node);
     world.send(writer, &[&["SET", "k", "v"]]);
@@ -572,7 +572,7 @@ fn a_long_reply_arrives_whole_or_not_at_all() {
     let leaving = world.client(node);
     world.send(leaving, &[range]);
     await_pause(&mut world, node);
-    world.replica(node).client_disconnected(leaving.id);
+    world.replica(node).gateway.client_disconnected(leaving.id);
     assert_eq!(world.show(client, &["LRANGE", "l", "0", "1"]), "[0 1]");
 
     world.send(client, &[&["MULTI"], &["LLEN", "l"], range, &["EXEC"]]);
@@ -599,7 +599,7 @@ fn a_series_of_long_entries_does_not_starve_snapshots() {
     }
     await_pause(&mut world, 1);
     let (now, taken) = (world.now, world.node(1).snapshots_taken);
-    world.replica(1).request_snapshot(now);
+    world.replica(1).at(now).group_mut().request_snapshot();
     while paused(&mut world, 1) {
         world.settle_once();
     }

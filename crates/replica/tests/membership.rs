@@ -121,7 +121,7 @@ fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_under_load() {
         world.run_until("all know", |world| voters(world, node) == "1,4,5");
     }
     let hashes: Vec<u64> = [1, 4, 5]
-        .map(|node| world.replica(node).state_hash())
+        .map(|node| world.replica(node).group().machine().state_hash())
         .into();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
 }

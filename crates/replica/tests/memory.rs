@@ -7,7 +7,8 @@ pub(crate) mod standbys;
 mod views;
 
 use crate::common::{TICK_MS, World};
-use replica::{FeatureLevels, MemorySample};
+use group::MemorySample;
+use group::entry::features::FeatureLevels;
 
 const MIB: u64 = 1 << 20;
 

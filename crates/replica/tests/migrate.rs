@@ -1,6 +1,7 @@
 //! MIGRATE deletes exactly the keys that the target has confirmed, and that have not changed since.
 
-use replica::{FeatureLevels, MigrateAnswer, MigrateError, MigrateRequest};
+use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
+use group::entry::features::FeatureLevels;
 
 use crate::common::{Client, World};
 
@@ -36,7 +37,7 @@ fn end(
     let (now, restored) = (world.now, restored.to_vec());
     let answer = MigrateAnswer { restored, error };
     let replica = world.replica(client.node);
-    replica.answer_migration(now, client.id, answer);
+    replica.at(now).gateway.answer_migration(client.id, answer);
     world.run_ms(50);
     world.replies(client).join(" ")
 }
@@ -235,7 +236,7 @@ fn transfers_are_limited_even_if_their_clients_leave() {
     for _ in 0..64 {
         last = world.client(1);
         begin(&mut world, last, "MIGRATE h 7 k 0 10");
-        world.replica(1).client_disconnected(last.id);
+        world.replica(1).gateway.client_disconnected(last.id);
     }
     assert!(run(&mut world, client, "MIGRATE h 7 k 0 10").starts_with("-ERR this node runs 64"));
     end(&mut world, last, &[true], None);

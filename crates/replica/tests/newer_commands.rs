@@ -2,8 +2,9 @@
 //! all do.
 
 use crate::common::{Fate, World, show};
+use group::PeerMessage;
+use group::entry::features::FeatureLevels;
 use raft::{EntryKind, Message};
-use replica::{FeatureLevels, PeerMessage};
 
 const MSETEX: [&str; 4] = ["MSETEX", "1", "k", "v"];
 

@@ -164,7 +164,7 @@ fn a_client_that_leaves_in_the_middle_is_not_missed() {
         if cut % 2 == 0 {
             world.settle_once();
         }
-        world.replica(node).client_disconnected(leaving.id);
+        world.replica(node).gateway.client_disconnected(leaving.id);
         world.settle();
         // A client that reuses the slot must not get the previous client's replies.
         let client = world.client(node);
@@ -173,7 +173,7 @@ fn a_client_that_leaves_in_the_middle_is_not_missed() {
         let replies = world.pipeline_rest(client, expected.len());
         let shown: Vec<String> = replies.iter().map(show).collect();
         assert_eq!(shown, expected, "left at {cut}");
-        world.replica(node).client_disconnected(client.id);
+        world.replica(node).gateway.client_disconnected(client.id);
     }
 }
 
@@ -188,7 +188,7 @@ fn a_client_that_has_left_may_follow_one_with_unread_replies_in_a_batch() {
     world.send(slow, &[&["ECHO", &text]]);
     world.send(slow, &[&["INCR", "k"]]);
     world.send(gone, &[&["INCR", "k"]]);
-    world.replica(1).client_disconnected(gone.id);
+    world.replica(1).gateway.client_disconnected(gone.id);
     assert_eq!(show(&world.pipeline_rest(slow, 2)[1]), "1");
     assert_eq!(world.show(slow, &["GET", "k"]), "2");
 }
@@ -196,7 +196,7 @@ fn a_client_that_has_left_may_follow_one_with_unread_replies_in_a_batch() {
 #[test]
 fn a_reply_that_exceeds_the_free_memory_becomes_an_error() {
     let mut world = World::ready(1);
-    world.replica(1).set_host_stats(replica::HostStats {
+    world.replica(1).node().set_host_stats(gateway::HostStats {
         usable_memory_bytes: 1 << 20,
         ..Default::default()
     });

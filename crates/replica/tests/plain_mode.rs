@@ -1,6 +1,7 @@
 //! `redis-mode plain`, and the libraries that need it.
 
-use replica::{ClientPort, ClusterSetting, FeatureLevels};
+use gateway::{ClientPort, ClusterSetting};
+use group::entry::features::FeatureLevels;
 
 use crate::common::{Client, World, show};
 
@@ -77,9 +78,7 @@ fn a_founder_shows_no_other_mode_before_the_log_has_its_own() {
         let mut world = World::new(3);
         let line = line.map(|it| ClusterSetting::parse("redis-mode", it).expect("a mode"));
         (1..=3).for_each(|id| {
-            world
-                .replica(id)
-                .configure_cluster(Vec::from_iter(line.clone()))
+            world.replica(id).gateway.duties.configured.values = Vec::from_iter(line.clone())
         });
         let client = world.client(1);
         world.run_until("the log has the mode", |world| {
@@ -122,7 +121,7 @@ fn the_mode_needs_its_feature_level() {
 #[test]
 fn the_status_names_a_library_that_has_detected_a_cluster_until_the_mode_is_plain() {
     let named = |world: &mut World| {
-        let report = world.replica(1).status_report();
+        let report = world.replica(1).node().status_report();
         let line = report
             .lines()
             .find_map(|it| it.strip_prefix("needs_plain_mode:"));

@@ -104,7 +104,7 @@ fn claims_wait_for_room_and_a_worker_that_leaves_meanwhile_takes_nothing() {
         ask(&mut world, admin, &push(pop, "jobs"));
         world.run_ms(100);
         let leaver = workers.remove(JOB_COUNT - 2);
-        world.replica(1).client_disconnected(leaver.id);
+        world.replica(1).gateway.client_disconnected(leaver.id);
         world.node(1).full_sockets.clear();
         world.settle();
         assert_each_job_once(&replies(&mut world, &workers), pop);
@@ -133,11 +133,11 @@ fn the_elements_of_a_reply_that_the_node_cuts_go_back() {
         send(&mut world, deaf, pop);
         world.settle();
         // Its socket takes a part of the first job.
-        world.replica(1).receipt_for_output(deaf.id);
-        world.replica(1).client_written(deaf.id, 30_000);
+        world.replica(1).gateway.receipt_for_output(deaf.id);
+        world.replica(1).gateway.client_written(deaf.id, 30_000);
         ask(&mut world, admin, "CONFIG SET maxmemory-clients 30kb");
         world.run_ms(200);
-        world.replica(1).client_written(deaf.id, 1);
+        world.replica(1).gateway.client_written(deaf.id, 1);
         world.run_ms(200);
         assert!(world.node(1).closed.contains(&deaf.id), "{pop}");
         ask(&mut world, admin, "CONFIG SET maxmemory-clients 0");
@@ -158,11 +158,19 @@ fn only_a_reply_that_is_not_written_in_full_goes_back() {
         send(&mut world, worker, "BLPOP jobs 0;PING");
         world.settle();
         let replica = world.replica(1);
-        replica.receipt_for_output(worker.id);
-        let bytes = replica.client_output_bytes(worker.id) - "+PONG\r\n".len();
-        assert!(replica.client_output(worker.id).ends_with(b"+PONG\r\n") && bytes > JOB_BYTES);
-        replica.client_written(worker.id, bytes - missing_bytes);
-        replica.client_disconnected(worker.id);
+        replica.gateway.receipt_for_output(worker.id);
+        let bytes = replica.gateway.client_output_bytes(worker.id) - "+PONG\r\n".len();
+        assert!(
+            replica
+                .gateway
+                .client_output(worker.id)
+                .ends_with(b"+PONG\r\n")
+                && bytes > JOB_BYTES
+        );
+        replica
+            .gateway
+            .client_written(worker.id, bytes - missing_bytes);
+        replica.gateway.client_disconnected(worker.id);
         world.run_ms(100);
         assert_eq!(ask(&mut world, admin, "LLEN jobs"), length);
     }
@@ -247,8 +255,8 @@ fn a_session_whose_reply_is_cut_pops_again() {
         bed.run_ms(100);
         bed.ask_node(admin, "CONFIG SET maxmemory-clients 30kb");
         bed.run_ms(200);
-        bed.world().replica(leader).receipt_for_output(link);
-        bed.world().replica(leader).client_written(link, 0);
+        bed.world().replica(leader).gateway.receipt_for_output(link);
+        bed.world().replica(leader).gateway.client_written(link, 0);
         bed.world().isolate(leader);
         // The link stays until the log has the job again.
         bed.ask_node(admin, LIMIT);

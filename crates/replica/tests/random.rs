@@ -8,7 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::common::{Client, Fate, TICK_MS, World, show};
-use replica::{Config, PeerMessage, Replica};
+use group::{Config, PeerMessage};
+use replica::Replica;
 
 const REQUEST_TIMEOUT_MS: u64 = 1_500;
 const KEYS: u64 = 3;
@@ -317,7 +318,7 @@ impl Run {
                 let is_full = self.dice.one_in(3);
                 let now = self.world.local_now(node);
                 if let Some(replica) = &mut self.world.node(node).replica {
-                    replica.disk_space(now, is_full);
+                    replica.at(now).group_mut().set_disk_full(is_full);
                 }
             }
             _ => {
@@ -342,7 +343,7 @@ impl Run {
                 continue;
             };
             let applied = replica.metrics().applied_index;
-            let hash = replica.state_hash();
+            let hash = replica.group().machine().state_hash();
             let first = *self.history.states.entry(applied).or_insert(hash);
             assert_eq!(
                 hash, first,
@@ -360,7 +361,7 @@ impl Run {
             let node = self.world.node(id);
             node.disk_stalled = false;
             if let Some(replica) = &mut node.replica {
-                replica.disk_space(now, false);
+                replica.at(now).group_mut().set_disk_full(false);
             }
         }
         self.revive();

@@ -8,7 +8,8 @@ use std::fs;
 use std::path::Path;
 
 use archive::{Name, Segment};
-use replica::{COMMANDS, Replay};
+use gateway::COMMANDS;
+use group::Replay;
 
 /// Returns true if a recording replays to its hash.
 fn replays_to_its_hash(path: &Path) -> bool {

@@ -1,9 +1,10 @@
 //! The steps between two regions, with a loss of power after each. Node 1 is the east, and nodes 2 to 4 are the west.
 
+use gateway::RegionReport;
+use group::RegionRole;
 use raft::NodeId;
 use replica::{
-    FailoverError, Region, RegionReport, RegionRole, check_switchover, fail_over, parse_report,
-    rehearse_failover, take_back,
+    FailoverError, Region, check_switchover, fail_over, parse_report, rehearse_failover, take_back,
 };
 
 use crate::common::{Fate, World};

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use archive::{Check, Point, Position, Segment, TimelineId};
 use group::entry::batch::{BatchHeader, HEADER_LENGTH};
-use raft::{Entry, EntryId, EntryKind, LogIndex, NodeId};
-use replica::{
-    CheckCounts, FeatureLevels, LoadedSnapshot, PeerMessage, Replay, ReplayError, ReplayStep,
-    SnapshotLoader, storage,
+use group::entry::features::FeatureLevels;
+use group::{
+    CheckCounts, LoadedSnapshot, PeerMessage, Replay, ReplayError, ReplayStep, SnapshotLoader,
+    storage,
 };
+use raft::{Entry, EntryId, EntryKind, LogIndex, NodeId};
 use vfs::{MemVfs, StdVfs, Vfs};
 use wal::Wal;
 
@@ -115,7 +116,7 @@ impl Archive {
 fn snapshot(world: &mut World) -> Stored {
     world.run_ms(100);
     let now = world.now;
-    world.replica(1).request_snapshot(now);
+    world.replica(1).at(now).group_mut().request_snapshot();
     world.settle();
     world.node(1).stored.clone().expect("a snapshot")
 }

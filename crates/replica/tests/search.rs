@@ -1,6 +1,6 @@
 //! Searches on their way through a node: the order with writes, holes in replies, builds and memory.
 
-use replica::MemorySample;
+use group::MemorySample;
 
 use crate::common::{Client, World, show};
 use crate::snapshots::{go_on_without, rejoin, when_asked};

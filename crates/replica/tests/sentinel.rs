@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use replica::{ClientPort, Config, FeatureLevels};
+use gateway::ClientPort;
+use group::Config;
+use group::entry::features::FeatureLevels;
 use resp::Value;
 
 use crate::common::{Client, World, show};

@@ -49,7 +49,11 @@ fn a_refused_transaction_that_changes_the_session_does_not_block_it() {
     let leader = world.leader();
     let client = world.client(leader);
     let now = world.now;
-    world.replica(leader).disk_space(now, true);
+    world
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .set_disk_full(true);
     let requests: [&[&str]; 4] = [&["MULTI"], &["SELECT", "1"], &["SET", "a", "1"], &["EXEC"]];
     let replies = world.pipeline(client, &requests);
     assert!(show(&replies[3]).starts_with("-DISKFULL"), "{replies:?}");
@@ -67,7 +71,11 @@ fn a_refused_batch_is_answered_behind_those_before_it() {
     world.send(client, &[&["INCR", "a"]]);
     world.settle();
     let now = world.now;
-    world.replica(leader).disk_space(now, true);
+    world
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .set_disk_full(true);
     world.send(client, &[&["INCR", "b"]]);
     world.settle();
     assert!(
@@ -83,7 +91,11 @@ fn a_refused_batch_is_answered_behind_those_before_it() {
     assert_eq!(replies[0], "1");
     assert!(replies[1].starts_with("-DISKFULL"), "{replies:?}");
     let now = world.now;
-    world.replica(leader).disk_space(now, false);
+    world
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .set_disk_full(false);
     world.settle();
     assert_eq!(world.show(client, &["INCR", "b"]), "1");
     assert_eq!(world.show(client, &["INCR", "a"]), "2");
@@ -96,7 +108,11 @@ fn while_the_leaders_disk_is_full_nothing_piles_up_at_a_gateway() {
     let (leader, follower) = (world.leader(), world.follower());
     let client = world.client(follower);
     let now = world.now;
-    world.replica(leader).disk_space(now, true);
+    world
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .set_disk_full(true);
     for _ in 0..100 {
         let reply = world.show(client, &["INCR", "n"]);
         assert!(reply.starts_with("-DISKFULL"), "{reply}");
@@ -105,7 +121,11 @@ fn while_the_leaders_disk_is_full_nothing_piles_up_at_a_gateway() {
     let metrics = world.replica(follower).metrics();
     assert!(metrics.batches_unapplied <= 1, "{metrics:?}");
     let now = world.now;
-    world.replica(leader).disk_space(now, false);
+    world
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .set_disk_full(false);
     world.run_ms(100);
     assert_eq!(world.show(client, &["INCR", "n"]), "1");
 }
@@ -269,7 +289,7 @@ fn a_client_is_idle_when_all_it_sent_is_answered_and_not_before() {
     let mut world = World::ready(3);
     let node = world.follower();
     let (client, other) = (world.client(node), world.client(node));
-    let idle = |world: &mut World| world.replica(node).client_is_idle(client.id);
+    let idle = |world: &mut World| world.replica(node).gateway.client_is_idle(client.id);
     assert!(idle(&mut world));
     world.receive(client, b"*2\r\n$3\r\nGE");
     assert!(idle(&mut world), "half a request may never be whole");
@@ -357,7 +377,7 @@ fn waits_for_a_deaf_client(world: &mut World) -> usize {
     for _ in 0..20 {
         world.settle_once();
     }
-    let waiting = world.replica(leader).client_output(slow.id).len();
+    let waiting = world.replica(leader).gateway.client_output(slow.id).len();
 
     world.node(leader).socket_bytes_max = usize::MAX;
     let replies = world.pipeline_rest(slow, READS + 1);

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use crate::common::{Client, Fate, Stored, World, show};
-use replica::{Config, PeerMessage};
+use group::{Config, PeerMessage};
 
 /// A snapshot every few writes, and no log kept behind it.
 fn often(config: &mut Config) {
@@ -48,9 +48,13 @@ fn assert_equal_states(world: &mut World) {
         let first = applied.next().expect("a node");
         first.0 == first.1 && applied.all(|other| other == first)
     });
-    let hash = world.replica(1).state_hash();
+    let hash = world.replica(1).group().machine().state_hash();
     for id in 2..=world.nodes.len() as u64 {
-        assert_eq!(world.replica(id).state_hash(), hash, "node {id}");
+        assert_eq!(
+            world.replica(id).group().machine().state_hash(),
+            hash,
+            "node {id}"
+        );
     }
 }
 
@@ -58,7 +62,7 @@ fn assert_equal_states(world: &mut World) {
 fn snapshot(world: &mut World, id: u64) {
     let before = world.node(id).snapshots_taken;
     let now = world.now;
-    world.replica(id).request_snapshot(now);
+    world.replica(id).at(now).group_mut().request_snapshot();
     world.settle();
     assert_eq!(world.node(id).snapshots_taken, before + 1);
 }
@@ -109,7 +113,7 @@ fn the_log_is_cut_behind_snapshots_and_the_state_survives_restarts() {
         assert!(first_index(&mut world, id) > 80, "node {id}");
     }
     assert_equal_states(&mut world);
-    let before = world.replica(1).state_hash();
+    let before = world.replica(1).group().machine().state_hash();
     for id in 1..=3 {
         world.crash(id);
         world.start(id);
@@ -124,7 +128,11 @@ fn the_log_is_cut_behind_snapshots_and_the_state_survives_restarts() {
         (1..=100_000).contains(&ttl.parse::<i64>().unwrap()),
         "{ttl}"
     );
-    assert_ne!(world.replica(1).state_hash(), before, "time has gone on");
+    assert_ne!(
+        world.replica(1).group().machine().state_hash(),
+        before,
+        "time has gone on"
+    );
 }
 
 /// Starting from a snapshot and the log's tail gives the same state as replaying the whole log.
@@ -215,7 +223,9 @@ fn transfers_that_fail_are_tried_again() {
     let now = world.now;
     world
         .replica(from)
-        .snapshot_sent(now, request.to, raft::EntryId::ZERO, false);
+        .at(now)
+        .group_mut()
+        .snapshot_sent(request.to, raft::EntryId::ZERO, false);
     world.transfers_stalled = false;
     world.run_until("the next succeeds", |world| {
         world.node(follower).snapshots_installed == 1
@@ -460,7 +470,7 @@ fn after_a_failed_load_the_leader_sends_the_snapshot_again() {
     let mut world = World::ready_with(3, when_asked);
     let (follower, _) = emptied(&mut world);
     let now = world.now;
-    world.replica(follower).install_failed(now);
+    world.replica(follower).at(now).group_mut().install_failed();
     rejoin(&mut world, follower);
     assert_equal_states(&mut world);
 }
@@ -470,12 +480,12 @@ fn after_a_failed_load_entries_stop_the_node_and_its_next_start_has_the_keys() {
     let mut world = World::ready(3);
     let (follower, _) = emptied(&mut world);
     let now = world.now;
-    world.replica(follower).install_failed(now);
+    world.replica(follower).at(now).group_mut().install_failed();
     world.node(follower).may_fail = true;
     world.heal();
     world.run_until("it stops", |world| world.node(follower).fatal.is_some());
     let reason = world.node(follower).fatal.take();
-    assert_eq!(reason.as_deref(), Some(replica::KEYS_LOST));
+    assert_eq!(reason.as_deref(), Some(group::KEYS_LOST));
     world.start(follower);
     assert_equal_states(&mut world);
     assert_eq!(world.replica(follower).metrics().keys, 2);
@@ -558,13 +568,21 @@ fn bgsave_answers_at_once_and_failures_are_told() {
     world.settle();
     assert!(world.node(1).writing.take().is_some());
     let now = world.now;
-    world.replica(1).snapshot_failed(now, "no space left");
+    world
+        .replica(1)
+        .at(now)
+        .group_mut()
+        .snapshot_failed("no space left");
     let text = world.show(client, &["INFO", "persistence"]);
     assert!(text.contains("rdb_last_bgsave_status:err"), "{text}");
     world.send(client, &[&["SAVE"]]);
     world.settle();
     world.node(1).writing = None;
-    world.replica(1).snapshot_failed(now, "no space left");
+    world
+        .replica(1)
+        .at(now)
+        .group_mut()
+        .snapshot_failed("no space left");
     let replies = world.pipeline_rest(client, 1);
     assert_eq!(show(&replies[0]), "-ERR the snapshot failed: no space left");
     world.node(1).snapshots_stalled = false;
@@ -590,7 +608,11 @@ fn a_failed_snapshot_is_tried_again_but_not_at_once() {
         if world.node(1).writing.take().is_some() {
             attempts += 1;
             let now = world.now;
-            world.replica(1).snapshot_failed(now, "made to fail");
+            world
+                .replica(1)
+                .at(now)
+                .group_mut()
+                .snapshot_failed("made to fail");
         }
         world.run_ms(100);
     }
@@ -614,8 +636,13 @@ fn a_state_with_batches_that_this_node_has_not_made_stops_it() {
     for (incarnation, is_fatal) in [(1, true), (2, false)] {
         config.incarnation = incarnation;
         let snapshot = Some(stored.load());
-        let mut replica =
-            replica::Replica::new(config.clone(), recovered(), snapshot, world.now).unwrap();
+        let mut replica = replica::Replica::open(replica::Startup::plain(
+            config.clone(),
+            recovered(),
+            snapshot,
+            world.now,
+        ))
+        .unwrap();
         let mut output = replica::Output::default();
         replica.drain(world.now, &mut output);
         assert_eq!(output.fatal.is_some(), is_fatal, "{:?}", output.fatal);

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use gateway::ClusterSetting;
+use group::MemorySample;
 use kv::{SPILL, Store};
-use replica::{ClusterSetting, MemorySample};
 
 use crate::common::{TICK_MS, World};
 
@@ -116,7 +117,7 @@ impl Machines {
         let settings = settings
             .iter()
             .map(|(name, text)| ClusterSetting::parse(name, text).expect("valid"));
-        self.world.replica(id).configure_cluster(settings.collect());
+        self.world.replica(id).gateway.duties.configured.values = settings.collect();
     }
 
     fn configure_all(&mut self, settings: &[(&str, &str)]) {
@@ -252,7 +253,9 @@ fn a_limit_waits_if_it_may_not_be_meant_for_data_that_spills() {
         let mut machines = Machines::spilled();
         machines.configure_all(before);
         machines.ask(command);
-        (1..=3).for_each(|id| machines.world.replica(id).configure_cluster(after.clone()));
+        (1..=3).for_each(|id| {
+            machines.world.replica(id).gateway.duties.configured.values = after.clone()
+        });
         machines.run_ms(1_100);
         assert_eq!(machines.ask("DBSIZE"), "100");
         assert!(machines.ask("INFO status").contains("setting_refused"));

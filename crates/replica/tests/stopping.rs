@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::common::{Client, Fate, World};
-use replica::PeerMessage;
+use group::PeerMessage;
 
 /// Stops all nodes at once while a client of each waits for a write. Each node ends as soon as it may.
 /// Returns the terms that began meanwhile.

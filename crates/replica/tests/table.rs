@@ -7,7 +7,7 @@ use kv::{BeginSearch, CommandSpec, FindKeys, Handler, KeysError};
 
 /// Commands and subcommands.
 fn everything() -> impl Iterator<Item = &'static CommandSpec> {
-    replica::COMMANDS
+    gateway::COMMANDS
         .all()
         .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands))
 }
@@ -129,9 +129,9 @@ fn the_numbers_on_disk_are_the_ones_that_were_given_and_new_commands_need_a_new_
 
 #[test]
 fn every_name_and_every_number_leads_back_to_its_row() {
-    for spec in replica::COMMANDS.all() {
+    for spec in gateway::COMMANDS.all() {
         for name in [spec.name.to_owned(), spec.name.to_uppercase()] {
-            let found = replica::COMMANDS
+            let found = gateway::COMMANDS
                 .lookup(name.as_bytes())
                 .expect("a name of the table");
             assert_eq!(found.id, spec.id);
@@ -143,14 +143,14 @@ fn every_name_and_every_number_leads_back_to_its_row() {
             let found = spec.subcommand(upper.as_bytes()).expect("a subcommand");
             assert_eq!(found.id, subcommand.id);
             let full_name = subcommand.full_name();
-            let found = replica::COMMANDS
+            let found = gateway::COMMANDS
                 .lookup_full_name(full_name.as_bytes())
                 .expect("a full name");
             assert_eq!(found.id, subcommand.id);
         }
     }
     for spec in everything() {
-        let found = replica::COMMANDS
+        let found = gateway::COMMANDS
             .by_id(spec.id)
             .expect("a number of the table");
         assert_eq!(found.full_name(), spec.full_name());
@@ -165,17 +165,17 @@ fn every_name_and_every_number_leads_back_to_its_row() {
         "a-name-of-great-length-that-nobody-has",
     ] {
         assert!(
-            replica::COMMANDS.lookup(unknown.as_bytes()).is_none(),
+            gateway::COMMANDS.lookup(unknown.as_bytes()).is_none(),
             "{unknown:?}"
         );
     }
-    assert!(replica::COMMANDS.by_id(kv::CommandId(0)).is_none());
-    assert!(replica::COMMANDS.by_id(kv::CommandId(u16::MAX)).is_none());
+    assert!(gateway::COMMANDS.by_id(kv::CommandId(0)).is_none());
+    assert!(gateway::COMMANDS.by_id(kv::CommandId(u16::MAX)).is_none());
 }
 
 #[test]
 fn all_comes_in_the_order_of_names_and_each_once() {
-    let names: Vec<&str> = replica::COMMANDS.all().map(|spec| spec.name).collect();
+    let names: Vec<&str> = gateway::COMMANDS.all().map(|spec| spec.name).collect();
     assert!(names.is_sorted_by(|left, right| left < right));
 }
 
@@ -230,7 +230,7 @@ fn refusals_name_only_commands_of_the_program_that_exist() {
 fn keys_are_found_where_redis_finds_them() {
     let keys = |line: &str| {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let spec = replica::COMMANDS.lookup_request(&args).expect("a command");
+        let spec = gateway::COMMANDS.lookup_request(&args).expect("a command");
         kv::command_keys(spec, &args)
     };
     assert_eq!(keys("get k"), Ok(vec![1]));
@@ -259,7 +259,7 @@ fn keys_are_found_where_redis_finds_them() {
 fn set_says_what_it_does_to_its_key_only_after_its_options() {
     let flags = |line: &str| {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let spec = replica::COMMANDS.lookup_request(&args).expect("a command");
+        let spec = gateway::COMMANDS.lookup_request(&args).expect("a command");
         let keys = kv::command_keys_and_flags(spec, &args).expect("keys");
         keys[0].1.redis_names().collect::<Vec<_>>().join(" ")
     };

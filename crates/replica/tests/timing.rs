@@ -16,7 +16,7 @@ fn timed() -> (World, Arc<AtomicU64>) {
     for node in 1..=3 {
         let readings = Arc::clone(&readings);
         let read_us = move || readings.fetch_add(1, Ordering::Relaxed) * 20_000;
-        world.replica(node).timing().set_stopwatch(read_us);
+        world.replica(node).gateway.timing.set_stopwatch(read_us);
     }
     (world, readings)
 }
@@ -53,7 +53,12 @@ fn every_node_logs_a_slow_script_and_none_of_its_victims() {
         );
     }
     assert_eq!(
-        world.replica(follower).timing().take().map(|it| it.count),
+        world
+            .replica(follower)
+            .gateway
+            .timing
+            .take()
+            .map(|it| it.count),
         [0, 399, 1, 0]
     );
 }
@@ -113,7 +118,7 @@ fn a_wait_for_the_majority_is_not_logged() {
     for client in clients {
         world.pipeline_rest(client, 1);
     }
-    let [read, write, ..] = world.replica(follower).timing().take();
+    let [read, write, ..] = world.replica(follower).gateway.timing.take();
     assert!(
         read.confirm_us >= 100_000 && write.commit_us >= 100_000,
         "{read:?} {write:?}"

@@ -118,7 +118,9 @@ fn clocks_half_a_minute_apart_move_expiry_and_nothing_else() {
         assert_eq!(world.show(client, &["GET", "stays"]), "v");
         assert_eq!(world.replica(1).metrics().term, term, "no election");
         world.run_ms(100);
-        let hashes: Vec<u64> = (1..=3).map(|id| world.replica(id).state_hash()).collect();
+        let hashes: Vec<u64> = (1..=3)
+            .map(|id| world.replica(id).group().machine().state_hash())
+            .collect();
         assert_eq!(hashes, [hashes[0]; 3]);
     }
 }
@@ -304,7 +306,7 @@ fn nothing_grows_while_a_client_waits_for_its_password() {
         }
         world.receive(client, piece);
     }
-    let pending = world.replica(1).client_output(client.id).len();
+    let pending = world.replica(1).gateway.client_output(client.id).len();
     assert!(pending < 2_000, "{pending} bytes of errors wait");
     assert!(!world.wants_input(client));
     world.run_ms(11_000);

@@ -1,6 +1,6 @@
 //! A write that got `UNCERTAIN` never follows a write that was sent after that reply.
 
-use replica::PeerMessage;
+use group::PeerMessage;
 
 use crate::common::{Fate, World};
 

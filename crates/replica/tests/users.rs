@@ -1,7 +1,8 @@
 //! Users in a cluster: the same on every node, also on one that lags, starts or joins.
 
 use crate::common::{Client, World, show};
-use replica::{UserNews, UsersFile};
+use gateway::UserNews;
+use kv::users::UsersFile;
 
 const NOAUTH: &str = "-NOAUTH";
 const NO_KEY: &str = "-NOPERM No permissions to access a key";
@@ -43,7 +44,7 @@ fn with_ann(rules: &str) -> (World, Client, Client) {
 
 fn assert_replicas_equal(world: &mut World) {
     world.run_ms(200);
-    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    let hashes = [1, 2, 3].map(|id| world.replica(id).group().machine().state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
@@ -386,9 +387,10 @@ fn at_level_1_the_password_belongs_to_the_node() {
 fn an_old_copy_of_a_file_undoes_nothing_and_a_revert_does() {
     let (mut world, admin, _) = with_ann("+ping");
     let mut users_after = |node, text: &str| {
-        let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
+        let file = Ok(UsersFile::parse(&gateway::COMMANDS, text.as_bytes()).expect("a good file"));
         world
             .replica(node)
+            .gateway
             .user_news(UserNews::File { file, request: 0 });
         world.run_ms(100);
         ask(&mut world, admin, "ACL USERS")
@@ -401,9 +403,10 @@ fn an_old_copy_of_a_file_undoes_nothing_and_a_revert_does() {
 }
 
 fn give_file(world: &mut World, node: u64, text: &str) {
-    let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
+    let file = Ok(UsersFile::parse(&gateway::COMMANDS, text.as_bytes()).expect("a good file"));
     world
         .replica(node)
+        .gateway
         .user_news(UserNews::File { file, request: 0 });
 }
 
@@ -474,10 +477,10 @@ fn edits_that_wait_at_a_lagging_node_undo_no_later_change() {
 fn load(world: &mut World, client: Client, request: &[&str], text: &str) -> String {
     world.send(client, &[request]);
     world.run_ms(50);
-    let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
+    let file = Ok(UsersFile::parse(&gateway::COMMANDS, text.as_bytes()).expect("a good file"));
     let replica = world.replica(client.node);
-    let request = replica.acl_file_request();
-    replica.user_news(UserNews::File { file, request });
+    let request = replica.gateway.acl_file_request();
+    replica.gateway.user_news(UserNews::File { file, request });
     show(&world.pipeline_rest(client, 1)[0])
 }
 
@@ -507,7 +510,7 @@ fn acl_load_revives_nothing_unless_it_is_forced() {
     }
 }
 
-fn restart(world: &mut World, node: u64, config: fn(&mut replica::Config)) {
+fn restart(world: &mut World, node: u64, config: fn(&mut group::Config)) {
     world.kill(node);
     world.config = config;
     world.start(node);
@@ -591,9 +594,9 @@ fn rules_that_an_old_node_cannot_read_wait_for_feature_level_5() {
     let lines = later.map(|rule| format!("ACL SETUSER ann {rule}"));
     let admin = visit(&mut world, 1, &lines.each_ref().map(|it| (&**it, refused)));
     for text in ["user old +get", "user new +@all -xdelex"] {
-        let file = Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file"));
+        let file = Ok(UsersFile::parse(&gateway::COMMANDS, text.as_bytes()).expect("a good file"));
         let news = UserNews::File { file, request: 0 };
-        world.replica(1).user_news(news);
+        world.replica(1).gateway.user_news(news);
         world.run_ms(100);
     }
     assert_eq!(ask(&mut world, admin, "ACL USERS"), "[default old]");
@@ -615,11 +618,11 @@ fn rules_that_an_old_node_cannot_read_wait_for_feature_level_5() {
 
 fn certified(world: &mut World, node: u64, names: &[&str]) -> Client {
     let (client, now) = (world.client(node), world.local_now(node));
-    world.replica(node).client_certified(
-        now,
-        client.id,
-        names.iter().map(ToString::to_string).collect(),
-    );
+    world
+        .replica(node)
+        .at(now)
+        .node()
+        .client_certified(client.id, names.iter().map(ToString::to_string).collect());
     client
 }
 
@@ -668,6 +671,7 @@ fn a_certificate_gets_its_user_once_its_node_has_caught_up() {
     let warns = |world: &mut World| {
         world
             .replica(id)
+            .node()
             .status_report()
             .contains("certificate_fallback_open")
     };
@@ -691,6 +695,7 @@ fn a_password_file_can_change_twice_within_a_moment() {
     for password in ["second", "third"] {
         world
             .replica(1)
+            .gateway
             .user_news(UserNews::Requirepass(password.into()));
         world.run_ms(100);
         visit(&mut world, 1, &[(&format!("AUTH {password}"), "OK")]);
@@ -703,10 +708,12 @@ fn a_password_file_stays_in_force_after_a_rotation_or_is_reported() {
     let store = |world: &mut World, password: &str| {
         world
             .replica(1)
+            .gateway
             .user_news(UserNews::Requirepass(password.into()));
         world.run_ms(100);
         world
             .replica(1)
+            .node()
             .status_report()
             .contains("requirepass_ignored")
     };

@@ -4,7 +4,8 @@ mod abandoned;
 mod receipts;
 
 use crate::common::{Client, Fate, World, show};
-use replica::{FeatureLevels, PeerMessage};
+use group::PeerMessage;
+use group::entry::features::FeatureLevels;
 
 /// Sends a command that is to wait, and lets it get into the log.
 fn wait(world: &mut World, node: u64, request: &[&str]) -> Client {
@@ -17,7 +18,10 @@ fn wait(world: &mut World, node: u64, request: &[&str]) -> Client {
 }
 
 fn disconnect(world: &mut World, client: Client) {
-    world.replica(client.node).client_disconnected(client.id);
+    world
+        .replica(client.node)
+        .gateway
+        .client_disconnected(client.id);
     world.settle();
 }
 
@@ -242,7 +246,7 @@ fn a_client_that_leaves_is_forgotten() {
     let gone = wait(&mut world, follower, &["BLPOP", "list", "0"]);
     let killed = wait(&mut world, follower, &["BLPOP", "list", "0"]);
     let client = world.client(follower);
-    assert!(world.replica(follower).client_is_idle(gone.id));
+    assert!(world.replica(follower).gateway.client_is_idle(gone.id));
     disconnect(&mut world, gone);
     let list = world.show(client, &["CLIENT", "LIST"]);
     let waits = list.lines().find(|line| line.contains("cmd=blpop"));
@@ -262,7 +266,7 @@ fn a_client_that_leaves_before_it_waits_is_forgotten() {
     let follower = world.follower();
     let gone = world.client(follower);
     world.send(gone, &[&["BLPOP", "list", "0"]]);
-    world.replica(follower).client_disconnected(gone.id);
+    world.replica(follower).gateway.client_disconnected(gone.id);
     world.settle();
     let client = world.client(follower);
     world.call(client, &["RPUSH", "list", "1"]);
@@ -340,7 +344,7 @@ fn a_snapshot_in_the_place_of_the_log_brings_the_elements() {
     world.call(pusher, &["RPUSH", "jobs", "1"]);
     world.call(pusher, &["RPUSH", "other", "2"]);
     let now = world.now;
-    world.replica(leader).request_snapshot(now);
+    world.replica(leader).at(now).group_mut().request_snapshot();
     world.settle();
     let stored = world.node(leader).stored.clone().expect("a snapshot");
     world.install(lost, stored);
@@ -567,7 +571,7 @@ fn reconnect(world: &mut World) {
 
 fn reconnect_by_snapshot(world: &mut World, node: u64) {
     let (leader, now) = (world.leader(), world.now);
-    world.replica(leader).request_snapshot(now);
+    world.replica(leader).at(now).group_mut().request_snapshot();
     world.settle();
     let stored = world.node(leader).stored.clone().expect("a snapshot");
     world.install(node, stored);
@@ -600,7 +604,7 @@ fn a_snapshot_that_hides_a_claim_neither_loses_nor_repeats_the_element() {
             assert_eq!([reply, left], expected, "{fate:?}");
             world.call(pusher, &["RPUSH", "other", "3"]);
             assert_eq!(world.replies(idle), ["[other 3]"]);
-            assert_eq!(world.replica(node).waiting_gateways().count(), 0);
+            assert_eq!(world.replica(node).group().waiting_gateways().count(), 0);
         }
     }
 }
@@ -640,7 +644,7 @@ fn a_claim_without_a_majority_times_out_and_its_element_goes_back() {
         assert!(world.replies(worker).concat().starts_with("-UNCERTAIN"));
         reconnect(&mut world);
         assert_eq!(world.show(pusher, &["LLEN", "jobs"]), "1");
-        assert_eq!(world.replica(node).waiting_gateways().count(), 0);
+        assert_eq!(world.replica(node).group().waiting_gateways().count(), 0);
     }
 }
 
@@ -669,7 +673,14 @@ fn a_node_that_stays_dead_loses_an_element_only_if_its_claim_reaches_the_log() {
         assert_eq!(world.show(pusher, &["KEYS", "*"]), expected);
         world.call(pusher, &["QUORATE", "REMOVE-NODE", &node.to_string()]);
         world.run_ms(1_500);
-        assert_eq!(world.replica(pusher.node).waiting_gateways().count(), 0);
+        assert_eq!(
+            world
+                .replica(pusher.node)
+                .group()
+                .waiting_gateways()
+                .count(),
+            0
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! The log positions of replies, which the replica reports to the simulator.
 
 use crate::common::{Client, World, show};
-use replica::{AFTER_ENTRY, Witness};
+use gateway::{AFTER_ENTRY, Witness};
 use resp::ReplyBuffer;
 
 /// Returns a client's replies, each with its witness.

@@ -1,6 +1,7 @@
 //! Members that are far apart: the round trips of a request, and the place of the leader.
 
-use replica::{FeatureLevels, Notice, Placement};
+use group::entry::features::FeatureLevels;
+use group::{Notice, Placement};
 
 use crate::common::{Fate, TICK_MS, World};
 
@@ -29,7 +30,7 @@ fn placed(placements: [(&str, u32); 3]) -> World {
     let mut world = World::new(3);
     for (id, (zone, priority)) in (1..).zip(placements) {
         let placement = Placement::new(zone, priority).expect("valid");
-        world.replica(id).set_placement(placement);
+        world.replica(id).group_mut().set_placement(placement);
     }
     world.await_ready();
     world
@@ -61,7 +62,7 @@ fn a_cluster_of_an_earlier_level_gets_no_notice() {
         Fate::Arrives
     });
     let placement = Placement::new("a", 1).expect("valid");
-    world.replica(leader).set_placement(placement);
+    world.replica(leader).group_mut().set_placement(placement);
     assert_eq!(
         wait_ms(&mut world, follower, &["SET", "a", "1"]),
         2 * ROUND_TRIP_MS
@@ -73,7 +74,7 @@ fn a_read_at_the_leader_sees_the_write_that_a_follower_has_committed() {
     let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
     // The leader hears of no sync for a while, but its rounds go on.
     world.fate = Box::new(|_, _, message| match message {
-        replica::PeerMessage::Raft(raft::Message::AppendEntriesResponse(_)) => {
+        group::PeerMessage::Raft(raft::Message::AppendEntriesResponse(_)) => {
             Fate::IsLate { ms: 200 }
         }
         _ => Fate::Arrives,
@@ -91,7 +92,7 @@ fn a_read_outlives_an_announced_entry_that_is_lost_with_its_leader() {
     let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
     let other = 6 - leader - follower;
     world.fate = Box::new(|_, _, message| match message {
-        replica::PeerMessage::Raft(raft::Message::AppendEntries(it)) if !it.entries.is_empty() => {
+        group::PeerMessage::Raft(raft::Message::AppendEntries(it)) if !it.entries.is_empty() => {
             Fate::IsLost
         }
         _ if Notice::of(message).is_some() => Fate::IsLost,
@@ -281,11 +282,10 @@ fn a_voter_that_lacks_a_link_gets_no_leadership() {
     let now = world.now;
     for (node, peer) in [(2, 3), (3, 2)] {
         world.cut.insert((node, peer));
-        (world.replica(node)).peer_disconnected(
-            now,
-            raft::NodeId(peer),
-            replica::Disconnect::Reset,
-        );
+        (world.replica(node))
+            .at(now)
+            .group_mut()
+            .peer_disconnected(raft::NodeId(peer), group::Disconnect::Reset);
     }
     world.run_ms(30_000);
     assert_eq!(world.leader(), 1);
@@ -312,7 +312,7 @@ fn restart_node_2(world: &mut World) {
     world.leader();
     world.start(2);
     let placement = Placement::new("", 1).expect("valid");
-    world.replica(2).set_placement(placement);
+    world.replica(2).group_mut().set_placement(placement);
 }
 
 #[test]
@@ -335,7 +335,7 @@ fn every_handover_goes_to_the_highest_priority_that_keeps_up() {
         },
         |world| {
             let now = world.now;
-            world.replica(2).disk_space(now, true);
+            world.replica(2).at(now).group_mut().set_disk_full(true);
         },
         |world| send(world, 2, &["QUORATE", "DEMOTE", "2", "FORCE"]),
         |world| send(world, 2, &["QUORATE", "REMOVE-NODE", "2", "FORCE"]),

@@ -11,8 +11,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
+use gateway::{AuditEvent, AuditOutcome};
 use replica::Replica;
-use replica::{AuditEvent, AuditOutcome};
 use rustix::fs::{Access, access};
 use serde_json::{Value, json};
 use tracing::{error, info};
@@ -98,7 +98,7 @@ impl AuditLog {
             .name("audit".into())
             .spawn(run)
             .map_err(fail)?;
-        replica.start_audit();
+        replica.gateway.audit.start();
         Ok(AuditLog {
             batches,
             ended,
@@ -109,7 +109,7 @@ impl AuditLog {
 
     /// Passes this turn's events on, as far as the queue has room.
     pub(crate) fn take(&mut self, replica: &mut Replica, now_us: u64) {
-        let (events, lost_count) = replica.audit_events();
+        let (events, lost_count) = replica.gateway.audit.events();
         let (queued_bytes, count) = (&self.counts.queued_bytes, events.len());
         events.retain(|event| {
             let has_room =

@@ -70,11 +70,11 @@ pub enum ServeError {
     #[error("{}: {source}; if a newer release wrote it, start that one", dir.display())]
     Storage {
         dir: PathBuf,
-        source: replica::storage::StorageError,
+        source: group::storage::StorageError,
     },
     /// The replica refuses its configuration.
     #[error("the configuration is inconsistent: {0}")]
-    Replica(replica::StartError),
+    Replica(group::StartError),
     /// This release does not support the cluster's feature level.
     #[error("{0}")]
     FeatureLevel(String),
@@ -112,7 +112,7 @@ pub enum ServeError {
     Removed(String),
     /// The node must start again, and then sets its data aside.
     #[error("this node rejoins as node {}: start it again", .0.node)]
-    Rejoins(replica::Rejoin),
+    Rejoins(gateway::Rejoin),
     /// The data is damaged, and the members' snapshots belong to another branch of the log.
     #[error("{0}")]
     Forked(String),
@@ -206,10 +206,10 @@ impl ServeError {
     }
 }
 
-impl From<replica::StartError> for ServeError {
-    fn from(error: replica::StartError) -> Self {
+impl From<group::StartError> for ServeError {
+    fn from(error: group::StartError) -> Self {
         match error {
-            replica::StartError::FeatureLevel(error) => ServeError::FeatureLevel(error.to_string()),
+            group::StartError::FeatureLevel(error) => ServeError::FeatureLevel(error.to_string()),
             other => ServeError::Replica(other),
         }
     }

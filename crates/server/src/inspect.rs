@@ -5,9 +5,9 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use group::storage::snapshot_end;
 use raft::{Entry, EntryId, EntryKind};
 use replica::inspect::{DecodedBatch, DecodedWrite, DecoderLoader, LogDecoder};
-use replica::storage::snapshot_end;
 use snapshot::{Choice, Directory};
 use vfs::{StdVfs, Vfs};
 use wal::data_dir::{SNAPSHOTS_NAME, WAL_NAME, read_identity};

@@ -42,7 +42,7 @@
 //! - A write is reported as durable only after its sync has returned.
 //! - A disk failure ends the process at once. A full disk does not.
 //! - Peers refuse a node whose data directory is lost or outdated, and that node stops
-//!   (`replica::admission`).
+//!   (`group::admission`).
 //! - A node that cannot start changes nothing, says why in one line and exits with code 2.
 
 pub mod config;

@@ -14,8 +14,11 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
+use gateway::{ClientId, MigrateAnswer, MigrateError, MigrateRequest};
+use group::Now;
+use kv::export::Payload;
 use mio::Waker;
-use replica::{ClientId, MigrateAnswer, MigrateError, MigrateRequest, Now, Payload, Replica};
+use replica::Replica;
 use socket2::Socket;
 
 use crate::config::Address;
@@ -82,10 +85,10 @@ impl Migrations {
             && let Ok((client, answer)) = self.answers.try_recv()
         {
             self.running.remove(&client);
-            replica.answer_migration(now, client, answer);
+            replica.at(now).gateway.answer_migration(client, answer);
         }
         for (client, cancellation) in &self.running {
-            if !replica.wants_migration(*client) {
+            if !replica.gateway.wants_migration(*client) {
                 cancellation.cancel();
             }
         }

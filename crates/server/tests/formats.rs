@@ -8,16 +8,17 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use group::entry::features::FeatureLevels;
+use group::founding::{Answer, KnownCluster, KnownMember};
+use group::{
+    AskCopies, ClockRequest, ClockResponse, Copies, Forward, ForwardRefused, PeerMessage, Refusal,
+    StateHash, Stopping,
+};
 use raft::{
     AppendEntries, AppendEntriesResponse, AppendOutcome, ClusterId, Entry, EntryId, EntryKind,
     GroupId, Heartbeat, HeartbeatResponse, LogIndex, Message, NodeId, ReadIndex, ReadIndexResponse,
     RequestPreVote, RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, Session, Term,
     TimeoutNow,
-};
-use replica::founding::{Answer, KnownCluster, KnownMember};
-use replica::{
-    AskCopies, ClockRequest, ClockResponse, Copies, FeatureLevels, Forward, ForwardRefused,
-    PeerMessage, Refusal, StateHash, Stopping,
 };
 use server::peer::codec::{
     Greeting, Incoming, Scope, decode_greeting, decode_message, encode_greeting, encode_message,
@@ -436,11 +437,11 @@ fn of_protocol_4() -> Vec<(&'static str, Frame)> {
     let copies = Copies {
         held: vec![(NodeId(1), LogIndex(70_000)), (NodeId(3), LogIndex(69_000))],
     };
-    let ask = replica::AskSubscribers {
+    let ask = group::AskSubscribers {
         id: 7,
         command: "request".into(),
     };
-    let subscribers = replica::Subscribers {
+    let subscribers = group::Subscribers {
         id: 7,
         counts: Some("\x02\0\0\0\x01\0\0\0c".into()),
     };
@@ -458,7 +459,7 @@ fn of_protocol_4() -> Vec<(&'static str, Frame)> {
         ("stopping-clients-wait", stopping(true)),
         (
             "disk-full",
-            other(PeerMessage::DiskState(replica::DiskState {
+            other(PeerMessage::DiskState(group::DiskState {
                 is_full: true,
                 is_behind: false,
             })),

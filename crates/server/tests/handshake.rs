@@ -4,8 +4,9 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use crate::common::{Node, PATIENCE, config, http_get, options, wait_until};
+use group::PeerMessage;
+use group::entry::features::FeatureLevels;
 use raft::{ClusterId, GroupId, NodeId, TimeoutNow};
-use replica::{FeatureLevels, PeerMessage};
 use server::peer::codec::{
     Greeting, Incoming, Scope, decode_greeting, decode_message, encode_greeting, encode_message,
     encode_ping,

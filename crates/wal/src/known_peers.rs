@@ -3,7 +3,7 @@
 //! A member with a lost or outdated data directory has forgotten votes and acknowledged entries. If
 //! it returned under its old id, a majority could form that lacks an acknowledged write. The member
 //! cannot detect this, because an empty directory looks like a first start. Its peers detect it
-//! with this file (see `replica::admission`).
+//! with this file (see `group::admission`).
 //!
 //! The file changes atomically, and is durable when [`KnownPeers::record`] returns.
 

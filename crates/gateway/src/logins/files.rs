@@ -9,7 +9,7 @@ use crate::node::{Gateway, Node};
 use crate::users::sources::UserNews;
 
 impl Gateway {
-    /// Takes the contents of a file about users.
+    /// Takes the contents of a file about users. The first `acl-file` must come before the first client.
     pub fn user_news(&mut self, news: UserNews) {
         let access = &mut self.access;
         (access.next_offer_us, access.next_setting_us) = (0, 0);
@@ -34,7 +34,7 @@ impl Gateway {
         self.access.sources.take_baseline()
     }
 
-    /// Returns the number of the last ACL LOAD.
+    /// Returns a number that rises with each ACL LOAD. The shell answers a new one with `UserNews::File`.
     pub fn acl_file_request(&self) -> u64 {
         self.access.sources.requested()
     }

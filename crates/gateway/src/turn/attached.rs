@@ -57,7 +57,8 @@ impl Gateway {
         bytes_max.min(self.sessions.account.bytes_max)
     }
 
-    /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.
+    /// Returns true if a client has room for a piece of its `FullCopy`. Returns
+    /// `None` if it is gone, and the copy must stop.
     pub fn copy_wants_piece(&self, client: ClientId) -> Option<bool> {
         self.attached.wants_piece(&self.sessions, client)
     }
@@ -73,7 +74,7 @@ impl Gateway {
         self.sharded.all_shards.end_cut(client);
     }
 
-    /// Takes a piece of a [`FullCopy`].
+    /// Appends a piece of a copy to its client's output.
     pub fn copy_produced(&mut self, client: ClientId, piece: &[u8]) {
         (self.attached).add_piece(&mut self.sessions, client, piece, self.now);
     }

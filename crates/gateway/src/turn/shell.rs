@@ -26,7 +26,7 @@ impl Node<'_> {
 }
 
 impl Gateway {
-    /// Removes a client.
+    /// Removes a client. Its writes in the log still take effect.
     pub fn client_disconnected(&mut self, client: ClientId) {
         if self
             .sessions
@@ -53,7 +53,8 @@ impl Gateway {
         self.settings.keepalive_seconds
     }
 
-    /// Returns the next piece of a client's unwritten output.
+    /// Returns a client's unwritten output. Bytes that it shares with other clients come as a piece of
+    /// their own. If more follows a written piece, the next turn lists the client in `Output::flush` again.
     #[inline]
     pub fn client_output(&self, client: ClientId) -> &[u8] {
         self.sessions
@@ -61,7 +62,7 @@ impl Gateway {
             .map_or(&[], |session| session.output.released())
     }
 
-    /// Counts the bytes of all pieces.
+    /// Counts the bytes of all pieces of a client's output.
     #[inline]
     pub fn client_output_bytes(&self, client: ClientId) -> usize {
         let session = self.sessions.find(client);
@@ -77,7 +78,7 @@ impl Gateway {
         }) && self.client_is_subscriber(client)
     }
 
-    /// Drops the first `count` bytes of the next piece.
+    /// Reports that the first `count` bytes of `client_output` were written.
     #[inline]
     pub fn client_written(&mut self, client: ClientId, count: usize) {
         let Some(session) = self.sessions.mark_written(client, count, self.now.mono_us) else {
@@ -99,7 +100,9 @@ impl Gateway {
         }
     }
 
-    /// Returns true if the shell may pass on the client's requests.
+    /// Returns true if the shell may pass on the client's requests. Otherwise it waits for
+    /// `Output::resumed`. Meanwhile it must read ahead if the client's socket takes no
+    /// output, because many clients write a whole pipeline before they read.
     #[inline]
     pub fn client_wants_input(&mut self, client: ClientId) -> bool {
         let is_stopping = self.drain.is_stopping();
@@ -117,7 +120,7 @@ impl Gateway {
         wants_more
     }
 
-    /// Counts the requests that the shell has read ahead.
+    /// Reports the bytes that the shell has read from a client, and not passed on.
     pub fn set_client_read_ahead(&mut self, client: ClientId, bytes: usize) {
         self.sessions.set_read_ahead(client, bytes);
     }
@@ -144,7 +147,8 @@ impl Gateway {
         }
     }
 
-    /// Returns the most that the shell should read from a client in one turn.
+    /// Returns the most that the shell should read from a client in one turn. A request or
+    /// transaction of many small pieces takes far longer to parse than its size suggests.
     #[inline]
     pub fn client_input_bytes_max(&self, client: ClientId) -> usize {
         let session = self.sessions.find(client);
@@ -154,7 +158,8 @@ impl Gateway {
         })
     }
 
-    /// Returns true if all of a client's requests are answered and the replies are written.
+    /// Returns true if all of a client's requests are answered and the replies are written. The
+    /// shell may then close a half-closed connection.
     #[inline]
     pub fn client_is_idle(&self, client: ClientId) -> bool {
         self.sessions.find(client).is_none_or(Session::is_idle) || self.has_slow_migration(client)
@@ -166,7 +171,8 @@ impl Gateway {
         self.sessions.find(client).is_some_and(is_subscriber)
     }
 
-    /// Returns true if the client's output may need a receipt, or may grow without its requests, or if a drain closes it.
+    /// Returns true if no other thread may write the client's output. A receipt must come right before
+    /// its write, and only the time of writing slows the senders of unrequested output.
     #[inline]
     pub fn client_needs_direct_writes(&self, client: ClientId) -> bool {
         let session = self.sessions.find(client);
@@ -185,12 +191,13 @@ impl Gateway {
         self.drain.is_closing(self.now)
     }
 
-    /// Keeps the drain going for a client whose replies may still be on their way.
+    /// Keeps the drain going for a client whose replies may still be on their way. The drain's limit stays.
     pub fn prolong_drain(&mut self) {
         self.drain.prolong(self.now);
     }
 
-    /// Returns true if work may wait until the client's output is written.
+    /// Returns true if work may wait for `client_written`. Otherwise the shell
+    /// may report a write as late as the next tick.
     #[inline]
     pub fn client_awaits_write(&self, client: ClientId) -> bool {
         let session = self.sessions.find(client);
@@ -232,17 +239,18 @@ impl Gateway {
         self.stats.latencies(self.commands)
     }
 
-    /// Takes the last receipt of this node's earlier incarnations.
+    /// Passes the last receipt of this node's earlier incarnations, before the first turn. Leave it out if a later one
+    /// may have been lost, as after a power failure.
     pub fn receipt_recovered(&mut self, bytes: &[u8]) {
         self.blocked.recover_receipt(bytes);
     }
 
-    /// Returns the receipt for this turn's batches, if it has changed.
+    /// Returns the receipt to store between `drain` and carrying out its output, if it has changed.
     pub fn receipt_for_turn(&mut self) -> Option<&[u8]> {
         self.blocked.receipt_for_turn(&self.outbox)
     }
 
-    /// Returns true if a receipt must precede the client's output.
+    /// Returns false if the client's output may be written without `receipt_for_output`.
     #[inline]
     pub fn output_needs_receipt(&self, client: ClientId) -> bool {
         let may_have_pops = || {
@@ -256,7 +264,8 @@ impl Gateway {
         has_pops && !self.sessions.is_output_dropped(client)
     }
 
-    /// Counts the pops in a client's output as sent. Returns the receipt if it has changed.
+    /// Counts the popped elements in a client's output as delivered. Call it right before each write of
+    /// `client_output`, and first store the receipt that it returns.
     #[inline]
     pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
         let is_dropped = || self.sessions.is_output_dropped(client);

@@ -51,7 +51,7 @@ impl Group {
         }
     }
 
-    /// Takes the shell's answer to a request.
+    /// Answers a request of `Output::archive`. An error is one line for the status.
     pub fn archive_done(&mut self, id: RequestId, result: Result<Done, String>) {
         let view = self.archive_view();
         if let Some(archiving) = &mut self.archiving {

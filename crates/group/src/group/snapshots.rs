@@ -17,7 +17,8 @@ use super::Group;
 use super::install::Keys;
 
 impl Group {
-    /// Requests a snapshot, and returns its name. Returns `None` if one is under way.
+    /// Asks for a snapshot of the present state, for a backup or because an older one turned out to
+    /// be damaged. It comes in the next `Output::snapshot`, unless one is under way already.
     pub fn request_snapshot(&mut self) -> Option<u64> {
         self.compaction.request()
     }
@@ -32,7 +33,7 @@ impl Group {
         is_expected
     }
 
-    /// Notes that a snapshot could not be written.
+    /// Reports that the snapshot could not be written. Another is tried later.
     pub fn snapshot_failed(&mut self, reason: &str) {
         tracing::warn!(
             reason,
@@ -41,23 +42,27 @@ impl Group {
         self.compaction.fail(reason.to_owned(), self.now);
     }
 
-    /// Notes that the newest snapshot was damaged.
+    /// Reports that the newest snapshot was damaged and set aside. The next one is taken even if
+    /// the state is unchanged.
     pub fn snapshot_lost(&mut self) {
         self.compaction.forget_last();
     }
 
-    /// Notes the size of the log at the start.
+    /// Reports the size of the log at the start: see `wal::GroupLog::places`. Without this call,
+    /// only new writes count towards the next snapshot.
     pub fn log_recovered(&mut self, places: &[(u64, u64)]) {
         self.compaction
             .note_recovered(places, self.raft.status().last.index);
     }
 
-    /// Keeps the log after `last` for a follower that receives a snapshot.
+    /// Reports the start of a snapshot transfer. The log after `last` is kept until it ends, within
+    /// a limit.
     pub fn snapshot_sending(&mut self, to: NodeId, last: EntryId) {
         self.sending.insert(to, last.index);
     }
 
-    /// Notes the end of that transfer.
+    /// Reports the end of a transfer of the snapshot up to `last`. The follower confirms its new log
+    /// base later, by accepting entries.
     pub fn snapshot_sent(&mut self, to: NodeId, last: EntryId, is_installed: bool) {
         self.sending.remove(&to);
         self.raft.snapshot_sent(to, last, is_installed);

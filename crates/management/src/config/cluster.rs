@@ -1,6 +1,6 @@
 //! The settings that belong to the whole cluster. The leader writes them into the log.
 
-use replica::ClusterSetting;
+use gateway::ClusterSetting;
 
 use super::Config;
 use super::value::{ByteSize, Value};

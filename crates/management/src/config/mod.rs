@@ -42,7 +42,7 @@ use std::{
     time::Duration,
 };
 
-use replica::FeatureLevels;
+use group::entry::features::FeatureLevels;
 
 pub use self::cluster::Spilling;
 pub use self::derive::DrainHold;

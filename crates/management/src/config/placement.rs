@@ -1,6 +1,6 @@
 //! The settings that say where a node runs.
 
-use replica::Placement;
+use group::Placement;
 
 use super::value::Value;
 use super::{Config, ConfigError, Problem};

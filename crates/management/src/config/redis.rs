@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use replica::NodeParameter;
+use gateway::NodeParameter;
 
 use super::value::Value;
 use super::{Config, LogLevel, TlsClientAuth, TlsProtocols, UserField};

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use replica::SentinelConfig;
+use group::SentinelConfig;
 
 use super::Config;
 use super::value::Value;

@@ -17,7 +17,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{fs, thread};
 
-use replica::{Replica, UserNews, UsersFile};
+use gateway::UserNews;
+use kv::users::UsersFile;
+use replica::Replica;
 use tracing::{error, info, warn};
 
 use crate::config::{Config, Secret, text_file, warnings};
@@ -77,19 +79,19 @@ impl UserFiles {
 
     /// Passes requests of ACL LOAD to the thread, and its news to the replica.
     pub fn tick(&mut self, replica: &mut Replica) {
-        let request = replica.acl_file_request();
+        let request = replica.gateway.acl_file_request();
         if std::mem::replace(&mut self.last_request, request) != request {
             // The thread lives as long as `self`, so this cannot fail.
             let _ = self.requests.send(Request::Load(request));
         }
-        if let Some(file) = replica.take_acl_baseline() {
+        if let Some(file) = replica.gateway.take_acl_baseline() {
             let _ = self.requests.send(Request::KeepBaseline(file));
         }
         for news in self.news.try_iter() {
             if let UserNews::File { file, .. } = &news {
                 self.is_acl_file_bad = file.is_err();
             }
-            replica.user_news(news);
+            replica.gateway.user_news(news);
         }
     }
 
@@ -107,7 +109,7 @@ pub(crate) fn read_users(path: &Path) -> Result<UsersFile, String> {
 fn parse_users(path: &Path, contents: Contents) -> Result<UsersFile, String> {
     let text = decode(contents).map_err(|error| error.to_string());
     let users = text.and_then(|text| {
-        UsersFile::parse(&replica::COMMANDS, &text).map_err(|error| error.to_string())
+        UsersFile::parse(&gateway::COMMANDS, &text).map_err(|error| error.to_string())
     });
     users.map_err(|reason| format!("cannot read the users from {}: {reason}", path.display()))
 }
@@ -134,7 +136,7 @@ impl Watch {
         users.seen = read(&users.path);
         let file = parse_users(&users.path, users.seen.clone());
         let stored = fs::read(&self.baseline).unwrap_or_default();
-        let mut baseline = UsersFile::from_bytes(&replica::COMMANDS, &stored);
+        let mut baseline = UsersFile::from_bytes(&gateway::COMMANDS, &stored);
         if let (None, Ok(file), true) = (&baseline, &file, is_new_node) {
             self.keep_baseline(file);
             baseline = Some(file.clone());

@@ -1,6 +1,6 @@
 //! Tests of the history, the events, the lists, and the verdict on writes.
 
-use replica::Latencies;
+use gateway::Latencies;
 
 use super::events::EventLog;
 use super::history::{RANGES, Recorder, Sample};

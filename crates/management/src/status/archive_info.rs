@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use replica::report::numbers;
-use replica::{record, values};
+use gateway::report::numbers;
+use gateway::{record, values};
 
 use crate::config::Config;
 

@@ -3,8 +3,8 @@
 //! Some authorities issue certificates for a day or less, and renew them when a half or a third is left. So each
 //! certificate of a chain is judged by its own lifetime. The log and the alerts take their times from here too.
 
-use replica::report::numbers;
-use replica::{record, values};
+use gateway::report::numbers;
+use gateway::{record, values};
 
 use super::problems::{Problem, Severity};
 use super::text::{counted, duration_text};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use replica::record;
+use gateway::record;
 
 use super::load::SAMPLE_SECONDS;
 use super::text::{duration_text, grouped, latency_text, size_text};

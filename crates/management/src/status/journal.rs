@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use replica::values;
+use gateway::values;
 
 use super::text::clock_text;
 

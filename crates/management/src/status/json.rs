@@ -44,7 +44,8 @@ impl Status {
         let history = self.history().into_iter().flat_map(|it| it.values());
         document["history"] = history.map(range_json).collect();
         document["can_roll_back"] = self.can_roll_back().into();
-        document["feature_level_release"] = replica::FeatureLevels::release(self.level()).into();
+        document["feature_level_release"] =
+            group::entry::features::FeatureLevels::release(self.level()).into();
         self.add_regions(&mut document);
         document["totals"] = self.totals_json();
         document["request_time"] = self.splits_json();

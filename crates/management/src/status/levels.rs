@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replica::FeatureLevels;
+use group::entry::features::FeatureLevels;
 use shards::ShardId;
 
 use super::problems::{Problem, Severity};

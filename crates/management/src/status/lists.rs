@@ -1,6 +1,6 @@
 //! The small tables of the status. The terminal and the page show the same cells.
 
-use replica::{AttachedReport, FeedReport, SourceReport};
+use gateway::{AttachedReport, FeedReport, SourceReport};
 
 use super::text::{Reader, counted, duration_text, grouped, latency_text, size_text};
 use super::{NodeInfo, Status, memory};

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use replica::{Traffic, record};
+use gateway::{Traffic, record};
 
 pub(super) const SAMPLE_SECONDS: u64 = 5;
 pub(super) const SAMPLES_MAX: usize = 60;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replica::MemoryReport;
+use gateway::MemoryReport;
 use serde_json::{Value, json};
 
 use super::Status;

@@ -1,7 +1,7 @@
 //! The state of a cluster, for people: one model behind `quorate status`, the status page and
 //! `/status.json`.
 //!
-//! Each node describes itself in [records](replica::report) of INFO ([`NodeInfo`]).
+//! Each node describes itself in [records](gateway::report) of INFO ([`NodeInfo`]).
 //! `quorate status` asks every node for them. Nodes also attach them to their pings, so the admin
 //! port has them without asking anybody.
 //! Either way the result is a list of [`Row`]s, which [`Status`] judges and prints.
@@ -54,7 +54,7 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
-use replica::RegionRole;
+use group::RegionRole;
 
 pub use self::certificates::{CertificateReport, CertificatesInUse, PortCertificate, Validity};
 pub use self::health::time_text;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use replica::report::{Field, lines, written};
-use replica::{RaftReport, ServerReport, StatusReport};
+use gateway::report::{Field, lines, written};
+use gateway::{RaftReport, ServerReport, StatusReport};
 
 use super::observer::ShellReport;
 use super::text::duration_text;

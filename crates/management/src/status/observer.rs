@@ -8,8 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use replica::report::{Deferred, numbered, written};
-use replica::{BackupAnswer, ClientId, ClientsReport, Now, Replica, record, values};
+use gateway::report::{Deferred, numbered, written};
+use gateway::{BackupAnswer, ClientId, ClientsReport, record, values};
+use group::Now;
+use replica::Replica;
 use tracing::warn;
 
 use super::archive_info::{ArchiveInfo, ArchiveSettings, one_line};
@@ -91,7 +93,7 @@ record! {
     "node_damage_found" pub(super) damage_count: u64 = readings.damage_count;
     /// `None` until the running node finds damage in its log.
     "node_log_repaired" pub(super) is_log_repaired: Option<bool> =
-        Some(replica.log_repair()).filter(|it| it.damage_count > 0).map(|it| it.cause.is_none());
+        Some(replica.group().log_repair()).filter(|it| it.damage_count > 0).map(|it| it.cause.is_none());
     "node_memory_bytes" pub(super) memory_bytes: Option<u64> = Some(readings.resident_bytes);
     "node_memory_full" pub(super) is_memory_full: bool = readings.replica.memory_full;
     "node_keys" pub(super) key_count: Option<u64> = Some(readings.replica.keys);
@@ -135,19 +137,19 @@ record! {
     "stopped_script_" pub(super) stopped_scripts: BTreeMap<u64, StopReport> = numbered(observer.stops.reports.clone());
     /// `None` without the setting `archive`.
     "" pub archive: Option<ArchiveInfo> =
-        observer.archive.as_ref().and_then(|it| Some(ArchiveInfo::of(it, &replica.archive_status()?)));
+        observer.archive.as_ref().and_then(|it| Some(ArchiveInfo::of(it, &replica.group().archive_status()?)));
     /// `None` in an unsharded cluster.
     "" pub membership: Option<Membership> =
-        replica.shards().is_sharded().then(|| Membership::of(replica.shards()));
+        replica.store().shards().is_sharded().then(|| Membership::of(replica.store().shards()));
     "" pub(super) loans: Option<LoanReport> =
-        replica.shards().is_sharded().then(|| LoanReport::of(readings.replica, &observer.loans));
+        replica.store().shards().is_sharded().then(|| LoanReport::of(readings.replica, &observer.loans));
     /// The peer addresses of the new shards that wait to be added, with spaces between them.
     "shards_waiting" pub(super) waiting_shards: Option<String> =
-        Some(Vec::from_iter(replica.shards_waiting().filter(|it| !observer.newcomers.contains(it))).join(" "))
+        Some(Vec::from_iter(replica.gateway.shards_waiting().filter(|it| !observer.newcomers.contains(it))).join(" "))
             .filter(|it| !it.is_empty());
     /// The shards that promise less than another, as `NUMBER/SETTING` with spaces between them.
     "shards_weak" pub(super) weak_shards: Option<String> =
-        Some(Vec::from_iter(replica.weak_shards().map(|(number, name)| format!("{number}/{name}"))).join(" "))
+        Some(Vec::from_iter(replica.gateway.sharded.agent.weak_shards().map(|(number, name)| format!("{number}/{name}"))).join(" "))
             .filter(|it| !it.is_empty());
     /// The node's view of all shards. Pings lack it, because it can be long and peers have their own.
     "" pub shard_table: Option<ShardTable> = None;
@@ -230,18 +232,20 @@ impl Observer {
         let sample_count = self.sampler.observe(now.mono_us, readings.traffic);
         (self.loans).observe(now.mono_us, readings.replica, sample_count > 0);
         if sample_count > 0 {
-            self.slow_commands.sample(replica.command_latencies());
+            self.slow_commands
+                .sample(replica.gateway.command_latencies());
         }
         if self
             .clients
             .is_none_or(|(at_us, _)| now.mono_us >= at_us + CLIENTS_INTERVAL_US)
         {
-            self.clients = Some((now.mono_us, replica.clients_report()));
+            self.clients = Some((now.mono_us, replica.gateway.clients_report()));
         }
         self.health
-            .observe_shards(now.mono_us, replica.shards(), peers);
+            .observe_shards(now.mono_us, replica.store().shards(), peers);
         self.health.observe_links(now.mono_us, &readings.peers);
-        self.newcomers.observe(replica.shards(), now.mono_us);
+        self.newcomers
+            .observe(replica.store().shards(), now.mono_us);
         self.stops.observe(now.mono_us, replica);
         let report = self.report(now, readings, replica, peers);
         let own: &NodeInfo = &report;
@@ -292,7 +296,8 @@ impl Observer {
 
     /// Takes the times of requests, and the counters of the waits for the disk.
     pub fn note_times(&mut self, now: Now, replica: &mut Replica, disk: (u64, u64)) {
-        self.times.add(now.mono_us, replica.timing().take(), disk);
+        self.times
+            .add(now.mono_us, replica.gateway.timing.take(), disk);
     }
 
     /// Follows the answers to QUORATE BACKUP, to notice when a client has fetched a whole file.
@@ -324,19 +329,23 @@ impl Observer {
     ) -> Arc<NodeInfo> {
         let mut shell = ShellReport::of(self, readings, replica);
         shell.shard_table = self.shard_table(now, replica);
-        let own = Arc::new(NodeInfo::of(replica.status_records(), shell));
+        let own = Arc::new(NodeInfo::of(replica.node().status_records(), shell));
         let (for_info, for_pings) = (Arc::clone(&own), Arc::clone(&own));
-        replica.defer_status_fields(Deferred::new(Box::new(move || written(&for_info.shell))));
+        replica
+            .gateway
+            .defer_status_fields(Deferred::new(Box::new(move || written(&for_info.shell))));
         peers.set_report(Deferred::new(Box::new(move || for_pings.ping_text())));
         own
     }
 
     fn shard_table(&mut self, now: Now, replica: &mut Replica) -> Option<ShardTable> {
-        let bulletins = replica.take_bulletins();
+        let bulletins = replica.gateway.sharded.take_bulletins();
         // A standby gets no reports of other shards. Those from its time as a voter would look like silence.
         let is_standby = replica.group().is_standby(replica.config().node);
-        let overview = replica.shards_overview().filter(|_| !is_standby);
-        let mut table = self.shards.table(replica.shards(), overview, now.mono_us)?;
+        let overview = replica.gateway.shards_overview().filter(|_| !is_standby);
+        let mut table = self
+            .shards
+            .table(replica.store().shards(), overview, now.mono_us)?;
         self.shard_changes.observe(now.wall_ms, &mut table);
         self.bulletins.complete(&mut table, bulletins, now.mono_us);
         Some(table)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replica::MemberReport;
+use gateway::MemberReport;
 use serde_json::Value;
 
 use super::{Status, node_list};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use replica::RegionRole;
+use group::RegionRole;
 
 use super::text::{duration_text, size_text};
 use super::{Absence, LongScript, NodeInfo, Row, Status, fit, node_list};

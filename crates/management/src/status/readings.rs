@@ -1,8 +1,7 @@
 //! The observer's inputs from the shell.
 
-use replica::Metrics;
-use replica::Traffic;
-use replica::report::Deferred;
+use gateway::report::Deferred;
+use gateway::{Metrics, Traffic};
 
 use super::{CertificateReport, NodeInfo};
 

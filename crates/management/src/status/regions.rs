@@ -1,6 +1,7 @@
 //! The regions of a cluster, and the lag of its standbys.
 
-use replica::{RegionReport, RegionRole, StandbyReport};
+use gateway::{RegionReport, StandbyReport};
+use group::RegionRole;
 use serde_json::{Value, json};
 
 use super::health::time_text;

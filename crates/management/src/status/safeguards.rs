@@ -3,7 +3,7 @@
 //! Any node reaches all keys, so a cluster is only as safe as its weakest shard. A node names the settings that it
 //! lacks, so a release that reports none, or fewer, causes no warning.
 
-use replica::record;
+use gateway::record;
 
 use crate::config::{Config, PeerTlsMode, TlsClientAuth};
 

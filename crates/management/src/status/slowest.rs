@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use replica::{Latencies, record};
+use gateway::{Latencies, record};
 
 use super::load::SAMPLES_MAX;
 

@@ -1,6 +1,6 @@
 //! Shows the data that nodes have on their spill disks, and the faults of those disks.
 
-use replica::SpillReport;
+use gateway::SpillReport;
 use serde_json::{Value, json};
 
 use super::problems::{Problem, Severity};

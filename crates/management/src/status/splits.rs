@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use replica::{RequestTimes, record, values};
+use gateway::{RequestTimes, record, values};
 use serde_json::{Value, json};
 
 use super::PeerLink;

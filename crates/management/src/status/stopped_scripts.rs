@@ -4,8 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replica::StoppedScript;
-use replica::{Replica, record};
+use gateway::record;
+use kv::StoppedScript;
+use replica::Replica;
 use tracing::warn;
 
 use super::Status;
@@ -103,8 +104,8 @@ impl StopWatch {
     pub(super) fn observe(&mut self, now_us: u64, replica: &Replica) {
         let group = replica.group();
         let replayed_index = *self.replayed_index.get_or_insert(group.consensus().last.0);
-        let shard = replica.shards().number().map(|it| it.0.into());
-        let shard = shard.filter(|_| replica.shards().is_sharded());
+        let shard = replica.store().shards().number().map(|it| it.0.into());
+        let shard = shard.filter(|_| replica.store().shards().is_sharded());
         let scripts = group.store().stopped_scripts(group.due_ms());
         let current = (scripts.iter()).filter(|it| it.index.is_none_or(|at| at > replayed_index));
         for line in self.take(
@@ -197,7 +198,7 @@ fn escaped(name: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use replica::report::Field;
+    use gateway::report::Field;
 
     use super::*;
     use crate::status::page::{View, render};

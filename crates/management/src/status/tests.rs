@@ -1,5 +1,5 @@
-use replica::Traffic;
-use replica::report::{Field, Value, written};
+use gateway::Traffic;
+use gateway::report::{Field, Value, written};
 
 use super::events::EventLog;
 use super::load::Sampler;
@@ -338,7 +338,7 @@ fn a_held_upgrade_shows_its_age_its_waiting_settings_and_the_nodes_that_would_en
 
 #[test]
 fn a_cluster_with_the_newest_level_tells_only_a_pipe_of_a_rollback() {
-    let newest = replica::FeatureLevels::OF_THIS_RELEASE.newest;
+    let newest = group::entry::features::FeatureLevels::OF_THIS_RELEASE.newest;
     let status = three(
         &format!("feature_level:{newest}\nfeature_level_known:{newest}"),
         "",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replica::{AttachedReport, FeedReport, MemoryReport, record};
+use gateway::{AttachedReport, FeedReport, MemoryReport, record};
 
 use super::history::{Range, Sample};
 use super::journal::{Event, merged};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replica::{Traffic, record};
+use gateway::{Traffic, record};
 
 use super::problems::{Problem, Severity};
 use super::text::duration_text;

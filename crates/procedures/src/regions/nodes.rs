@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use gateway::RegionReport;
 use management::{config::Address, status::NodeInfo};
-use replica::{Region, RegionReport};
+use replica::Region;
 use resp::Value;
 
 use super::{NODE_TIMEOUT, STEP_TIMEOUT, step};

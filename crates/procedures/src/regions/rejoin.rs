@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
+use group::RegionRole;
 use management::{config::Address, status::NodeInfo};
-use replica::{RegionRole, take_back};
+use replica::take_back;
 use serde_json::json;
 use wal::Charter;
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use group::ChangeRefusal;
 use management::{config::Address, status::Status};
-use replica::{ChangeRefusal, check_switchover, parse_report};
+use replica::{check_switchover, parse_report};
 use serde_json::json;
 
 use super::leader_of;

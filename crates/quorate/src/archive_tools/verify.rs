@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use archive::{Catalog, Name, Object, Point, Position, Span, Timeline, TimelineId};
-use replica::ReplayError;
+use group::ReplayError;
 use serde_json::{Value, json};
 
 use super::ranges::{self, NO_SNAPSHOT, counted, range_json};

@@ -13,7 +13,7 @@ use std::{
 use archive::{Object, Segment, SegmentError};
 use bucket::ErrorKind;
 use bytes::Bytes;
-use replica::LoadedSnapshot;
+use group::LoadedSnapshot;
 use snapshot::{Load, Meta, Reader, Report, SnapshotError, Unloadable};
 
 use super::Archive;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use archive::{Object, Plan, Point, Position, Timeline, TimelineId};
-use replica::{CheckCounts, LoadedSnapshot, Replay, ReplayError, ReplayStep};
+use group::{CheckCounts, LoadedSnapshot, Replay, ReplayError, ReplayStep};
 use server::inspect::time_text;
 
 use super::{Archive, PointArguments, Unreadable, position_text};

@@ -38,7 +38,7 @@ impl Name {
         Some(Name {
             index: meta.index,
             time: Timestamp::from_second(time.as_second()).ok()?,
-            owner: (meta.cluster, replica::summary(&meta.head).ok()?.history),
+            owner: (meta.cluster, group::summary(&meta.head).ok()?.history),
             is_set: false,
         })
     }

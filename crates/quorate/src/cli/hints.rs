@@ -7,7 +7,7 @@ pub(super) fn hint(line: &str) -> Option<String> {
     let is_word_open = !line.ends_with(' ');
     let words = words_after_count(line);
     let name = words.first()?;
-    let (syntax, typed) = match replica::COMMANDS.lookup(name.as_bytes()) {
+    let (syntax, typed) = match gateway::COMMANDS.lookup(name.as_bytes()) {
         Some(spec) if spec.subcommands.is_empty() => (spec.arguments, words.len() - 1),
         Some(spec) => match words.get(1) {
             Some(word) => {
@@ -85,14 +85,14 @@ pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     let word = &line[start..];
     let before = words_after_count(&line[..start]);
     let names: Vec<&str> = match before.as_slice() {
-        [] => served(replica::COMMANDS.all())
+        [] => served(gateway::COMMANDS.all())
             .map(|spec| spec.name)
             .chain(PLAIN_WORDS.iter().map(|word| word.name))
             .collect(),
         [help] if help.eq_ignore_ascii_case("help") => {
-            replica::COMMANDS.all().map(|spec| spec.name).collect()
+            gateway::COMMANDS.all().map(|spec| spec.name).collect()
         }
-        [container] | [_, container] => match replica::COMMANDS.lookup(container.as_bytes()) {
+        [container] | [_, container] => match gateway::COMMANDS.lookup(container.as_bytes()) {
             Some(spec) => served(spec.subcommands).map(|spec| spec.name).collect(),
             None => Vec::new(),
         },

@@ -22,7 +22,7 @@ const OF_CLUSTER: [&str; 14] = [
 
 /// Returns true if a request has the same effect at every member.
 pub(super) fn is_of_cluster(args: &[&[u8]]) -> bool {
-    let Some(spec) = replica::COMMANDS.lookup_request(args) else {
+    let Some(spec) = gateway::COMMANDS.lookup_request(args) else {
         return false;
     };
     let is_shared = |name: &&[u8]| Setting::named(name).is_some();

@@ -657,7 +657,7 @@ fn expects_push(command: &Command) -> bool {
 }
 
 fn spec_of(command: &Command) -> Option<&'static kv::CommandSpec> {
-    let spec = replica::COMMANDS.lookup(&command[0])?;
+    let spec = gateway::COMMANDS.lookup(&command[0])?;
     let subcommand = command.get(1).and_then(|name| spec.subcommand(name));
     Some(subcommand.unwrap_or(spec))
 }

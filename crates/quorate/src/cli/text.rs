@@ -58,7 +58,7 @@ pub(super) fn help(words: &[String], colours: Colours, width: usize) -> String {
     let Some(first) = words.first() else {
         return overview(colours, width.min(HELP_WIDTH));
     };
-    let spec = replica::COMMANDS.lookup(first.as_bytes());
+    let spec = gateway::COMMANDS.lookup(first.as_bytes());
     if let Some(spec) = spec {
         let subcommand = words
             .get(1)
@@ -78,7 +78,7 @@ pub(super) fn help(words: &[String], colours: Colours, width: usize) -> String {
     }
     let group = first.trim_start_matches('@').to_ascii_lowercase();
     let mut text = String::new();
-    for spec in served(replica::COMMANDS.all()).filter(|spec| spec.group.redis_name() == group) {
+    for spec in served(gateway::COMMANDS.all()).filter(|spec| spec.group.redis_name() == group) {
         text.push_str(&short_line(spec, colours));
     }
     if text.is_empty() {
@@ -103,7 +103,7 @@ fn overview(colours: Colours, width: usize) -> String {
     }
     text.push_str("\nA number before a command repeats it: 5 INCR visits\n");
     let mut groups: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for spec in served(replica::COMMANDS.all()) {
+    for spec in served(gateway::COMMANDS.all()) {
         groups
             .entry(spec.group.redis_name())
             .or_default()

@@ -17,7 +17,7 @@ impl Info {
     }
 
     pub(crate) fn add(&mut self, text: &str) {
-        for (name, value) in replica::report::lines(text) {
+        for (name, value) in gateway::report::lines(text) {
             self.0.insert(name.to_owned(), value.to_owned());
         }
     }

@@ -151,7 +151,7 @@ fn convert_parameters(lines: &mut Lines, conversion: &mut Conversion) -> Result<
     let mut values: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let mut sources = Vec::new();
     for (name, line) in &given {
-        match replica::NodeParameter::parse(name, &line.text()) {
+        match gateway::NodeParameter::parse(name, &line.text()) {
             Ok(_) => {
                 values.entry(name).or_default().push(line.text());
                 sources.push(line);

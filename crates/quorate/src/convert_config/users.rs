@@ -75,7 +75,7 @@ pub(super) fn convert(
     if !users.is_empty() {
         let texts = users.iter().map(|user| common.line_of(user));
         let text = texts.collect::<Result<Vec<_>, _>>()?.concat();
-        let parsed = UsersFile::parse(&replica::COMMANDS, &text);
+        let parsed = UsersFile::parse(&gateway::COMMANDS, &text);
         let parsed = parsed.map_err(|error| describe(&error, &users))?;
         access.requires_login |= parsed.requires_login();
         access.file = Some(text);
@@ -102,7 +102,7 @@ fn common_rules(lines: &mut Lines, conversion: &mut Conversion) -> Result<Common
         let denial = [b"-", &command.to_ascii_lowercase()[..]].concat();
         let probe = [b"user probe ", &denial[..]].concat();
         if denial.iter().any(u8::is_ascii_whitespace)
-            || UsersFile::parse(&replica::COMMANDS, &probe).is_err()
+            || UsersFile::parse(&gateway::COMMANDS, &probe).is_err()
         {
             return Err(line.error("Redis has no such command"));
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use replica::Placement;
+use group::Placement;
 use rustls::pki_types::ServerName;
 use server::config::Address;
 

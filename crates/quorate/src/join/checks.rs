@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use replica::founding::{Answer, KnownCluster};
+use group::founding::{Answer, KnownCluster};
 use server::{
     ServeError, Unanswered,
     config::{Address, Config},

@@ -135,7 +135,7 @@ fn restore(
         let state = read()?;
         let meta = adopted(config, &state);
         let meta = meta.map_err(|error| Failure::running(format!("{place}: {error}")))?;
-        let summary = replica::summary(&meta.head).map_err(Failure::running)?;
+        let summary = group::summary(&meta.head).map_err(Failure::running)?;
         directory.finish(state.blocks, &meta)?;
         eprintln!(
             "quorate: restored {} keys as of {} (entry {}) from cluster {:016x}; later writes are lost",

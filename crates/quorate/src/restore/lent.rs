@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use archive::{Point, TimelineId};
+use group::LoadedSnapshot;
 use kv::export::{BlockKeys, LentValues};
-use replica::LoadedSnapshot;
 
 use crate::{
     archived::{Archive, Replayed},

@@ -6,11 +6,9 @@
 use std::path::Path;
 
 use archive::{Point, TimelineId};
+use group::{CheckCounts, LoadedSnapshot};
 use kv::Frozen;
-use replica::{
-    CheckCounts, LoadedSnapshot,
-    inspect::{DecoderLoader, LogDecoder},
-};
+use replica::inspect::{DecoderLoader, LogDecoder};
 use server::Config;
 use snapshot::{Meta, Report, Writer};
 
@@ -173,7 +171,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the state with which the node begins. Fails if the node would evict some of it.
-    fn freeze(self, mut state: LoadedSnapshot) -> Result<replica::Snapshot, Failure> {
+    fn freeze(self, mut state: LoadedSnapshot) -> Result<group::Snapshot, Failure> {
         let store = state.store();
         let bytes = store.data_bytes() - store.exempt_bytes();
         if let Some(bytes_max) = self.kept_bytes_max(store).filter(|it| bytes > *it) {
@@ -194,12 +192,12 @@ impl<'a> Target<'a> {
 
     /// Returns the size above which this node would evict keys of a state with these settings.
     fn kept_bytes_max(self, settings: &kv::Store) -> Option<u64> {
-        let memory = replica::MemorySample {
+        let memory = group::MemorySample {
             total_bytes: platform::usable_bytes(),
             reserve_bytes: self.config.memory_reserve.map(|size| size.0),
             ..Default::default()
         };
-        replica::kept_bytes_max(settings, &self.config.cluster_settings(), memory)
+        gateway::kept_bytes_max(settings, &self.config.cluster_settings(), memory)
     }
 }
 

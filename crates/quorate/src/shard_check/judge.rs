@@ -6,9 +6,9 @@
 
 use std::collections::HashMap;
 
+use gateway::COMMANDS;
 use kv::routing::{self, Need, Reach, Refusal};
 use kv::{CommandSpec, Handler, ShardRule, command_keys};
-use replica::COMMANDS;
 
 use super::burst::Burst;
 use super::example::{self, Excerpt};

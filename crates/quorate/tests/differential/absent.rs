@@ -59,7 +59,7 @@ fn only_the_listed_commands_are_absent_or_added() {
         return;
     };
     let theirs = &redis.command_names() | &valkey.command_names();
-    let rows = replica::COMMANDS.all();
+    let rows = gateway::COMMANDS.all();
     let rows = rows.flat_map(|spec| std::iter::once(spec).chain(spec.subcommands));
     let ours: BTreeSet<String> = rows.map(|spec| spec.full_name().into_owned()).collect();
 
@@ -88,7 +88,7 @@ fn only_the_listed_options_are_absent() {
     };
     let mut absent = BTreeSet::new();
     for mut pair in [redis.connect(), valkey.connect()] {
-        let rows = replica::COMMANDS.all();
+        let rows = gateway::COMMANDS.all();
         let rows = rows.flat_map(|spec| std::iter::once(spec).chain(spec.subcommands));
         for spec in rows.filter(|spec| spec.subcommands.is_empty()) {
             let name = spec.full_name();

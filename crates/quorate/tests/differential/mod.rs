@@ -372,7 +372,7 @@ fn compare_rows(mut compare: impl FnMut(&Servers, &CommandSpec, &mut Report)) {
     };
     let (of_redis, of_valkey) = (redis.command_names(), valkey.command_names());
     let mut report = Report::new();
-    for spec in replica::COMMANDS.all() {
+    for spec in gateway::COMMANDS.all() {
         let rows = std::iter::once(spec).chain(spec.subcommands);
         for row in rows.filter(|row| row.subcommands.is_empty()) {
             // `absent.rs` lists the commands that neither has.

@@ -92,7 +92,7 @@ fn plant_secrets(node: &Node) -> Connection {
 }
 
 fn rows() -> impl Iterator<Item = &'static CommandSpec> {
-    let rows = replica::COMMANDS.all();
+    let rows = gateway::COMMANDS.all();
     let rows = rows.flat_map(|it| it.subcommands.iter().chain([it]));
     rows.filter(|it| it.subcommands.is_empty())
 }

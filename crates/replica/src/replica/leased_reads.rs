@@ -20,11 +20,6 @@ use super::stage::Stage;
 const SCANNED_BYTES_MAX: usize = 256 << 10;
 
 impl Replica {
-    /// See [`Gateway::leased_read_counts`](gateway::Gateway::leased_read_counts).
-    pub fn leased_read_counts(&self) -> (u64, u64) {
-        self.gateway.leased_read_counts()
-    }
-
     /// Serves the reads of this turn that the lease covers, after the committed entries are applied. Requests a read
     /// index for the others, and returns true if there were any.
     pub(super) fn run_leased_reads(&mut self) -> bool {

@@ -1,16 +1,10 @@
 //! Samples the node's memory, and takes the steps that [`Pressure`] lists.
 
-use group::DiskSample;
 use group::{MemorySample, Now, Pressure};
 
 use super::Replica;
 
 impl Replica {
-    /// Reports the space of the data directory, which limits data that spills.
-    pub fn sample_disk(&mut self, sample: DiskSample) {
-        self.group.set_disk_sample(sample);
-    }
-
     /// Calls `measure` if the last sample of the node's memory is outdated. Call it before each
     /// [`tick`](Self::tick). A replica without samples sets no limit for the others.
     pub fn sample_memory(&mut self, now: Now, measure: impl FnOnce() -> MemorySample) {

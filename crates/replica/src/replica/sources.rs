@@ -1,18 +1,10 @@
 //! The shell's calls for the links to the servers that the cluster follows.
 
-use gateway::{SentStep, Step, StepOutcome};
-use group::Now;
-use kv::following::Source;
+use gateway::{SentStep, StepOutcome};
 
 use super::Replica;
 
 impl Replica {
-    /// Returns the servers that the cluster follows.
-    #[inline]
-    pub fn sources(&self) -> &[Source] {
-        self.group.store().sources()
-    }
-
     /// Returns one of the [`LOGIN_SETTINGS`](kv::following::LOGIN_SETTINGS), if it is set. A node may not know the password.
     pub fn source_login(&self, name: &str) -> Option<Vec<u8>> {
         let value = self.group.store().source_login(name)?;
@@ -33,12 +25,6 @@ impl Replica {
     pub fn runs_links(&self) -> bool {
         let raft = self.group.raft();
         raft.is_leader() && raft.has_applied_current_term() && !self.gateway.drain.is_stopping()
-    }
-
-    /// Sends a step to the log. The error is the reason why the log cannot take it.
-    pub fn send_step(&mut self, now: Now, step: &Step) -> Result<SentStep, String> {
-        self.set_now(now);
-        self.node().send_step(step)
     }
 
     /// Returns the outcome of a step, once it is known. Ask after each [`drain`](Self::drain).

@@ -15,7 +15,7 @@ use super::stage::Stage;
 use super::upkeep::Upkeep;
 use crate::apply_position::ApplyPosition;
 
-/// The arguments of [`Replica::open`]. It has no defaults, so that no shell can forget a field.
+/// The arguments of [`Replica::open`]. A shell names every field, so that it forgets none.
 #[derive(Debug)]
 pub struct Startup<'a> {
     pub config: Config,
@@ -24,13 +24,13 @@ pub struct Startup<'a> {
     pub spill: Arc<Spill>,
     /// The newest intact snapshot, if any.
     pub snapshot: Option<LoadedSnapshot>,
-    /// The log, from [`crate::storage::recovered`].
+    /// The log, from [`group::storage::recovered`].
     pub recovered: Recovered,
-    /// Its membership entries, from [`crate::storage::memberships`].
+    /// Its membership entries, from [`group::storage::memberships`].
     pub memberships: &'a [wal::Record],
     /// Its size, which counts towards the next snapshot. See [`wal::GroupLog::places`].
     pub places: &'a [(u64, u64)],
-    /// See [`Replica::configure_cluster`].
+    /// The values that this node's configuration gives for settings of the cluster.
     pub cluster_settings: Vec<ClusterSetting>,
     pub output_limits: OutputLimits,
     /// They override `config` and `output_limits`.
@@ -53,19 +53,17 @@ pub struct Startup<'a> {
     pub large_write_bytes_max: usize,
 }
 
-impl Replica {
-    /// Starts a replica from the newest intact snapshot, if any, and the log after it.
-    ///
-    /// Fails if the configuration is inconsistent or the log does not continue the snapshot.
-    pub fn new(
+impl Startup<'_> {
+    /// Returns the start of a node without further settings, for tests and benchmarks.
+    pub fn plain(
         config: Config,
         recovered: Recovered,
         snapshot: Option<LoadedSnapshot>,
         now: Now,
-    ) -> Result<Self, StartError> {
+    ) -> Self {
         let spill = snapshot.as_ref().map(|it| Arc::clone(it.store().spill()));
-        let output_limits = OutputLimits::new(config.output_bytes_max);
-        Replica::open(Startup {
+        Startup {
+            output_limits: OutputLimits::new(config.output_bytes_max),
             config,
             now,
             spill: spill.unwrap_or_else(Spill::in_memory),
@@ -74,7 +72,6 @@ impl Replica {
             memberships: &[],
             places: &[],
             cluster_settings: Vec::new(),
-            output_limits,
             parameters: &[],
             placement: Placement::default(),
             region: "",
@@ -85,56 +82,47 @@ impl Replica {
             protection: Protection::None,
             handles_revocation: false,
             large_write_bytes_max: 0,
-        })
+        }
     }
+}
 
-    /// Starts a replica with all its settings. It fails as [`Replica::new`] does.
+impl Replica {
+    /// Starts a replica from the newest intact snapshot, if any, and the log after it.
+    ///
+    /// Fails if the configuration is inconsistent or the log does not continue the snapshot.
     ///
     /// # Panics
     /// Panics if the snapshot was loaded with another spill, because its data would never reach the node's disk.
     pub fn open(startup: Startup<'_>) -> Result<Self, StartError> {
-        let Startup {
-            config,
-            now,
-            spill,
-            snapshot,
-            recovered,
-            memberships,
-            places,
-            cluster_settings,
-            output_limits,
-            parameters,
-            placement,
-            region,
-            drain_times,
-            unready_client_timeout_us,
-            holds_feature_level,
-            upgraded_ms,
-            protection,
-            handles_revocation,
-            large_write_bytes_max,
-        } = startup;
+        let (now, snapshot) = (startup.now, startup.snapshot);
         if let Some(snapshot) = &snapshot {
-            let is_same = Arc::ptr_eq(snapshot.store().spill(), &spill);
+            let is_same = Arc::ptr_eq(snapshot.store().spill(), &startup.spill);
             assert!(is_same, "the snapshot was loaded with another spill");
         }
-        let mut group = Group::with_spill(config, &COMMANDS, recovered, snapshot, spill, now)?;
+        let mut group = Group::with_spill(
+            startup.config,
+            &COMMANDS,
+            startup.recovered,
+            snapshot,
+            startup.spill,
+            now,
+        )?;
         let mut gateway = Gateway::new(&group, now);
         group.check_own_numbers(gateway.outbox.next_sequence());
-        group.allow_large_writes(large_write_bytes_max);
-        group.set_placement(placement);
-        group.set_region(region);
-        group.recover_regions(memberships);
-        group.log_recovered(places);
-        if handles_revocation {
+        group.allow_large_writes(startup.large_write_bytes_max);
+        group.set_placement(startup.placement);
+        group.set_region(startup.region);
+        group.recover_regions(startup.memberships);
+        group.log_recovered(startup.places);
+        if startup.handles_revocation {
             group.allow_revocation();
         }
-        gateway.duties.configured.values = cluster_settings;
-        gateway.configure_node(output_limits, parameters);
-        gateway.drain.times = drain_times;
-        gateway.dismissal.timeout_us = unready_client_timeout_us;
-        gateway.hold_feature_level(holds_feature_level, upgraded_ms);
-        gateway.sharded.agent.terms_mut().protection = protection;
+        gateway.duties.configured.values = startup.cluster_settings;
+        gateway.configure_node(startup.output_limits, startup.parameters);
+        gateway.drain.times = startup.drain_times;
+        gateway.dismissal.timeout_us = startup.unready_client_timeout_us;
+        gateway.hold_feature_level(startup.holds_feature_level, startup.upgraded_ms);
+        gateway.sharded.agent.terms_mut().protection = startup.protection;
         let mut replica = Replica {
             gateway,
             group,

@@ -2,24 +2,12 @@
 //!
 //! A node that is being removed sends its clients away too. It then serves until the leader has removed it.
 
-use gateway::ClientId;
-use gateway::DrainTimes;
 use group::Now;
 
 use super::Replica;
 use super::stage::Stage;
 
 impl Replica {
-    /// Changes the times for which the node drains before it stops or is removed.
-    pub fn set_drain_times(&mut self, times: DrainTimes) {
-        self.gateway.drain.times = times;
-    }
-
-    /// Changes `unready-client-timeout`.
-    pub fn set_unready_client_timeout(&mut self, timeout_us: u64) {
-        self.gateway.dismissal.timeout_us = timeout_us;
-    }
-
     /// Transfers leadership, and stops reading from clients once they have had their time to move. Requests already
     /// received are still answered. A stop takes no snapshot, which could replace the state before a mistaken write.
     pub fn begin_shutdown(&mut self, now: Now) {
@@ -39,30 +27,10 @@ impl Replica {
         self.has_finished_work() && !self.group.may_bind_leader()
     }
 
-    /// Returns true if the node stops or is being removed.
-    pub fn is_leaving(&self) -> bool {
-        self.gateway.drain.is_leaving()
-    }
-
     /// Returns false once a stopping node wants no new connections.
     pub fn accepts_clients(&self) -> bool {
-        let is_closing = self.group.raft().is_stopping() && self.is_closing_clients();
+        let is_closing = self.group.raft().is_stopping() && self.gateway.is_closing_clients();
         !is_closing && !self.gateway.drain.is_stopping()
-    }
-
-    /// Returns true while a drain closes connections.
-    pub fn is_closing_clients(&self) -> bool {
-        self.gateway.is_closing_clients()
-    }
-
-    /// Returns true if a client has just sent a request or got a reply.
-    pub fn client_is_busy(&self, client: ClientId) -> bool {
-        self.gateway.client_is_busy(client)
-    }
-
-    /// Keeps the drain going for a client whose replies may still be on their way. The drain's limit stays.
-    pub fn prolong_drain(&mut self) {
-        self.gateway.prolong_drain();
     }
 
     /// Continues a stop or a removal. Clients need not wait for the end of the lease to go elsewhere.

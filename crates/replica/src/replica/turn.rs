@@ -3,8 +3,9 @@
 //! Requests come in, batches go to the leader, committed entries are applied, and replies go out.
 //! Every replica makes the same changes. The client's node also produces the replies.
 
-use gateway::Keeper;
-use gateway::{ClientId, GroupRequest, MarkRequest, PausedPlan, Plan, Reporter, Runner};
+use gateway::{
+    ClientId, ClientInfo, GroupRequest, Keeper, MarkRequest, PausedPlan, Plan, Reporter, Runner,
+};
 use group::{Admission, Cursor, Now};
 use raft::{Entry, EntryKind, LogIndex};
 
@@ -14,6 +15,12 @@ use super::Replica;
 use super::stage::Stage;
 
 impl Replica {
+    /// Adds a client. Returns `None` if there are too many, and the shell must disconnect it.
+    pub fn client_connected(&mut self, now: Now, info: ClientInfo) -> Option<ClientId> {
+        self.set_now(now);
+        self.node().client_connected(info)
+    }
+
     /// Handles a client's bytes. Requests are parsed in place; only incomplete or stalled ones are
     /// copied.
     pub fn client_received(&mut self, now: Now, client: ClientId, bytes: &[u8]) {
@@ -88,31 +95,6 @@ impl Replica {
         output.collect(&mut self.gateway, &mut self.group);
     }
 
-    /// Takes a job of [`Output::searches`] that has run.
-    pub fn search_job_done(&mut self, now: Now, job: kv::SearchJob) {
-        self.set_now(now);
-        self.node().end_search_job(job);
-    }
-
-    /// Returns a client's unwritten output. Bytes that it shares with other clients come as a piece of
-    /// their own. If more follows a written piece, the next turn lists the client in [`Output::flush`] again.
-    #[inline]
-    pub fn client_output(&self, client: ClientId) -> &[u8] {
-        self.gateway.client_output(client)
-    }
-
-    /// Counts the bytes of all pieces of a client's output.
-    #[inline]
-    pub fn client_output_bytes(&self, client: ClientId) -> usize {
-        self.gateway.client_output_bytes(client)
-    }
-
-    /// Reports that the first `count` bytes of [`client_output`](Self::client_output) were written.
-    #[inline]
-    pub fn client_written(&mut self, client: ClientId, count: usize) {
-        self.gateway.client_written(client, count)
-    }
-
     /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
         if self.group.store().is_freeing_passed_values() {
@@ -134,9 +116,12 @@ impl Replica {
             }
     }
 
-    /// Returns the time at which the replica needs a turn without input, in [`Now::mono_us`].
-    pub fn next_turn_us(&self) -> Option<u64> {
-        self.group.next_message_us()
+    /// Gives the agent its turn. Returns true if that calls for another round.
+    #[inline]
+    fn run_agent(&mut self) -> bool {
+        let has_written = self.node().run_agent();
+        let awaited_ms = self.gateway.sharded.agent.awaited_time_ms();
+        awaited_ms.is_some_and(|it| self.group.hasten_time(it)) || has_written
     }
 
     /// Lets the gateway talk to all shards, and passes its changes of the mark to the group.
@@ -210,7 +195,9 @@ impl Replica {
     /// Notes the time at which entries were committed, also while apply is paused.
     fn note_commit(&mut self, now: Now) {
         let (commit, applied) = (self.group.raft().commit(), self.group.consensus().applied);
-        self.timing().note_commit(now.mono_us, commit, applied);
+        self.gateway
+            .timing
+            .note_commit(now.mono_us, commit, applied);
     }
 
     /// Moves Raft's work for the shell to `output`, and applies what it has committed.
@@ -271,7 +258,8 @@ impl Replica {
                 let plan = is_own
                     .then(|| self.gateway.take_plan(header.sequence, &copy))
                     .flatten();
-                self.timing()
+                self.gateway
+                    .timing
                     .begin_batch(header.gateway, entry.id.index, plan.as_ref());
                 if self.gateway.is_in_relayed_batch() {
                     self.gateway.begin_relayed_replies(plan.as_ref());

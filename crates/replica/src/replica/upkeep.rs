@@ -59,11 +59,11 @@ impl Replica {
     /// Does some upkeep, and takes its time from the budget.
     #[inline]
     pub(super) fn charge_upkeep<T>(&mut self, work: impl FnOnce(&mut Replica) -> T) -> T {
-        let start_us = self.timing().read_us();
+        let start_us = self.gateway.timing.read_us();
         let result = work(self);
         self.upkeep.spent_us += match buggify::point(Point::UpkeepSlow) {
             true => BUDGET_US,
-            false => self.timing().read_us().saturating_sub(start_us),
+            false => self.gateway.timing.read_us().saturating_sub(start_us),
         };
         result
     }

@@ -10,13 +10,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
-use raft::{ClusterId, EntryId, GroupId, NodeId, SendSnapshot, SnapshotMeta};
-use replica::{
-    ClientId, ClientInfo, Config, Disconnect, FeatureLevels, LoadedSnapshot, Now, Output,
-    OutputLimits, PeerInfo, PeerMessage, Placement, Replica, Snapshot, SnapshotLoader, Spill,
-    StartError, Witness, Write, storage,
+use gateway::{ClientId, ClientInfo, DrainTimes, OutputLimits, Witness};
+use group::entry::features::FeatureLevels;
+use group::{
+    Config, Disconnect, GAVE_WAY, LoadedSnapshot, Now, PeerInfo, PeerMessage, Placement, Snapshot,
+    SnapshotLoader, StartError, Write, storage,
 };
-use replica::{DrainTimes, GAVE_WAY, Startup};
+use kv::Spill;
+use raft::{ClusterId, EntryId, GroupId, NodeId, SendSnapshot, SnapshotMeta};
+use replica::{Output, Replica, Startup};
 use resp::{ReplyBuffer, Value};
 use shards::Protection;
 use vfs::{Crash, MemVfs};
@@ -187,9 +189,9 @@ pub struct Node {
     /// The snapshot being written.
     pub writing: Option<Snapshot>,
     /// The copies for Redis replicas that no test has written yet.
-    pub copies: Vec<replica::FullCopy>,
+    pub copies: Vec<gateway::FullCopy>,
     /// The jobs of search indexes that have not run, and the number that may still run.
-    searches: Vec<replica::SearchJob>,
+    searches: Vec<kv::SearchJob>,
     pub search_jobs_left: usize,
     /// The turns since the last check of the invariants.
     unchecked_turns: usize,
@@ -219,7 +221,7 @@ pub struct Node {
     /// The requests for the archive that no test has taken.
     pub archive: Vec<archive::Request>,
     /// The requests of MIGRATE that no test has taken.
-    pub migrations: Vec<replica::MigrateRequest>,
+    pub migrations: Vec<gateway::MigrateRequest>,
     /// Clients that the replica said may be read again.
     pub resumed: BTreeSet<ClientId>,
 }
@@ -394,7 +396,7 @@ impl World {
             }
         };
         if let Some(receipt) = &node.receipt {
-            replica.receipt_recovered(receipt);
+            replica.gateway.receipt_recovered(receipt);
         }
         node.replica = Some(replica);
         for peer in 1..=count {
@@ -470,7 +472,10 @@ impl World {
         let now = self.now;
         for node in &mut self.nodes {
             if let Some(replica) = &mut node.replica {
-                replica.peer_disconnected(now, NodeId(id), Disconnect::Reset);
+                replica
+                    .at(now)
+                    .group_mut()
+                    .peer_disconnected(NodeId(id), Disconnect::Reset);
             }
         }
     }
@@ -545,7 +550,9 @@ impl World {
             _ => false,
         };
         self.replica(from)
-            .snapshot_sent(now, request.to, last, is_installed);
+            .at(now)
+            .group_mut()
+            .snapshot_sent(request.to, last, is_installed);
         true
     }
 
@@ -634,7 +641,7 @@ impl World {
         node.search_jobs_left -= count;
         for mut job in node.searches.drain(..count) {
             job.run();
-            replica.search_job_done(now, job);
+            replica.at(now).node().end_search_job(job);
         }
         if node.may_fail && output.fatal.is_some() {
             node.fatal = output.fatal.take();
@@ -642,7 +649,7 @@ impl World {
             return true;
         }
         assert_eq!(output.fatal, None, "node {} cannot go on", node.id);
-        if let Some(receipt) = replica.receipt_for_turn() {
+        if let Some(receipt) = replica.gateway.receipt_for_turn() {
             node.receipt = Some(receipt.to_vec());
         }
         let mut busy = count > 0 || !output.messages.is_empty() || !output.writes.is_empty();
@@ -657,7 +664,7 @@ impl World {
             .extend(requests.into_iter().map(|request| (id, request)));
         let has_given_way = |it: &mut Snapshot| it.frozen.lease().is_revoked();
         if !node.snapshots_stalled && node.writing.take_if(has_given_way).is_some() {
-            replica.snapshot_failed(now, GAVE_WAY);
+            replica.at(now).group_mut().snapshot_failed(GAVE_WAY);
         }
         if !node.snapshots_stalled
             && let Some(snapshot) = node.writing.take()
@@ -677,15 +684,15 @@ impl World {
                 node.unwritten.insert(client);
                 continue;
             }
-            if let Some(receipt) = replica.receipt_for_output(client) {
+            if let Some(receipt) = replica.gateway.receipt_for_output(client) {
                 node.receipt = Some(receipt.to_vec());
             }
-            let waiting = replica.client_output(client);
+            let waiting = replica.gateway.client_output(client);
             let bytes = waiting[..waiting.len().min(node.socket_bytes_max)].to_vec();
             if bytes.len() < waiting.len() {
                 node.unwritten.insert(client);
             }
-            replica.client_written(client, bytes.len());
+            replica.gateway.client_written(client, bytes.len());
             node.replies.entry(client).or_default().feed(&bytes);
             node.sent
                 .entry(client)
@@ -694,7 +701,7 @@ impl World {
             busy = true;
         }
         for client in output.close.drain(..) {
-            replica.client_disconnected(client);
+            replica.gateway.client_disconnected(client);
             node.closed.insert(client);
         }
         let (_, log) = node.log.as_mut().expect("the node runs");
@@ -707,7 +714,10 @@ impl World {
                 .into_iter()
                 .filter(|_| node.failing_read_count == 0)
                 .map(|record| storage::entry(record).expect("one"));
-            replica.entries_read(now, request.request, entries.collect());
+            replica
+                .at(now)
+                .group_mut()
+                .entries_read(request.request, entries.collect());
             node.failing_read_count = node.failing_read_count.saturating_sub(1);
             busy = true;
         }
@@ -796,10 +806,10 @@ impl World {
     }
 
     pub fn client(&mut self, node: u64) -> Client {
-        self.client_at(node, replica::ClientPort::Data)
+        self.client_at(node, gateway::ClientPort::Data)
     }
 
-    pub fn client_at(&mut self, node: u64, port: replica::ClientPort) -> Client {
+    pub fn client_at(&mut self, node: u64, port: gateway::ClientPort) -> Client {
         let now = self.now;
         let info = ClientInfo {
             peer_addr: "127.0.0.1:5000".into(),
@@ -834,7 +844,9 @@ impl World {
     /// Asks the replica if it accepts more input, as the server does before each read.
     pub fn wants_input(&mut self, client: Client) -> bool {
         self.node(client.node).resumed.remove(&client.id);
-        self.replica(client.node).client_wants_input(client.id)
+        self.replica(client.node)
+            .gateway
+            .client_wants_input(client.id)
     }
 
     /// Takes all replies that have arrived.

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::{env, fs, thread};
 
 use archive::{Position, Segment, TimelineId};
-use replica::{Config, storage};
+use group::{Config, storage};
 
 use super::{GROUP, Node, World};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use replica::{FileRange, SpillDisk, SpillHealth, SpillState};
+use kv::{FileRange, SpillDisk, SpillHealth, SpillState};
 
 #[derive(Debug, Default)]
 pub struct Disk(Mutex<Files>);

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use group::{Config, PeerMessage, Write};
 use raft::Message;
-use replica::{Config, PeerMessage, Write};
 
 use super::{TICK_MS, World};
 
@@ -67,7 +67,9 @@ impl World {
                 replica.tick(now);
             }
             let sync_end_us = node.syncs.running.map(|(end_us, _)| end_us);
-            let mut deadlines = sync_end_us.into_iter().chain(replica.next_turn_us());
+            let mut deadlines = sync_end_us
+                .into_iter()
+                .chain(replica.group().next_message_us());
             if is_tick || replica.has_work() || deadlines.any(|it| it <= mono_us) {
                 self.woken.insert(id);
             }
@@ -91,7 +93,7 @@ impl World {
             let replica = node.replica.as_ref();
             [
                 node.syncs.running.map(|(end_us, _)| end_us),
-                replica.and_then(|it| it.next_turn_us()),
+                replica.and_then(|it| it.group().next_message_us()),
                 replica.and_then(|it| it.has_work().then_some(now_us + TURN_US)),
             ]
         });

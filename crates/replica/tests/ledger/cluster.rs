@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use group::{Config, Placement};
 use raft::Role;
-use replica::{Config, Placement, Replica};
+use replica::Replica;
 
 use crate::common::World;
 use crate::shards::Shards;
@@ -128,7 +129,7 @@ impl Cluster<'_> {
                 world.node(id).syncs.duration_us = SYNC_US;
                 if setting.has_zones {
                     let placement = Placement::new(&format!("zone-{id}"), 0).expect("valid");
-                    world.replica(id).set_placement(placement);
+                    world.replica(id).group_mut().set_placement(placement);
                 }
             }
             // The ticks of one node pass at once. That picks the leader, and saves the wait.
@@ -169,8 +170,8 @@ impl Cluster<'_> {
                 Fault::Slow => world.node(id).syncs.duration_us = SLOW_SYNC_US,
                 Fault::Full { room_bytes } => {
                     let now = world.now;
-                    world.replica(id).disk_room(room_bytes);
-                    world.replica(id).disk_space(now, true);
+                    world.replica(id).group_mut().set_disk_room(room_bytes);
+                    world.replica(id).at(now).group_mut().set_disk_full(true);
                 }
             }
         }
@@ -195,7 +196,7 @@ impl Cluster<'_> {
         for (group, id, bytes) in self.links.remove(&now_us).unwrap_or_default() {
             let world = &mut self.groups[group - 1];
             let now = world.now;
-            world.replica(id).link_message(now, bytes);
+            world.replica(id).at(now).gateway.link_message(bytes);
             world.woken.insert(id);
         }
     }
@@ -232,7 +233,7 @@ impl Cluster<'_> {
     fn is_ready(&self) -> bool {
         let shard_count = self.groups.len();
         let knows_all_shards = |replica: &Replica| {
-            let overview = replica.shards_overview();
+            let overview = replica.gateway.shards_overview();
             overview.is_some_and(|it| it.is_resting && it.shards.len() == shard_count)
         };
         (LEADER..).zip(&self.groups).all(|(leader, world)| {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use replica::DiskSample;
-use replica::SpillState;
+use group::DiskSample;
+use kv::SpillState;
 
 use super::{MIB, Machines};
 use crate::common::spill_disk::Disk;
@@ -189,10 +189,14 @@ fn disks_that_fill_together_limit_the_data_and_leave_no_node_behind() {
 /// Gives the nodes data disks with this much free space, and lets that last.
 fn set_data_disks(machines: &mut Machines, free_mib: [u64; 3]) {
     for (id, mib) in (1..).zip(free_mib) {
-        machines.world.replica(id).sample_disk(DiskSample {
-            free_bytes: mib * MIB,
-            ..DiskSample::default()
-        });
+        machines
+            .world
+            .replica(id)
+            .group_mut()
+            .set_disk_sample(DiskSample {
+                free_bytes: mib * MIB,
+                ..DiskSample::default()
+            });
     }
     machines.run_ms(23_000);
 }

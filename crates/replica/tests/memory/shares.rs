@@ -1,6 +1,6 @@
 //! A `maxmemory` that is configured as a share of the memory.
 
-use replica::ClusterSetting;
+use gateway::ClusterSetting;
 
 use super::{MIB, Machines};
 use crate::common::World;
@@ -21,7 +21,7 @@ impl Machines {
     fn configure_share(&mut self, id: u64, percent: f64) {
         let bytes = ClusterSetting::share_bytes(self.total_bytes[id as usize - 1], percent);
         let setting = ClusterSetting::parse("maxmemory", &bytes.to_string()).expect("a size");
-        (self.world.replica(id)).configure_cluster(vec![setting.share(percent)]);
+        (self.world.replica(id)).gateway.duties.configured.values = vec![setting.share(percent)];
     }
 
     fn restart(&mut self, id: u64, percent: f64) {

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use group::MemorySample;
 use kv::{Allocator, Group};
 use kv_testing::execution::{Mode, execute};
 use kv_testing::fixture::Fixture;
@@ -16,7 +17,6 @@ use kv_testing::plan::Plan;
 use kv_testing::requests::Request;
 use kv_testing::support::spec_of;
 use kv_testing::world::keys_of;
-use replica::MemorySample;
 
 use crate::common::{Client, TICK_MS, World};
 

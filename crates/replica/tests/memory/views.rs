@@ -1,6 +1,6 @@
 //! Frozen views on nodes whose memory runs short.
 
-use replica::GAVE_WAY;
+use group::GAVE_WAY;
 
 use super::{Machines, full_cache};
 use crate::common::{TICK_MS, World};

@@ -1,7 +1,7 @@
 //! The audit log names the client and the outcome on every path of a request.
 
-use replica::AuditEvent;
-use replica::{UserNews, UsersFile};
+use gateway::{AuditEvent, UserNews};
+use kv::users::UsersFile;
 
 use super::subjects::{Node, Subject, Who};
 use crate::common::World;
@@ -17,7 +17,7 @@ fn nodes() -> impl Iterator<Item = (Node, usize)> {
         };
         node.grant("+@all ~own* &*");
         node.ask(Who::App, "CLIENT SETNAME job");
-        (1..=count).for_each(|it| node.shards.group(it).replica(1).start_audit());
+        (1..=count).for_each(|it| node.shards.group(it).replica(1).gateway.audit.start());
         (node, count)
     })
 }
@@ -43,7 +43,9 @@ fn line(event: AuditEvent) -> String {
 fn take(world: &mut World, id: u64) -> Vec<String> {
     world
         .replica(id)
-        .audit_events()
+        .gateway
+        .audit
+        .events()
         .0
         .drain(..)
         .map(line)
@@ -150,7 +152,7 @@ fn each_request_has_one_line_without_secrets() {
 fn a_client_that_takes_no_reply_is_still_named() {
     let mut world = World::ready(3);
     let id = world.follower();
-    world.replica(id).start_audit();
+    world.replica(id).gateway.audit.start();
     let cases: [(&[&str], _); 2] = [
         (&["FLUSHALL"], "unknown"),
         (&["EVAL", "redis.call('flushall')", "0"], "lua ok"),
@@ -167,7 +169,7 @@ fn a_client_that_takes_no_reply_is_still_named() {
                 ],
             );
             if leaves {
-                world.replica(id).client_disconnected(client.id);
+                world.replica(id).gateway.client_disconnected(client.id);
             }
             world.run_ms(100);
             assert_eq!(
@@ -184,7 +186,7 @@ fn a_flood_of_refusals_is_counted_and_hides_no_flush() {
     node.ask(Who::Admin, "CONFIG SET requirepass secret");
     node.ask(Who::App, &format!("RESET{}", ";GET k".repeat(3_000)));
     node.ask(Who::Admin, "FLUSHALL");
-    let (events, lost_count) = node.shards.group(1).replica(1).audit_events();
+    let (events, lost_count) = node.shards.group(1).replica(1).gateway.audit.events();
     assert_eq!(events.len() as u64 + *lost_count, 3_002);
     assert!(*lost_count >= 1_000 && events.last().is_some_and(|it| it.command == "flushall"));
 }
@@ -193,7 +195,7 @@ fn a_flood_of_refusals_is_counted_and_hides_no_flush() {
 fn a_flush_of_a_script_has_a_line_after_its_request_has_timed_out() {
     let mut world = World::ready(3);
     let (id, leader) = (world.follower(), world.leader());
-    world.replica(leader).start_audit();
+    world.replica(leader).gateway.audit.start();
     let client = world.client(leader);
     let others = Vec::from_iter((1..=3).filter(|it| *it != leader));
     others.iter().for_each(|it| world.kill(*it));
@@ -203,12 +205,12 @@ fn a_flush_of_a_script_has_a_line_after_its_request_has_timed_out() {
             .contains("UNCERTAIN")
     );
     world.start(id);
-    world.replica(id).start_audit();
+    world.replica(id).gateway.audit.start();
     world.run_until("the line", |it| {
-        !it.replica(leader).audit_events().0.is_empty()
+        !it.replica(leader).gateway.audit.events().0.is_empty()
     });
     world.run_ms(500);
-    let events = world.replica(leader).audit_events().0.split_off(0);
+    let events = world.replica(leader).gateway.audit.events().0.split_off(0);
     let lines = events
         .iter()
         .map(|it| (&*it.command, it.actor.as_ref().map(|it| &*it.user)));
@@ -239,7 +241,7 @@ fn without_an_audit_log_a_pipeline_of_flushes_takes_one_entry() {
 
 /// Takes the lines about users and logins of a node, without their clients.
 fn take_effects(world: &mut World, id: u64) -> Vec<String> {
-    let events = world.replica(id).audit_events().0.drain(..);
+    let events = world.replica(id).gateway.audit.events().0.drain(..);
     let done = events.filter(|it| it.outcome.name() != "unknown");
     let line = |it: AuditEvent| [vec![it.command], it.args].concat().join(" ");
     done.map(line).collect()
@@ -249,9 +251,9 @@ fn take_effects(world: &mut World, id: u64) -> Vec<String> {
 fn each_effect_of_a_file_on_a_user_has_one_line_without_a_password() {
     let mut world = World::ready(3);
     let id = world.follower();
-    (1..=3).for_each(|it| world.replica(it).start_audit());
+    (1..=3).for_each(|it| world.replica(it).gateway.audit.start());
     let file = |text: &str, request| UserNews::File {
-        file: Ok(UsersFile::parse(&replica::COMMANDS, text.as_bytes()).expect("a good file")),
+        file: Ok(UsersFile::parse(&gateway::COMMANDS, text.as_bytes()).expect("a good file")),
         request,
     };
     let reset = UserNews::Reset {
@@ -285,7 +287,7 @@ fn each_effect_of_a_file_on_a_user_has_one_line_without_a_password() {
         ),
     ];
     for (news, expected) in cases {
-        world.replica(id).user_news(news);
+        world.replica(id).gateway.user_news(news);
         world.run_ms(500);
         let lines = (1..=3).flat_map(|it| take_effects(&mut world, it));
         assert_eq!(Vec::from_iter(lines), expected);
@@ -296,9 +298,9 @@ fn each_effect_of_a_file_on_a_user_has_one_line_without_a_password() {
     world.call(client, &["ACL", "DELUSER", "cid"]);
     world.send(client, &[&["ACL", "LOAD", "FORCE"]]);
     world.run_ms(100);
-    let request = world.replica(id).acl_file_request();
+    let request = world.replica(id).gateway.acl_file_request();
     let same = file("user ann on >other ~* +@all\nuser cid", request);
-    world.replica(id).user_news(same);
+    world.replica(id).gateway.user_news(same);
     world.run_ms(500);
     let mut lines = take_effects(&mut world, id);
     lines.sort();
@@ -311,7 +313,7 @@ fn each_effect_of_a_file_on_a_user_has_one_line_without_a_password() {
     // A start applies the log again.
     world.kill(id);
     world.start(id);
-    world.replica(id).start_audit();
+    world.replica(id).gateway.audit.start();
     world.run_ms(2_000);
     assert_eq!(take_effects(&mut world, id), [""; 0]);
 }
@@ -321,13 +323,17 @@ fn a_certificate_without_a_user_is_named_and_warned_of_even_if_no_user_exists() 
     for (request, has_quorum) in [("DBSIZE", true), ("DBSIZE", false), ("FLUSHALL", true)] {
         let mut world = World::ready(3);
         let id = world.follower();
-        world.replica(id).start_audit();
+        world.replica(id).gateway.audit.start();
         if !has_quorum {
             world.isolate(id);
         }
         let (client, now) = (world.client(id), world.local_now(id));
         let names = vec!["shop".to_owned()];
-        world.replica(id).client_certified(now, client.id, names);
+        world
+            .replica(id)
+            .at(now)
+            .node()
+            .client_certified(client.id, names);
         world.send(client, &[&[request], &["SET", "k", "v"]]);
         world.run_ms(2_000);
         let mut lines = take(&mut world, id);
@@ -337,7 +343,7 @@ fn a_certificate_without_a_user_is_named_and_warned_of_even_if_no_user_exists() 
             ["shop/ login certificate denied"],
             "{request}, {has_quorum}"
         );
-        let status = world.replica(id).status_report();
+        let status = world.replica(id).node().status_report();
         assert!(status.contains("certificate_fallback_open"));
     }
 }
@@ -346,13 +352,17 @@ fn a_certificate_without_a_user_is_named_and_warned_of_even_if_no_user_exists() 
 fn a_request_has_the_user_of_its_certificate_at_a_node_that_lags() {
     let mut world = World::ready(3);
     let (leader, id) = (world.leader(), world.follower());
-    world.replica(id).start_audit();
+    world.replica(id).gateway.audit.start();
     world.isolate(id);
     let admin = world.client(leader);
     world.call(admin, &["ACL", "SETUSER", "shop", "on", "+@all"]);
     let (client, now) = (world.client(id), world.local_now(id));
     let names = vec!["shop".to_owned()];
-    world.replica(id).client_certified(now, client.id, names);
+    world
+        .replica(id)
+        .at(now)
+        .node()
+        .client_certified(client.id, names);
     world.send(client, &[&["FLUSHALL"]]);
     world.heal();
     world.pipeline_rest(client, 1);

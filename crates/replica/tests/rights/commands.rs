@@ -1,7 +1,7 @@
 //! A refused command stays refused in every unit, and under every other name.
 
+use gateway::COMMANDS;
 use kv::{CommandFlags, CommandSpec, Group};
-use replica::COMMANDS;
 
 use super::rows_of;
 use super::subjects::{Node, Subject, Who};

@@ -3,9 +3,9 @@
 //! The check puts the refused name in the place of each argument of a row's requests. It runs them on twins, of
 //! which only one has the refused data. The user must see no difference, and the data must not change.
 
+use gateway::COMMANDS;
 use kv::row::{command, data_row, flag};
 use kv::{CommandFlags, CommandSpec, CommandTable, Group, Handler, ShardRule as Rule};
-use replica::COMMANDS;
 use resp::Value;
 
 use super::requests::{NEW, OWN, create, generate, reset};

@@ -1,7 +1,7 @@
 //! Valkey's rules for databases. The texts are those of Valkey 9.1.
 
+use gateway::COMMANDS;
 use kv::{CommandFlags, ShardRule};
-use replica::COMMANDS;
 
 use super::data::data_rows;
 use super::requests::generate;

@@ -1,6 +1,6 @@
 //! A user from below feature level 6 keeps exactly its rights when the cluster skips that level.
 
-use replica::COMMANDS;
+use gateway::COMMANDS;
 
 use super::commands::request_of;
 use super::rows_of;

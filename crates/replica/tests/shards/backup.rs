@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use group::LoadedSnapshot;
 use kv::export::{Contents, Export, Survey, Target};
-use replica::LoadedSnapshot;
 use shards::{Route, Standing, State};
 
 use super::Shards;
@@ -25,7 +25,7 @@ fn growing() -> Shards {
 fn cut(shards: &mut Shards) -> Vec<LoadedSnapshot> {
     let snapshots = shards.groups.iter_mut().map(|world| {
         let now = world.now;
-        world.replica(1).request_snapshot(now);
+        world.replica(1).at(now).group_mut().request_snapshot();
         world.settle();
         world.node(1).stored.as_ref().expect("a snapshot").load()
     });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replica::ClientInfo;
+use gateway::ClientInfo;
 
 use super::Shards;
 use super::plain::{Plain, key_of};

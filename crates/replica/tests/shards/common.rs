@@ -1,7 +1,9 @@
 //! Users, functions and settings are equal on all shards, whichever shard or link fails.
 
+use gateway::{COMMANDS, ClusterSetting, UserNews};
+use group::Config;
+use kv::users::UsersFile;
 use raft::NodeId;
-use replica::{COMMANDS, ClusterSetting, Config, UserNews, UsersFile};
 use shards::Standing;
 use vfs::MemVfs;
 
@@ -60,7 +62,7 @@ pub fn await_open(shards: &mut Shards, group: usize) {
 pub fn back_up(shards: &mut Shards, group: usize) -> Stored {
     let world = shards.group(group);
     let now = world.now;
-    world.replica(1).request_snapshot(now);
+    world.replica(1).at(now).group_mut().request_snapshot();
     world.settle();
     world.node(1).stored.clone().expect("a snapshot")
 }
@@ -350,15 +352,17 @@ fn only_the_files_of_the_first_shard_count() {
         let text = format!("user {name} on nopass +@all");
         let file = Ok(UsersFile::parse(&COMMANDS, text.as_bytes()).expect("a good file"));
         let replica = shards.group(group).replica(1);
-        replica.user_news(UserNews::File { file, request: 0 });
-        replica.configure_cluster(vec![
-            ClusterSetting::parse("maxmemory", limit).expect("a size"),
-        ]);
+        replica
+            .gateway
+            .user_news(UserNews::File { file, request: 0 });
+        replica.gateway.duties.configured.values =
+            vec![ClusterSetting::parse("maxmemory", limit).expect("a size")];
     }
     let (token, password) = ([1; 16], b"reset".to_vec());
     shards
         .group(2)
         .replica(1)
+        .gateway
         .user_news(UserNews::Reset { token, password });
     shards.run_ms(1_000);
     let lines = [
@@ -375,7 +379,9 @@ fn an_edit_of_a_stale_file_reaches_all_shards_without_its_retired_password() {
     let edit = |shards: &mut Shards, text: &str| {
         let file = Ok(UsersFile::parse(&COMMANDS, text.as_bytes()).expect("a good file"));
         let replica = shards.group(1).replica(1);
-        replica.user_news(UserNews::File { file, request: 0 });
+        replica
+            .gateway
+            .user_news(UserNews::File { file, request: 0 });
         shards.run_ms(1_000);
     };
     edit(&mut shards, "user app on >old");

@@ -1,8 +1,9 @@
 //! WAIT counts the copies of the client's own writes, whichever way they took, and never those of other entries.
 
-use group::PeerMessage;
+use gateway::RegionReport;
+use group::{PeerMessage, RegionRole};
 use raft::Message;
-use replica::{RegionReport, RegionRole, parse_report};
+use replica::parse_report;
 use shards::Standing;
 
 use super::Shards;
@@ -61,7 +62,7 @@ pub(super) fn fork(shards: &mut Shards, starved: &'static [u64]) {
     shards.run_ms(100);
     step(shards, 2, &format!("FORK {era} 0 0"));
     shards.run_until("the shard closes", |it| {
-        it.group(2).replica(2).shards().standing() == Standing::Closed
+        it.group(2).replica(2).store().shards().standing() == Standing::Closed
     });
     shards.run_ms(1_000);
 }

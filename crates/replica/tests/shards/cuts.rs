@@ -219,7 +219,11 @@ fn an_export_has_the_elements_that_follow_a_lent_key() {
     );
     assert_eq!(export_now(&shards, &[1, 2]), keys([(&b, &["3"])]));
     shards.cut.insert((2, 1));
-    shards.group(2).replica(1).client_disconnected(unread.1.id);
+    shards
+        .group(2)
+        .replica(1)
+        .gateway
+        .client_disconnected(unread.1.id);
     shards.run_ms(100);
     assert!(store(&shards, 2).loan_figures().unconfirmed_bytes > 0);
     shards.cut.clear();

@@ -1,6 +1,6 @@
 //! A removed shard learns of its removal and of later changes, although the nodes that it knows are gone.
 
-use replica::Config;
+use group::Config;
 use shards::{Route, ShardId, ShardView, Standing, Status};
 
 use super::Shards;
@@ -94,7 +94,11 @@ fn a_removed_shard_sends_no_client_and_no_element_to_a_node_that_has_gone() {
     let plain = shards.group(2).client(1);
     assert_eq!(show(&shards.call(2, plain, &["INCR", &key])), "1");
 
-    shards.group(2).replica(1).client_disconnected(unread.id);
+    shards
+        .group(2)
+        .replica(1)
+        .gateway
+        .client_disconnected(unread.id);
     let owner = shards.owner(&queue);
     shards.run_until("the element arrives", |it| {
         it.show(owner, &format!("LRANGE {queue} 0 -1")) == "[1 2]"

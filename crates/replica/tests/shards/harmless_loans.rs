@@ -1,6 +1,6 @@
 //! A loan evicts no key and moves no slot, and no key goes to a borrower that would harm it.
 
-use replica::MemorySample;
+use group::MemorySample;
 
 use super::Shards;
 use super::loans::{await_returns, keys, store};

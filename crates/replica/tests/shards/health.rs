@@ -40,7 +40,12 @@ fn relayed_requests_leave_a_node_that_is_behind_on_a_full_disk() {
     let client = Plain::new(&mut shards, 1);
     for id in 1..=3 {
         let now = shards.group(2).now;
-        shards.group(2).replica(id).disk_space(now, true);
+        shards
+            .group(2)
+            .replica(id)
+            .at(now)
+            .group_mut()
+            .set_disk_full(true);
         shards.run_until("another leader", |it| it.leader(2) != id);
         shards.show(2, &format!("SET {key} 0"));
         shards.run_until("it refuses", |it| {
@@ -52,7 +57,12 @@ fn relayed_requests_leave_a_node_that_is_behind_on_a_full_disk() {
         assert!(reply == "1" || reply.starts_with("-DISKFULL"), "{reply}");
         assert_eq!(client.ask(&mut shards, &format!("GET {key}")), "1");
         let now = shards.group(2).now;
-        shards.group(2).replica(id).disk_space(now, false);
+        shards
+            .group(2)
+            .replica(id)
+            .at(now)
+            .group_mut()
+            .set_disk_full(false);
         shards.run_ms(3_000);
     }
 }

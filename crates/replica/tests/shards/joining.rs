@@ -1,7 +1,7 @@
 //! The groups that a cluster enrols, the nodes that a shard gains, and shards that return at other addresses.
 
+use group::{Config, PeerMessage};
 use raft::Message;
-use replica::{Config, PeerMessage};
 use shards::{Protection, ShardId};
 
 use super::Shards;
@@ -64,7 +64,13 @@ impl Shards {
     }
 
     fn weak_shards(&mut self, group: usize) -> Vec<(ShardId, &'static str)> {
-        self.group(group).replica(1).weak_shards().collect()
+        self.group(group)
+            .replica(1)
+            .gateway
+            .sharded
+            .agent
+            .weak_shards()
+            .collect()
     }
 }
 
@@ -116,7 +122,14 @@ fn a_shard_joins_only_with_the_settings_that_keep_the_guarantees() {
 
     shards.reconfigure(new, archiving::<90_000, 500>);
     let protect = |shards: &mut Shards, group, protection| {
-        shards.group(group).replica(1).set_protection(protection);
+        shards
+            .group(group)
+            .replica(1)
+            .gateway
+            .sharded
+            .agent
+            .terms_mut()
+            .protection = protection;
     };
     protect(&mut shards, 1, Protection::Certificates);
     assert_refused(&shards.ask_to_add(new, 1), "--tls-cert");
@@ -240,7 +253,7 @@ fn a_new_node_relays_before_its_log_lists_it() {
     });
     let node = shards.group(1).join();
     shards.run_until("it knows the shards", |shards| {
-        let state = shards.group(1).replica(node).shards();
+        let state = shards.group(1).replica(node).store().shards();
         !state.map().slots_of(ShardId(2)).is_empty()
     });
     let client = shards.group(1).client(node);

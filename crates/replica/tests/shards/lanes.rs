@@ -26,7 +26,7 @@ fn restart_from_snapshots(shards: &mut Shards, nodes: &[u64]) {
     for &id in nodes {
         let (now, world) = (shards.group(2).now, shards.group(2));
         let taken = world.node(id).snapshots_taken;
-        world.replica(id).request_snapshot(now);
+        world.replica(id).at(now).group_mut().request_snapshot();
         shards.run_until("a snapshot", |it| {
             it.group(2).node(id).snapshots_taken > taken
         });
@@ -40,8 +40,10 @@ fn restart_from_snapshots(shards: &mut Shards, nodes: &[u64]) {
 fn has_waits(shards: &mut Shards) -> bool {
     let leader = shards.leader(2);
     let replica = shards.group(2).replica(leader);
-    let gateways = Vec::from_iter(replica.waiting_gateways());
-    gateways.into_iter().any(|it| replica.has_active_waits(it))
+    let gateways = Vec::from_iter(replica.group().waiting_gateways());
+    gateways
+        .into_iter()
+        .any(|it| replica.store().waits_of(it.0).next().is_some())
 }
 
 #[test]
@@ -236,7 +238,11 @@ fn an_element_goes_back_if_its_client_leaves_or_its_node_is_killed() {
             shards.show(2, &push);
         }
         shards.run_until("the reply waits", |it| {
-            !it.group(1).replica(1).client_output(worker.1.id).is_empty()
+            !it.group(1)
+                .replica(1)
+                .gateway
+                .client_output(worker.1.id)
+                .is_empty()
         });
         // A later batch confirms the reply.
         Plain::new(&mut shards, 1).ask(&mut shards, &format!("SET {{{key}}}other 1"));
@@ -246,7 +252,11 @@ fn an_element_goes_back_if_its_client_leaves_or_its_node_is_killed() {
                     shards.group(1).kill(1);
                     shards.group(1).start(1);
                 }
-                false => shards.group(1).replica(1).client_disconnected(worker.1.id),
+                false => shards
+                    .group(1)
+                    .replica(1)
+                    .gateway
+                    .client_disconnected(worker.1.id),
             }
             shards.run_ms(2_000);
             assert_eq!(shards.show(2, &format!("LRANGE {key} 0 -1")), "[unsent]");
@@ -262,12 +272,20 @@ fn a_restarted_relay_returns_no_element_again_that_a_lagging_node_reports() {
         shards.show(2, &format!("RPUSH {key} unsent"));
         worker.send(&mut shards, &format!("BLPOP {key} 0"));
         shards.run_until("the reply waits", |it| {
-            !it.group(1).replica(1).client_output(worker.1.id).is_empty()
+            !it.group(1)
+                .replica(1)
+                .gateway
+                .client_output(worker.1.id)
+                .is_empty()
         });
         shards.run_ms(100);
         shards.group(2).isolate(lagging);
         shards.leader(2);
-        shards.group(1).replica(1).client_disconnected(worker.1.id);
+        shards
+            .group(1)
+            .replica(1)
+            .gateway
+            .client_disconnected(worker.1.id);
         // Later batches free the reports of the pop and of its return.
         let writer = Plain::new(&mut shards, 1);
         for _ in 0..3 {
@@ -299,7 +317,11 @@ fn an_element_goes_to_the_new_owner_if_its_shard_is_gone() {
     });
     shards.group(2).crash(1);
     shards.run_ms(2_000);
-    shards.group(1).replica(1).client_disconnected(worker.1.id);
+    shards
+        .group(1)
+        .replica(1)
+        .gateway
+        .client_disconnected(worker.1.id);
     assert_eq!(
         shards.show(1, &format!("BLPOP {key} 10")),
         format!("[{key} job]")

@@ -1,6 +1,6 @@
 //! Large values move while they change, and their last round is small.
 
-use replica::Config;
+use group::Config;
 use shards::{Route, Standing};
 
 use super::Shards;

@@ -1,6 +1,6 @@
 //! The figures of operations across shards, and the places where their misses must not appear.
 
-use replica::Metrics;
+use gateway::Metrics;
 
 use super::Shards;
 use super::plain::{Plain, key_of};
@@ -177,7 +177,14 @@ fn only_a_user_who_may_scan_sees_the_busiest_prefixes() {
         r"1:keys=a\x2cb\x3d\x0d\x0a\x1b\x5c\xc3\xa9:*",
     ];
     assert_eq!(prefixes(&mut shards), expected);
-    assert!(!shards.group(1).replica(1).status_report().contains("jobs"));
+    assert!(
+        !shards
+            .group(1)
+            .replica(1)
+            .node()
+            .status_report()
+            .contains("jobs")
+    );
     let users = "ACL SETUSER ann on >pw +info ~*;ACL SETUSER bob on >pw +info +scan";
     assert_eq!(plain.ask(&mut shards, users), "OK;OK");
     assert_eq!(plain.ask(&mut shards, "AUTH ann pw"), "OK");
@@ -201,7 +208,12 @@ fn the_count_of_loans_outlasts_the_installation_of_a_snapshot() {
     shards.run_ms(1_000);
     assert_eq!(shards.show(2, &format!("SET {b} 1")), "OK");
     let now = shards.group(2).now;
-    shards.group(2).replica(leader).request_snapshot(now);
+    shards
+        .group(2)
+        .replica(leader)
+        .at(now)
+        .group_mut()
+        .request_snapshot();
     shards.run_ms(2_000);
     shards.group(2).heal();
     shards.run_until("a snapshot is installed", |it| {

@@ -65,7 +65,12 @@ fn a_written_key_needs_consent_and_is_then_as_it_was_lent() {
         replace(&mut shards, lost, "");
         shards.run_ms(3_000);
         assert_eq!(shards.state(new).standing(), Standing::Closed);
-        let overview = shards.group(2).replica(1).shards_overview().cloned();
+        let overview = shards
+            .group(2)
+            .replica(1)
+            .gateway
+            .shards_overview()
+            .cloned();
         let lacking = overview.expect("it has a leader").lacking;
         assert!(lacking.slots().eq([kv::key_slot(set.as_bytes())]));
         replace(&mut shards, lost, " ACCEPT-LOSS");

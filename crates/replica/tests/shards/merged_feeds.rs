@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replica::Config;
+use group::Config;
 use resp::Value;
 use shards::Standing;
 
@@ -178,7 +178,7 @@ fn a_range_brings_the_feed_that_its_target_has_not_heard_of() {
     });
     shards.cut.extend([(1, 3), (3, 1), (2, 3)]);
     let is_second_ahead = |shards: &mut Shards| {
-        let views = shards.group(2).replica(1).shards_overview();
+        let views = shards.group(2).replica(1).gateway.shards_overview();
         let versions = views
             .iter()
             .flat_map(|it| &it.shards)
@@ -220,7 +220,7 @@ fn the_stream_outlives_its_shard_and_restarts_from_snapshots() {
         if round % 4 == 0 {
             let world = it.group(1 + round / 4 % 2);
             let now = world.now;
-            world.replica(1).request_snapshot(now);
+            world.replica(1).at(now).group_mut().request_snapshot();
             world.settle();
             world.crash(1);
             world.links.clear();

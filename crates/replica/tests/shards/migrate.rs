@@ -1,6 +1,6 @@
 //! MIGRATE with keys of several slots.
 
-use replica::{MigrateAnswer, MigrateError};
+use gateway::{MigrateAnswer, MigrateError};
 
 use super::Shards;
 use super::loans::keys;
@@ -30,7 +30,9 @@ fn migrate(
                 let answer = MigrateAnswer { restored, error };
                 world
                     .replica(1)
-                    .answer_migration(now, request.client, answer);
+                    .at(now)
+                    .gateway
+                    .answer_migration(request.client, answer);
             }
         }
         reply = shards.group(plain.0).reply(plain.1);

@@ -57,7 +57,9 @@ mod zones;
 
 use std::collections::BTreeSet;
 
-use replica::{ClientPort, Config, FeatureLevels};
+use gateway::ClientPort;
+use group::Config;
+use group::entry::features::FeatureLevels;
 use resp::Value;
 use shards::{Route, ShardId, Standing, State, Status};
 
@@ -147,14 +149,14 @@ impl Shards {
         self.run_until("the shards rest", |shards| {
             let nodes = shards.groups.iter().flat_map(|world| &world.nodes);
             let replicas = nodes.filter_map(|node| node.replica.as_ref());
-            let open = replicas.filter(|it| it.shards().standing() == Standing::Open);
+            let open = replicas.filter(|it| it.store().shards().standing() == Standing::Open);
             let open: Vec<_> = open.collect();
             open.iter().all(|replica| {
-                let (state, first) = (replica.shards(), open[0].shards());
+                let (state, first) = (replica.store().shards(), open[0].store().shards());
                 let is_resting = |it: &shards::Overview| {
                     it.is_resting && it.shards.len() == state.roster().shards().count()
                 };
-                replica.shards_overview().is_some_and(is_resting)
+                replica.gateway.shards_overview().is_some_and(is_resting)
                     && state
                         .roster()
                         .shards()
@@ -206,7 +208,7 @@ impl Shards {
 
     fn states(&self, number: usize) -> Option<&State> {
         let nodes = self.groups[number - 1].nodes.iter();
-        let states = nodes.filter_map(|node| Some(node.replica.as_ref()?.shards()));
+        let states = nodes.filter_map(|node| Some(node.replica.as_ref()?.store().shards()));
         states.max_by_key(|state| state.version())
     }
 
@@ -252,6 +254,7 @@ impl Shards {
         let reply = self.call(group, client, &line.split(' ').collect::<Vec<_>>());
         self.group(group)
             .replica(leader)
+            .gateway
             .client_disconnected(client.id);
         show(&reply)
     }
@@ -294,10 +297,10 @@ impl Shards {
         if to <= self.groups.len() && !self.cut.contains(&(from, to)) {
             let now = self.group(to).local_now(id);
             if let Some(replica) = &mut self.group(to).node(id).replica {
-                replica.link_message(now, bytes);
+                replica.at(now).gateway.link_message(bytes);
                 self.delivered_count += 1;
             } else if let Some(replica) = &mut self.group(from).node(sender).replica {
-                replica.link_broken(now, address, true);
+                replica.at(now).gateway.sharded.link_broken(address, true);
             }
         }
     }

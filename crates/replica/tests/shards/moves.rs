@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replica::Config;
+use group::Config;
 use shards::{Standing, Transfer};
 
 use super::Shards;
@@ -133,7 +133,12 @@ fn both_sides_restart_from_a_snapshot_in_the_middle_of_a_value() {
         shards.run_ms(10 * (round % 7 + 3));
         let group = if round % 10 == 9 { 1 } else { 2 };
         let now = shards.group(group).now;
-        shards.group(group).replica(1).request_snapshot(now);
+        shards
+            .group(group)
+            .replica(1)
+            .at(now)
+            .group_mut()
+            .request_snapshot();
         shards.group(group).settle();
         shards.group(group).crash(1);
         shards.group(group).start(1);

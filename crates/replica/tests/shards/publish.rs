@@ -198,7 +198,7 @@ fn a_subscriber_is_disconnected_if_no_node_has_its_messages() {
         publish(&mut shards, 2, "lost");
         let world = shards.group(2);
         let now = world.now;
-        world.replica(1).request_snapshot(now);
+        world.replica(1).at(now).group_mut().request_snapshot();
         world.settle();
         world.crash(1);
         world.start(1);
@@ -216,7 +216,11 @@ fn a_subscriber_is_disconnected_if_no_node_has_its_messages() {
 fn messages_cross_no_link_without_a_subscriber() {
     let mut shards = Shards::resting(2, 1);
     let client = subscribe(&mut shards, 1);
-    shards.group(1).replica(1).client_disconnected(client.id);
+    shards
+        .group(1)
+        .replica(1)
+        .gateway
+        .client_disconnected(client.id);
     shards.run_ms(1_000);
     publish(&mut shards, 2, "unheard");
     for _ in 0..150 {

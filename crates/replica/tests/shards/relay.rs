@@ -378,7 +378,12 @@ fn replies_wait_at_their_shard_while_the_client_reads_nothing() {
     shards.group(1).node(1).full_sockets.insert(plain.1.id);
     plain.send(&mut shards, &lines(100, |_| format!("GET {key}")));
     shards.run_ms(2_000);
-    let unread_bytes = shards.group(1).replica(1).client_output(plain.1.id).len();
+    let unread_bytes = shards
+        .group(1)
+        .replica(1)
+        .gateway
+        .client_output(plain.1.id)
+        .len();
     assert!((1..1 << 20).contains(&unread_bytes), "{unread_bytes}");
     shards.group(1).node(1).full_sockets.clear();
     assert!((0..100).all(|_| plain.reply(&mut shards).len() == 50_000));
@@ -395,7 +400,7 @@ fn a_slow_reader_gets_about_a_megabyte_at_a_time_and_holds_up_nobody() {
         slow.send(&mut shards, &lines(200, |_| format!("GET {key}")));
         shards.run_ms(1_000);
         let replica = shards.group(1).replica(1);
-        let unread_bytes = replica.client_output(slow.1.id).len();
+        let unread_bytes = replica.gateway.client_output(slow.1.id).len();
         let counted_bytes = replica.metrics().client_output_bytes as usize;
         assert!((1..2 << 20).contains(&unread_bytes), "{unread_bytes}");
         assert!(
@@ -443,7 +448,12 @@ fn small_replies_and_pipelines_with_writes_do_not_wait_for_the_reader() {
         shards.group(1).node(1).full_sockets.insert(plain.1.id);
         plain.send(&mut shards, &lines(count, |_| line.clone()));
         shards.run_until("all replies wait at the client's node", |it| {
-            it.group(1).replica(1).client_output(plain.1.id).len() >= 2_400_000
+            it.group(1)
+                .replica(1)
+                .gateway
+                .client_output(plain.1.id)
+                .len()
+                >= 2_400_000
         });
     }
 }
@@ -554,6 +564,7 @@ fn a_lane_withdraws_the_move_of_a_client_that_leaves_during_an_election() {
     shards
         .group(1)
         .replica(gone.1.node)
+        .gateway
         .client_disconnected(gone.1.id);
     assert_eq!(patient.reply(&mut shards), "job");
 }

@@ -1,6 +1,6 @@
 //! A shard leaves only if its keys fit, it can stay after all, and its last elements arrive.
 
-use replica::{Config, PeerMessage};
+use group::{Config, PeerMessage};
 use shards::{ShardId, Standing, Status};
 
 use super::Shards;
@@ -116,7 +116,7 @@ fn a_removal_that_has_run_out_of_room_is_taken_back() {
     limit(&mut shards, "noeviction", 150);
     shards.cut.clear();
     shards.run_until("the first shard is full", |it| {
-        let overview = it.group(1).replica(1).shards_overview();
+        let overview = it.group(1).replica(1).gateway.shards_overview();
         overview.is_some_and(|it| !it.shards[0].has_room)
     });
     assert!(key_count(&mut shards, 1) > 120);
@@ -190,7 +190,7 @@ fn an_element_that_returns_after_the_removal_reaches_the_slots_owner() {
             world.start(node);
         } else {
             for client in unread {
-                world.replica(node).client_disconnected(client.id);
+                world.replica(node).gateway.client_disconnected(client.id);
             }
         }
         // The sender repeats the first notice, because it misses the answer.
@@ -212,7 +212,7 @@ fn a_request_to_stay_that_the_removal_overtakes_is_refused() {
     let follower = shards.group(1).follower();
     assert_eq!(shards.show(1, REMOVE), "2");
     shards.run_until("the follower knows it", |it| {
-        let roster = it.group(1).replica(follower).shards().roster();
+        let roster = it.group(1).replica(follower).store().shards().roster();
         roster.status(ShardId(2)) == Some(Status::Leaving)
     });
     // The follower's step does not reach the leader.

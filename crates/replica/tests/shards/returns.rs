@@ -21,7 +21,11 @@ fn abandon_loan(shards: &mut Shards, template: &str) -> String {
     shards.run_until("the key is lent", |it| {
         store(it, 1).loaned_keys().any(|it| it == key.as_bytes())
     });
-    shards.group(3).replica(1).client_disconnected(plain.1.id);
+    shards
+        .group(3)
+        .replica(1)
+        .gateway
+        .client_disconnected(plain.1.id);
     shards.run_until("the key arrives", |it| {
         store(it, 3).is_borrowed(key.as_bytes())
     });

@@ -1,7 +1,7 @@
 //! A shard serves its own slots. It redirects, holds or refuses all other requests.
 
+use gateway::ClientPort;
 use kv::key_slot;
-use replica::ClientPort;
 use shards::{Route, SlotRange, Standing};
 
 use super::Shards;

@@ -1,6 +1,6 @@
 //! Searches over several shards. Their replies must equal those of an unsharded cluster.
 
-use replica::Config;
+use group::Config;
 use resp::Value;
 
 use super::Shards;

@@ -402,7 +402,13 @@ fn a_pop_counts_as_blocking_only_after_the_writes_before_it() {
     for writes in [format!("INCR {key}"), format!("MULTI;INCR {key};EXEC")] {
         let plain = Plain::new(&mut shards, 1);
         // The shell drops a client that has left as soon as this holds.
-        let may_block = |it: &mut Shards| it.group(1).replica(1).client_state(plain.1.id).may_block;
+        let may_block = |it: &mut Shards| {
+            it.group(1)
+                .replica(1)
+                .gateway
+                .client_state(plain.1.id)
+                .may_block
+        };
         shards.cut.insert((1, 2));
         plain.send(&mut shards, &format!("{writes};BLPOP nothing 0"));
         shards.run_ms(100);

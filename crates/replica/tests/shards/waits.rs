@@ -1,6 +1,7 @@
 //! Blocked clients, their elements, caches and shard channels, while their slot moves.
 
-use replica::{ClientPort, PeerMessage};
+use gateway::ClientPort;
+use group::PeerMessage;
 
 use super::Shards;
 use super::plain::Plain;
@@ -13,7 +14,7 @@ const MOVED: &str = "-MOVED 15495 127.0.0.2:900";
 fn begin(shards: &mut Shards, node: u64, line: &str) -> Client {
     let world = shards.group(1);
     // The direct port serves no keys before the first shard is added.
-    let is_sharded = world.replica(node).shards().is_sharded();
+    let is_sharded = world.replica(node).store().shards().is_sharded();
     let client = world.client_at(
         node,
         if is_sharded {
@@ -91,7 +92,15 @@ fn waits_of_a_departing_slot_are_redirected_and_others_keep_their_turn() {
     assert_eq!(replies(&mut shards, staying[1]), "[{b} 2]");
     begin(&mut shards, 1, "SELECT 1\r\nRPUSH {a} 3");
     assert_eq!(replies(&mut shards, other_database), "OK [{a} 3]");
-    assert_eq!(shards.group(1).replica(1).waiting_gateways().count(), 0);
+    assert_eq!(
+        shards
+            .group(1)
+            .replica(1)
+            .group()
+            .waiting_gateways()
+            .count(),
+        0
+    );
 }
 
 #[test]
@@ -138,7 +147,7 @@ fn unclaimed_elements_move_with_their_key_and_only_once() {
         if is_by_snapshot {
             let (leader, now) = (shards.leader(1), shards.group(1).now);
             let world = shards.group(1);
-            world.replica(leader).request_snapshot(now);
+            world.replica(leader).at(now).group_mut().request_snapshot();
             world.settle();
             let stored = world.node(leader).stored.clone().expect("a snapshot");
             world.install(node, stored);
@@ -195,7 +204,7 @@ fn an_element_that_returns_after_the_move_reaches_the_owners_clients() {
                 world.kill(node);
                 world.start(node);
             } else {
-                world.replica(node).client_disconnected(unread.id);
+                world.replica(node).gateway.client_disconnected(unread.id);
             }
             heal(&mut shards);
         }

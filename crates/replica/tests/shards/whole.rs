@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use gateway::COMMANDS;
 use kv::{CommandSpec, ShardRule};
 use raft::Random;
-use replica::COMMANDS;
 
 use super::Shards;
 use crate::common::{Client, TICK_MS, show};
@@ -312,7 +312,12 @@ pub fn write_copy(
     });
     let (copy, mut bytes) = (shards.group(group).node(1).copies.remove(0), Vec::new());
     let mut fetch = || loop {
-        if let Some(input) = shards.group(group).replica(1).take_copy_input(client.id) {
+        if let Some(input) = shards
+            .group(group)
+            .replica(1)
+            .gateway
+            .take_copy_input(client.id)
+        {
             return input;
         }
         meanwhile(shards);
@@ -326,6 +331,7 @@ pub fn write_copy(
     shards
         .group(group)
         .replica(1)
+        .gateway
         .copy_ended(client.id, is_whole);
     (is_whole, String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -417,7 +423,11 @@ fn the_shards_keep_no_state_for_clients_that_still_read_their_copies() {
         let client = ask_for_copy(&mut shards, group, "rdb-only 1 capa eof");
         shards.run_until("a copy", |it| !it.group(group).node(1).copies.is_empty());
         shards.group(group).node(1).copies.clear();
-        shards.group(group).replica(1).end_copy_input(client.id);
+        shards
+            .group(group)
+            .replica(1)
+            .gateway
+            .end_copy_input(client.id);
     }
 }
 

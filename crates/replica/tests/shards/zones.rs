@@ -1,6 +1,6 @@
 //! The relay reads in its own zone.
 
-use replica::Placement;
+use group::Placement;
 
 use super::Shards;
 use super::plain::{Plain, key_of};
@@ -19,7 +19,11 @@ fn placed(own: &str) -> Shards {
             id.to_string()
         };
         let placement = Placement::new(&zone, 0).expect("valid");
-        shards.group(group).replica(id).set_placement(placement);
+        shards
+            .group(group)
+            .replica(id)
+            .group_mut()
+            .set_placement(placement);
     }
     shards.enrol(2);
     shards.rest();
@@ -66,6 +70,6 @@ fn every_shard_takes_leases() {
             count.to_string()
         );
     }
-    let leased = [1, 2, 3].map(|id| shards.group(2).replica(id).leased_read_counts().0);
+    let leased = [1, 2, 3].map(|id| shards.group(2).replica(id).gateway.leased_read_counts().0);
     assert!(leased.iter().sum::<u64>() >= 20, "{leased:?}");
 }

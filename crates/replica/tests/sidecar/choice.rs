@@ -1,6 +1,6 @@
 //! The node that a sidecar chooses.
 
-use replica::Placement;
+use group::Placement;
 use sidecar::Options;
 
 use super::limits::{lose_replies, writer};
@@ -131,7 +131,10 @@ fn a_sidecar_stays_in_its_zone_while_that_has_a_node() {
     let near = bed.world().follower();
     let place = |bed: &mut Bed| {
         let placement = Placement::new("near", 0).expect("valid");
-        bed.world().replica(near).set_placement(placement);
+        bed.world()
+            .replica(near)
+            .group_mut()
+            .set_placement(placement);
     };
     place(bed);
     let mut options = options();

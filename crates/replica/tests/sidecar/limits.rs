@@ -1,7 +1,7 @@
 //! The places where the promise ends, and the bounds on memory.
 
+use group::entry::features::FeatureLevels;
 use raft::Random;
-use replica::FeatureLevels;
 
 use super::{Bed, FAULTS, Fault, encode, options};
 use crate::common::World;
@@ -244,7 +244,11 @@ fn a_full_store_or_disk_still_serves_reads_and_deletions() {
     bed.direct("CONFIG SET maxmemory 0");
     for id in 1..=3 {
         let now = bed.world().now;
-        bed.world().replica(id).disk_space(now, true);
+        bed.world()
+            .replica(id)
+            .at(now)
+            .group_mut()
+            .set_disk_full(true);
     }
     bed.run_ms(200);
     let plain = bed.direct("SET d 4; GET b");
@@ -261,7 +265,11 @@ fn a_full_store_or_disk_still_serves_reads_and_deletions() {
     assert_eq!(bed.ask(late, "SET d 4; GET b"), plain);
     for id in 1..=3 {
         let now = bed.world().now;
-        bed.world().replica(id).disk_space(now, false);
+        bed.world()
+            .replica(id)
+            .at(now)
+            .group_mut()
+            .set_disk_full(false);
     }
     bed.run_ms(200);
     lose_replies(bed, late, "INCR n", Fault::Cut);
@@ -606,7 +614,11 @@ fn a_session_outlasts_a_moment_of_full_disks() {
     let set_full = |bed: &mut Bed, is_full| {
         for id in 1..=3 {
             let now = bed.world().now;
-            bed.world().replica(id).disk_space(now, is_full);
+            bed.world()
+                .replica(id)
+                .at(now)
+                .group_mut()
+                .set_disk_full(is_full);
         }
     };
     set_full(&mut bed, true);

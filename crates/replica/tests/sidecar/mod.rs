@@ -153,7 +153,10 @@ impl Bed {
         let node = self.bystander();
         let client = self.world().client(node);
         let replies = self.ask_node(client, requests);
-        self.world().replica(node).client_disconnected(client.id);
+        self.world()
+            .replica(node)
+            .gateway
+            .client_disconnected(client.id);
         self.world().node(node).sent.remove(&client.id);
         replies
     }

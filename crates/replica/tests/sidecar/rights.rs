@@ -225,12 +225,15 @@ fn random_controls_harm_no_other_client() {
             bed.world().receive(client, &random_bytes(random, &words));
             (0..random.next_u64() % 8).for_each(|_| _ = bed.step());
         }
-        bed.world().replica(1).client_disconnected(client.id);
+        bed.world()
+            .replica(1)
+            .gateway
+            .client_disconnected(client.id);
         assert_eq!(bed.ask(app, "INCR n"), count.to_string());
     }
     assert_eq!(bed.counts().links_lost, 0);
     bed.run_ms(200);
-    let hashes = [1, 2, 3].map(|id| bed.world().replica(id).state_hash());
+    let hashes = [1, 2, 3].map(|id| bed.world().replica(id).group().machine().state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 

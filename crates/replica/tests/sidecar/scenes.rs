@@ -37,7 +37,10 @@ fn rehearse(bed: &mut Bed, scene: &str) -> Expected {
         received.push(clients.map(|it| sent.get(&it.id).cloned().unwrap_or_default()));
     }
     for client in clients {
-        bed.world().replica(leader).client_disconnected(client.id);
+        bed.world()
+            .replica(leader)
+            .gateway
+            .client_disconnected(client.id);
     }
     let data = data(bed);
     Expected { received, data }
@@ -65,7 +68,10 @@ fn perform(bed: &mut Bed, scene: &str, expected: &Expected, case: &str) {
         });
     }
     let armed = bed.armed.take();
-    bed.world().replica(node).client_disconnected(plain.id);
+    bed.world()
+        .replica(node)
+        .gateway
+        .client_disconnected(plain.id);
     bed.recover();
     let received = apps.map(|it| bed.shell.apps[&it].received.clone());
     assert!(expected.received.last() == Some(&received), "{case}");
@@ -91,7 +97,7 @@ fn data(bed: &mut Bed) -> Vec<String> {
         }
     }
     bed.run_until("equal replicas", |bed| {
-        let hashes = [1, 2, 3].map(|id| bed.world().replica(id).state_hash());
+        let hashes = [1, 2, 3].map(|id| bed.world().replica(id).group().machine().state_hash());
         hashes.iter().all(|it| *it == hashes[0])
     });
     values.iter().map(|it| format!("{it:?}")).collect()

@@ -234,8 +234,8 @@ impl Shell {
             return is_busy || room > 0;
         }
         let replica = world.replica(client.node);
-        let is_over =
-            replica.client_state(client.id).waits_for_key || replica.client_is_idle(client.id);
+        let is_over = replica.gateway.client_state(client.id).waits_for_key
+            || replica.gateway.client_is_idle(client.id);
         let is_over = is_over && has_finished && !is_busy;
         if is_over || world.node(client.node).closed.contains(&client.id) {
             self.sidecar.finished(now_us, socket);
@@ -274,7 +274,10 @@ impl Link {
             return false;
         }
         if let Some(client) = self.client {
-            world.replica(self.node).client_disconnected(client.id);
+            world
+                .replica(self.node)
+                .gateway
+                .client_disconnected(client.id);
             world.node(self.node).sent.remove(&client.id);
         }
         true

@@ -1,6 +1,6 @@
 //! Blocking commands whose elements cannot go back, and whose clients give up before the log has them.
 
-use replica::PeerMessage;
+use group::PeerMessage;
 
 use crate::common::{Client, Fate, World, show};
 
@@ -54,7 +54,7 @@ fn a_new_leader_gets_the_batch_without_the_pops_of_gone_clients() {
     let patient = TAKE.map(|take| send(&mut world, node, take));
     world.settle();
     gone.iter()
-        .for_each(|it| world.replica(node).client_disconnected(it.id));
+        .for_each(|it| world.replica(node).gateway.client_disconnected(it.id));
     let leader = world.leader();
     world.crash(leader);
     world.fate = Box::new(|_, _, _| Fate::Arrives);
@@ -84,7 +84,7 @@ fn the_shell_learns_of_a_pop_that_waits_for_room() {
     send(&mut world, node, &format!("SET k {}", "v".repeat(1_000)));
     world.settle();
     let clients = [TAKE[0], "INCR n"].map(|line| send(&mut world, node, line));
-    let states = clients.map(|it| world.replica(node).client_state(it.id));
+    let states = clients.map(|it| world.replica(node).gateway.client_state(it.id));
     assert_eq!(states.map(|it| it.may_block), [true, false]);
 }
 

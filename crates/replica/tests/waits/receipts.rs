@@ -1,6 +1,6 @@
 //! Popped elements whose replies never reach a socket.
 
-use replica::PeerMessage;
+use group::PeerMessage;
 
 use super::{cut_off_at_claim, disconnect, reconnect, reconnect_by_snapshot, wait};
 use crate::common::{Client, Fate, World};

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use replica::{ClientInfo, FeatureLevels, PeerMessage};
+use gateway::ClientInfo;
+use group::PeerMessage;
+use group::entry::features::FeatureLevels;
 
 use super::{cluster, received, run};
 use crate::common::{Client, World};

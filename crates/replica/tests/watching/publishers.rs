@@ -1,6 +1,6 @@
 //! PUBLISH counts the subscribers of all nodes, in scripts too.
 
-use replica::FeatureLevels;
+use group::entry::features::FeatureLevels;
 
 use super::{cluster, received, run};
 use crate::common::{Client, World};
@@ -35,7 +35,7 @@ fn channels_patterns_and_shard_channels_of_all_nodes_count() {
         );
     }
     run(&mut world, first, "PUNSUBSCRIBE");
-    world.replica(2).client_disconnected(second.id);
+    world.replica(2).gateway.client_disconnected(second.id);
     world.run_ms(50);
     assert_eq!(counts(&mut world, at_follower, "news"), "3 3");
 }
@@ -65,9 +65,17 @@ fn a_confirmation_waits_until_the_count_is_in_the_log() {
 fn subscribing_works_while_the_log_takes_nothing() {
     let (mut world, publisher, listener) = cluster();
     let now = world.now;
-    world.replica(listener.node).disk_space(now, true);
+    world
+        .replica(listener.node)
+        .at(now)
+        .group_mut()
+        .set_disk_full(true);
     assert_eq!(run(&mut world, listener, "SUBSCRIBE a"), "[subscribe a 1]");
-    world.replica(listener.node).disk_space(now, false);
+    world
+        .replica(listener.node)
+        .at(now)
+        .group_mut()
+        .set_disk_full(false);
     world.run_ms(50);
     assert_eq!(counts(&mut world, publisher, "a"), "1 1");
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Settings of the cluster, and `maxmemory` as clients see it.
 
-use replica::ClusterSetting;
+use gateway::ClusterSetting;
 
 use super::{cluster, received, run};
 use crate::common::{Fate, World, show};
@@ -8,7 +8,7 @@ use crate::common::{Fate, World, show};
 const OOM: &str = kv::OUT_OF_MEMORY;
 
 fn assert_equal_states(world: &mut World) {
-    let hashes = [1, 2, 3].map(|id| world.replica(id).state_hash());
+    let hashes = [1, 2, 3].map(|id| world.replica(id).group().machine().state_hash());
     assert_eq!(hashes, [hashes[0]; 3]);
 }
 
@@ -127,7 +127,7 @@ fn a_configured_value_takes_effect_only_when_it_changes() {
     let (mut world, admin, client) = cluster();
     for (configured, expected) in [("5000", 5_000), ("5000", 7), ("6000", 6_000)] {
         let setting = ClusterSetting::parse("maxmemory", configured).expect("a size");
-        world.replica(admin.node).configure_cluster(vec![setting]);
+        world.replica(admin.node).gateway.duties.configured.values = vec![setting];
         assert_eq!(received(&mut world, admin), "");
         assert_eq!(
             run(
@@ -146,7 +146,7 @@ fn shares_of_nearly_equal_machines_count_as_one_value() {
     for (configured, expected) in [("6400", 6_400), ("6300", 7), ("6500", 7), ("9600", 9_600)] {
         let setting = ClusterSetting::parse("maxmemory", configured).expect("a size");
         let replica = world.replica(admin.node);
-        replica.configure_cluster(vec![setting.approximate()]);
+        replica.gateway.duties.configured.values = vec![setting.approximate()];
         assert_eq!(received(&mut world, admin), "");
         let line = "CONFIG GET maxmemory; CONFIG SET maxmemory 7";
         let replies = run(&mut world, client, line);
@@ -159,7 +159,7 @@ fn a_configured_value_needs_no_rights_of_the_default_user() {
     let (mut world, admin, _) = cluster();
     assert_eq!(run(&mut world, admin, "ACL SETUSER default -@all"), "OK");
     let setting = ClusterSetting::parse("maxmemory", "5000").expect("a size");
-    world.replica(admin.node).configure_cluster(vec![setting]);
+    world.replica(admin.node).gateway.duties.configured.values = vec![setting];
     world.run_ms(50);
     assert_eq!(world.replica(1).metrics().max_memory_bytes, 5_000);
 }

@@ -174,7 +174,7 @@ fn counters(encoder: &mut DescriptorEncoder<'_>, snapshot: &Snapshot) -> fmt::Re
     }
     families! { encoder,
         /// Logins and commands that were refused
-        Counter acl_denied[reason]: replica::ACL_REASONS.into_iter().zip(replica.acl_denied),
+        Counter acl_denied[reason]: gateway::ACL_REASONS.into_iter().zip(replica.acl_denied),
     }
     Ok(())
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use archive::{Origin, Segment};
 use bucket::Bucket;
+use kv::Skew;
 use raft::EntryKind;
-use replica::Skew;
 
 const FOLDER: &str = "clocks";
 

@@ -18,8 +18,10 @@ use std::thread;
 
 use archive::{Done, Job, Object, Origin, Request, RequestId};
 use bucket::{Bucket, Retries};
+use group::Now;
+use kv::Skew;
 use mio::Waker;
-use replica::{Now, Replica, Skew};
+use replica::Replica;
 use tracing::warn;
 
 pub use self::clocks::Clocks;
@@ -101,7 +103,7 @@ pub(crate) fn warn_of_local_address(config: &Config) {
 
 /// Warns at a stop if writes stay unarchived and no other node has taken over.
 pub(crate) fn warn_of_tail(replica: &Replica) {
-    if let Some(status) = replica.archive_status()
+    if let Some(status) = replica.group().archive_status()
         && status.lag_ms > 0
         && status.uploader.is_none_or(|it| it == replica.config().node)
     {
@@ -145,7 +147,7 @@ impl Archive {
     /// Passes the outcomes of finished requests to the replica.
     pub(crate) fn complete(&self, replica: &mut Replica, now: Now) {
         for (id, result) in self.answers.try_iter() {
-            replica.archive_done(now, id, result);
+            replica.at(now).group_mut().archive_done(id, result);
         }
     }
 

@@ -27,7 +27,7 @@ fn abort_on_panic() {
         if stderr::flush() {
             default_hook(info);
         }
-        if !replica::is_panic_caught() {
+        if !kv::is_panic_caught() {
             std::process::abort();
         }
     }));

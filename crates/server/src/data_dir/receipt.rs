@@ -16,9 +16,11 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use gateway::RECEIPT_BYTES_MAX;
+use group::Now;
 use memmap2::{MmapMut, MmapOptions};
 use platform::{BOOT_ID_BYTES, make_writable};
-use replica::{Now, Output, RECEIPT_BYTES_MAX, Replica};
+use replica::{Output, Replica};
 use tracing::{info, warn};
 
 use super::write_probe::WriteProbe;
@@ -45,7 +47,7 @@ impl Receipts {
         match opened {
             Ok((file, found)) => {
                 if let Some(receipt) = found {
-                    replica.receipt_recovered(&receipt);
+                    replica.gateway.receipt_recovered(&receipt);
                 }
                 Receipts(Some(file))
             }
@@ -65,19 +67,19 @@ impl Receipts {
 
     /// Ends the replica's turn, and stores the receipt that its output needs.
     pub(crate) fn drain(&mut self, replica: &mut Replica, now: Now, output: &mut Output) {
-        let may_store = match replica.turn_needs_receipt() {
+        let may_store = match replica.gateway.turn_needs_receipt() {
             true => self.may_store(),
             false => self.0.as_mut().is_none_or(|it| it.probe.has_passed()),
         };
-        replica.delay_receipt(!may_store);
+        replica.gateway.delay_receipt(!may_store);
         replica.drain(now, output);
-        if !may_store || !replica.turn_needs_receipt() {
+        if !may_store || !replica.gateway.turn_needs_receipt() {
             return;
         }
         if !self.may_store() {
             // The file system froze within this turn. A link may carry a popped element.
             output.links.clear();
-        } else if let Some(receipt) = replica.receipt_for_turn() {
+        } else if let Some(receipt) = replica.gateway.receipt_for_turn() {
             // After a failure, this turn's batches show the next run that the old receipt is outdated.
             let _ = self.store(receipt);
         }
@@ -85,7 +87,8 @@ impl Receipts {
 
     /// Returns true if another turn would store a receipt for which batches wait.
     pub(crate) fn has_work(&mut self, replica: &Replica) -> bool {
-        replica.turn_needs_receipt() && self.0.as_mut().is_none_or(|it| !it.probe.is_overdue())
+        replica.gateway.turn_needs_receipt()
+            && self.0.as_mut().is_none_or(|it| !it.probe.is_overdue())
     }
 
     /// Returns false if [`Self::store`] would block.

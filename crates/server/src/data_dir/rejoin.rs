@@ -6,7 +6,7 @@
 use std::io;
 use std::path::Path;
 
-use replica::Rejoin;
+use gateway::Rejoin;
 use vfs::{StdVfs, Vfs};
 use wal::data_dir::{SNAPSHOTS_NAME, WAL_NAME};
 use wal::{Charter, DataDirError};

@@ -2,8 +2,9 @@
 
 use std::ops::ControlFlow;
 
+use group::SnapshotLoader;
 use raft::LogIndex;
-use replica::{SnapshotLoader, inspect};
+use replica::inspect;
 use snapshot::{Found, Position};
 
 use super::{Kept, RecoverError, SurvivingData};

@@ -12,8 +12,9 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use group::{SnapshotLoader, storage};
+use kv::Spill;
 use raft::{EntryId, EntryKind, HardState, LogIndex, NodeId, Term};
-use replica::{SnapshotLoader, Spill, storage};
 use snapshot::{Choice, Directory, Found, LogMismatch, Position, Reader, SnapshotError, Writer};
 use thiserror::Error;
 use vfs::{StdVfs, Vfs};

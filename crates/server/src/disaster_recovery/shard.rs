@@ -6,8 +6,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use kv::SHARD_STEP;
 use raft::{EntryKind, NodeId};
-use replica::SHARD_STEP;
 use replica::inspect::{Batch, BatchRecord, DecoderLoader, LoggedCommand};
 use shards::{Facts, Step};
 use snapshot::Reader;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
+use group::storage;
 use raft::{Entry, GroupId, ReadEntries};
-use replica::storage;
 use wal::{Located, Wal};
 
 use super::{Completion, Shared, lock};

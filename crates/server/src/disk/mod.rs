@@ -54,9 +54,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use group::{Write, storage};
 use mio::Waker;
 use raft::{Entry, GroupId, ReadEntries, ReadRequestId, WriteId};
-use replica::{Write, storage};
 use thiserror::Error;
 use tracing::{error, info, warn};
 use wal::{Wal, WalError};

@@ -5,8 +5,8 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use group::Write;
 use raft::WriteId;
-use replica::Write;
 
 #[derive(Debug, Default)]
 pub(super) struct Waits {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use group::{Write, storage};
 use raft::{GroupId, ReadEntries, WriteId};
-use replica::{Write, storage};
 use tracing::{error, warn};
 use wal::format::record_bytes;
 use wal::{Record, RecordKind, Space, Wal, WalError};

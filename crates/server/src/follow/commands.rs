@@ -1,7 +1,8 @@
 //! Turns a command of the replication stream into a write of the log.
 
+use gateway::{COMMANDS, SourceWrites};
+use kv::DATABASE_COUNT;
 use rdb::newer;
-use replica::{COMMANDS, DATABASE_COUNT, SourceWrites};
 
 use super::steps::End;
 

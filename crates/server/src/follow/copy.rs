@@ -3,10 +3,10 @@
 //! No client reads during a copy, so a large value is built in pieces under its own name. An
 //! interrupted copy has no position, and the next link starts it again.
 
+use gateway::SourceWrites;
+use kv::following::{Link, Phase, STEP, StreamPosition};
 use rdb::reader::{Item, Key, MEMBER_EXPIRY, MODULE_DATA, RdbError, Reader};
 use rdb::{Completeness, Element, Kind, Pieces, SearchIndex};
-use replica::SourceWrites;
-use replica::following::{Link, Phase, STEP, StreamPosition};
 use tracing::warn;
 
 use super::commands::{self, shown};

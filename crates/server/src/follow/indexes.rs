@@ -1,8 +1,9 @@
 //! Decides which of a source's search indexes the cluster gets.
 
+use gateway::COMMANDS;
+use kv::following::check_definition;
 use rdb::SearchIndex;
-use replica::following::check_definition;
-use replica::{COMMANDS, Replica};
+use replica::Replica;
 use tracing::warn;
 
 use super::commands::{is, shown};

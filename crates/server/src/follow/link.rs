@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
-use replica::following::{Link, Phase, Source, StreamPosition};
+use kv::following::{Link, Phase, Source, StreamPosition};
 use tracing::{error, info, warn};
 
 use super::connection::{Connection, TLS_SETTINGS, not_redis};

@@ -1,6 +1,6 @@
 //! The links to the Redis or Valkey servers that the cluster follows.
 //!
-//! The rules and the positions are replicated state: see [`replica::following`]. This module only
+//! The rules and the positions are replicated state: see [`kv::following`]. This module only
 //! speaks the replication protocol. The leader runs one thread for each source. A thread makes one
 //! connection, and hands its steps to the reactor one at a time. When it ends, the reactor starts
 //! the next from the replicated position.
@@ -26,9 +26,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 
+use gateway::{SentStep, Step, StepOutcome};
+use group::Now;
+use kv::following::{Link, Source};
 use mio::Waker;
-use replica::following::{Link, Source};
-use replica::{Now, Replica, SentStep, Step, StepOutcome};
+use replica::Replica;
 
 use self::indexes::ModuleRules;
 use self::link::{Login, TlsFiles};
@@ -80,7 +82,7 @@ impl Links {
             match link
                 .steps
                 .try_recv()
-                .map(|step| replica.send_step(now, &step))
+                .map(|step| replica.at(now).node().send_step(&step))
             {
                 Ok(Ok(sent)) => link.sent = Some(sent),
                 Ok(Err(reason)) => link.answer(StepOutcome::Failed(reason)),
@@ -94,17 +96,21 @@ impl Links {
 
     /// Answers the steps that have ended, and starts and ends threads as the sources require.
     pub(crate) fn supervise(&mut self, now: Now, replica: &mut Replica) {
-        if replica.sources().is_empty() || !replica.runs_links() {
+        if replica.store().sources().is_empty() || !replica.runs_links() {
             return self.running.clear();
         }
         self.running.retain(|index, link| {
             if let Some(outcome) = link.sent.and_then(|sent| replica.step_outcome(&sent)) {
                 link.answer(outcome);
             }
-            let token = replica.sources().get(*index).map(|it| it.progress.token);
+            let token = replica
+                .store()
+                .sources()
+                .get(*index)
+                .map(|it| it.progress.token);
             token == Some(link.token) && link.retry_at_us.is_none_or(|at| now.mono_us < at)
         });
-        for (index, source) in replica.sources().iter().enumerate() {
+        for (index, source) in replica.store().sources().iter().enumerate() {
             let is_stopped = matches!(source.progress.link, Link::Stopped(_));
             if !is_stopped && !self.running.contains_key(&index) {
                 let link = self.start(index, source, replica);

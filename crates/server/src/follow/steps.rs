@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 use std::time::Duration;
 
+use gateway::{SourceWrites, Step, StepOutcome};
+use kv::following::{Link, Phase, Progress, Source};
 use mio::Waker;
-use replica::following::{Link, Phase, Progress, Source};
-use replica::{SourceWrites, Step, StepOutcome};
 
 /// The size at which a step is full. A larger one would hold up reads for long.
 const STEP_BYTES_MAX: usize = 256 << 10;

@@ -7,9 +7,9 @@ use std::convert::Infallible;
 use std::io::BufRead as _;
 use std::time::{Duration, Instant};
 
+use gateway::SourceWrites;
+use kv::following::{Link, Phase, StreamPosition, index_request};
 use rdb::SearchIndex;
-use replica::SourceWrites;
-use replica::following::{Link, Phase, StreamPosition, index_request};
 use resp::{Limits, RequestParser};
 
 use super::commands::{self, is};

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use replica::founding::Answer;
+use group::founding::Answer;
 
 use crate::config::Config;
 use crate::net::tls_failures;

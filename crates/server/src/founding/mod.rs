@@ -1,6 +1,6 @@
 //! Queries the other nodes before a node without data founds or joins a cluster.
 //!
-//! [`replica::founding`] decides, and this module does its I/O. Each question and each incoming
+//! [`group::founding`] decides, and this module does its I/O. Each question and each incoming
 //! connection gets a thread, which blocks with short timeouts. All of this happens before the node
 //! serves.
 //!
@@ -21,9 +21,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use group::admission::{Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose};
+use group::founding::{Answer, Decision, Founding, LISTEN_US, Place, Plan};
 use raft::{ClusterId, NodeId};
-use replica::admission::{Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose};
-use replica::founding::{Answer, Decision, Founding, LISTEN_US, Place, Plan};
 use tracing::{info, warn};
 use wal::{Charter, DataDirError};
 

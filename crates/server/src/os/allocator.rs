@@ -2,7 +2,8 @@
 
 use std::sync::OnceLock;
 
-use replica::{Allocator, Replica};
+use kv::Allocator;
+use replica::Replica;
 
 static ALLOCATOR: OnceLock<&'static dyn Allocator> = OnceLock::new();
 

@@ -4,8 +4,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use group::Now;
 use platform::monotonic;
-use replica::Now;
 
 /// Reads wall and monotonic time.
 #[derive(Debug, Clone, Copy)]

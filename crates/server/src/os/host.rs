@@ -1,6 +1,7 @@
 //! The statistics of the process and its machine, in the form that the replica takes. An unknown value is zero.
 
-use replica::{HostStats, MemorySample};
+use gateway::HostStats;
+use group::MemorySample;
 
 /// Reads the current statistics. The reactor fills in the remaining fields.
 pub(crate) fn stats() -> HostStats {

@@ -1,6 +1,6 @@
 //! Warns when `maxmemory` does not protect this node from running out of memory.
 
-use replica::Metrics;
+use gateway::Metrics;
 
 /// Compares the cluster's `maxmemory` with this node's memory, at the start and after each change.
 #[derive(Debug, Default)]

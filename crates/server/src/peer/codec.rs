@@ -4,6 +4,12 @@
 //! [`DecodeError`]. Crate `raft` checks the protocol rules, such as terms and consecutive indexes.
 
 use bytes::Bytes;
+use group::entry::features::FeatureLevels;
+use group::founding::{Answer, KnownCluster, KnownMember};
+use group::{
+    AskCopies, ClockRequest, ClockResponse, Copies, Forward, ForwardRefused, PeerMessage, Refusal,
+    StateHash, Stopping,
+};
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use raft::{
@@ -11,11 +17,6 @@ use raft::{
     GroupId, Heartbeat, HeartbeatResponse, LogIndex, Message, NodeId, ReadIndex, ReadIndexResponse,
     RequestPreVote, RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, Session, Term,
     TimeoutNow,
-};
-use replica::founding::{Answer, KnownCluster, KnownMember};
-use replica::{
-    AskCopies, ClockRequest, ClockResponse, Copies, FeatureLevels, Forward, ForwardRefused,
-    PeerMessage, Refusal, StateHash, Stopping,
 };
 use thiserror::Error;
 use wal::PeerRun;
@@ -194,7 +195,7 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
             hash: told.hash,
             is_answer: told.is_answer,
         }),
-        Body::DiskState(it) => PeerMessage::DiskState(replica::DiskState {
+        Body::DiskState(it) => PeerMessage::DiskState(group::DiskState {
             is_full: it.is_full,
             is_behind: it.is_behind,
         }),
@@ -209,11 +210,11 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
         Body::AskCopies(it) => PeerMessage::AskCopies(AskCopies {
             until: LogIndex(it.until),
         }),
-        Body::AskSubscribers(it) => PeerMessage::AskSubscribers(replica::AskSubscribers {
+        Body::AskSubscribers(it) => PeerMessage::AskSubscribers(group::AskSubscribers {
             id: it.id,
             command: it.command,
         }),
-        Body::Subscribers(it) => PeerMessage::Subscribers(replica::Subscribers {
+        Body::Subscribers(it) => PeerMessage::Subscribers(group::Subscribers {
             id: it.id,
             counts: it.counts,
         }),

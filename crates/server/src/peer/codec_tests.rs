@@ -207,13 +207,13 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
         })
     });
     let ask_subscribers = any::<(u64, Vec<u8>)>().prop_map(|(id, command)| {
-        PeerMessage::AskSubscribers(replica::AskSubscribers {
+        PeerMessage::AskSubscribers(group::AskSubscribers {
             id,
             command: command.into(),
         })
     });
     let subscribers = any::<(u64, Option<Vec<u8>>)>().prop_map(|(id, counts)| {
-        PeerMessage::Subscribers(replica::Subscribers {
+        PeerMessage::Subscribers(group::Subscribers {
             id,
             counts: counts.map(Into::into),
         })

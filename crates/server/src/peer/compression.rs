@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use replica::compression::{self, Compressor, INPUT_BYTES_MAX, INPUT_BYTES_MIN};
+use kv::compression::{self, Compressor, INPUT_BYTES_MAX, INPUT_BYTES_MIN};
 
 use super::codec::DecodeError;
 use super::wire::Body;

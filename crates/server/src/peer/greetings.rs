@@ -1,10 +1,10 @@
-//! Handles the greetings of accepted connections, by the rules of [`replica::admission::claims`].
+//! Handles the greetings of accepted connections, by the rules of [`group::admission::claims`].
 //!
 //! A greeting may have to wait for this node's own dial. It is then judged again in each turn.
 
+use group::admission::claims::{Original, Standing, judge_claim, judge_move};
+use group::founding::{Answer, KnownCluster, KnownMember};
 use raft::NodeId;
-use replica::admission::claims::{Original, Standing, judge_claim, judge_move};
-use replica::founding::{Answer, KnownCluster, KnownMember};
 use tracing::warn;
 
 use super::handshake::{Denial, Hello, Purpose, RefusalReason, Refused, asks_for_snapshot};

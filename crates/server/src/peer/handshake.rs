@@ -4,9 +4,9 @@
 //! `Welcome` with the same fields or a `Refused`. The dialler checks the `Welcome` by the same
 //! rules and may refuse too. Both sides thus learn and log the reason for a refusal.
 //!
-//! The rules are in [`replica::admission`].
+//! The rules are in [`group::admission`].
 
-pub use replica::admission::{
+pub use group::admission::{
     Denial, Hello, LivePeer, MemberList, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose,
     RefusalReason, Refused, judge_hello, judge_protocol, judge_welcome,
 };

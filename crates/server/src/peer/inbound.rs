@@ -4,10 +4,10 @@
 use std::io;
 use std::net::SocketAddr;
 
+use group::PeerMessage;
+use group::founding::Answer;
 use mio::Registry;
 use raft::{LogIndex, NodeId};
-use replica::PeerMessage;
-use replica::founding::Answer;
 use tracing::debug;
 
 use super::PeerContext;

@@ -4,9 +4,9 @@
 //! head followed by the shared bytes. Receivers of every release read it like any other frame.
 
 use bytes::Bytes;
+use group::PeerMessage;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use raft::Message;
-use replica::PeerMessage;
 
 use super::codec::{Scope, message_body};
 use super::frame::LARGE_BYTES;
@@ -72,11 +72,11 @@ fn enclose(message: &impl prost::Message, tag: u32, head: &[u8], payload: &[u8])
 
 #[cfg(test)]
 mod tests {
+    use group::Forward;
     use raft::{
         AppendEntries, ClusterId, Entry, EntryId, EntryKind, GroupId, LogIndex, Round, Session,
         Term,
     };
-    use replica::Forward;
 
     use super::*;
     use crate::peer::codec::{Incoming, decode_message};

@@ -48,12 +48,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use gateway::report::Deferred;
+use group::{Disconnect, Fork, Membership, PeerInfo, PeerMessage};
 use mio::net::TcpStream;
 use mio::{Registry, Waker};
 use raft::{LogIndex, NodeId};
-use replica::Fork;
-use replica::report::Deferred;
-use replica::{Disconnect, Membership, PeerInfo, PeerMessage};
 use tracing::{debug, error, info, warn};
 use wal::{KnownPeers, PeerRun};
 

@@ -2,9 +2,9 @@
 
 use std::io;
 
+use group::founding::LISTEN_US;
+use group::{Disconnect, PeerMessage};
 use raft::NodeId;
-use replica::founding::LISTEN_US;
-use replica::{Disconnect, PeerMessage};
 use tracing::debug;
 
 use crate::net::tls_failures::TlsFailures;

@@ -4,9 +4,9 @@ use std::io::Write as _;
 use std::net::{TcpListener, TcpStream as StdStream};
 use std::path::Path;
 
+use group::entry::features::FeatureLevels;
 use mio::{Poll, Token};
 use raft::{ClusterId, GroupId, TimeoutNow};
-use replica::FeatureLevels;
 use vfs::MemVfs;
 use wal::data_dir::DataDir;
 

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use replica::admission::Hello;
-use replica::founding::Answer;
+use group::admission::Hello;
+use group::founding::Answer;
 
 use crate::net::blocking::BlockingStream;
 use crate::net::resolver::RESOLVER;

@@ -1,10 +1,10 @@
 //! The contents of pings: a status report, which serves monitoring only, and the extent of the sender's log.
 
 use bytes::Bytes;
+use gateway::report::Deferred;
 use management::status::NodeInfo;
 use prost::Message as _;
 use raft::{LogIndex, NodeId, Raft};
-use replica::report::Deferred;
 
 use super::codec::encode_frame;
 use super::wire::ReportingPing;

@@ -3,7 +3,7 @@
 //! Only a connection can tell it which of its writes were lost. So it counts as a member while it dials this node.
 //! The node gets no say, because Raft takes no message of an earlier era.
 
-use replica::Fork;
+use group::Fork;
 
 use super::Peers;
 use super::handshake::{Hello, Purpose};

@@ -101,7 +101,7 @@ pub(crate) struct Run {
     pub(crate) directory: u64,
 }
 
-/// See [`replica::founding::Answer`].
+/// See [`group::founding::Answer`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Answer {
     #[prost(uint64, tag = "1")]
@@ -113,7 +113,7 @@ pub(crate) struct Answer {
     pub(crate) cluster: Option<KnownCluster>,
 }
 
-/// See [`replica::founding::KnownCluster`].
+/// See [`group::founding::KnownCluster`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct KnownCluster {
     #[prost(fixed64, tag = "1")]
@@ -126,7 +126,7 @@ pub(crate) struct KnownCluster {
     pub(crate) client_addr: String,
 }
 
-/// See [`replica::founding::KnownMember`].
+/// See [`group::founding::KnownMember`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct KnownMember {
     #[prost(uint64, tag = "1")]

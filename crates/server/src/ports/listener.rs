@@ -13,9 +13,9 @@ use std::net::{SocketAddr, TcpListener as StdListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use gateway::ClientPort;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry};
-use replica::ClientPort;
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 

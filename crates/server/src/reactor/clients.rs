@@ -20,10 +20,12 @@ use std::collections::VecDeque;
 use std::io;
 use std::io::Write as _;
 
+use gateway::{ClientId, ClientInfo, ClientPort};
+use group::Now;
 use mio::Registry;
 use mio::event::Event;
 use mio::net::TcpStream;
-use replica::{ClientId, ClientInfo, ClientPort, Now, Replica};
+use replica::Replica;
 use tracing::debug;
 
 use self::connection::{Connection, Fate, Owner};
@@ -235,10 +237,10 @@ impl Clients {
 
     /// Checks the deadlines of the watched connections, and lets them try to read and write.
     pub(crate) fn tick(&mut self, registry: &Registry, replica: &mut Replica, now: Now) {
-        if !replica.is_closing_clients() {
+        if !replica.gateway.is_closing_clients() {
             self.lingering = Lingering::default();
         } else if self.lingering.awaits_clients() {
-            replica.prolong_drain();
+            replica.gateway.prolong_drain();
         }
         for id in std::mem::take(&mut self.watched) {
             let Some(connection) = find(&mut self.connections, id) else {
@@ -278,7 +280,7 @@ impl Clients {
         origin: &Origin,
         port: ClientPort,
     ) -> io::Result<()> {
-        set_client_options(&socket, origin, replica.keepalive_seconds())?;
+        set_client_options(&socket, origin, replica.gateway.keepalive_seconds())?;
         let tls = match origin {
             Origin::Network(_) => self.tls.as_ref(),
             Origin::Local(_) => None,
@@ -311,7 +313,7 @@ impl Clients {
                 }
             }
         });
-        let owner = owner.inspect_err(|_| replica.client_disconnected(id))?;
+        let owner = owner.inspect_err(|_| replica.gateway.client_disconnected(id))?;
         if self.connections.len() <= slot {
             self.connections.resize_with(slot + 1, || None);
         }
@@ -393,7 +395,7 @@ impl Clients {
         let ReadFailure { error, address } = failure;
         debug!(client = ?id, %error, "a client's connection broke");
         if let Some(reason) = tls_failures::reason(error) {
-            replica.client_refused(id, reason);
+            replica.gateway.auditor().record_handshake(id, reason);
         }
         if let Some(address) = address {
             self.tls_failures
@@ -425,11 +427,11 @@ impl Clients {
         let Some(connection) = entry.and_then(|it| it.take_if(|it| it.id == id)) else {
             return;
         };
-        replica.client_disconnected(id);
+        replica.gateway.client_disconnected(id);
         match connection.owner {
             Owner::Reactor(mut socket) => {
                 socket.shut_down(Some(registry));
-                if replica.is_closing_clients() && !socket.is_read_closed() {
+                if replica.gateway.is_closing_clients() && !socket.is_read_closed() {
                     self.lingering.push(socket, connection.was_busy);
                 }
             }
@@ -451,9 +453,10 @@ fn open(
     match opening {
         Opening::Plain(address) => failures.note_plain(address, now.mono_us),
         Opening::Certified(_) if field == UserField::Off => {}
-        Opening::Certified(certificate) => {
-            replica.client_certified(now, id, Names::of(&certificate).into_users(field))
-        }
+        Opening::Certified(certificate) => replica
+            .at(now)
+            .node()
+            .client_certified(id, Names::of(&certificate).into_users(field)),
     }
 }
 

@@ -18,8 +18,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::thread;
 
+use gateway::{ClientId, FullCopy};
+use group::{Now, Pressure};
 use mio::Waker;
-use replica::{ClientId, FullCopy, Now, Pressure, Replica};
+use replica::Replica;
 use tracing::error;
 
 use self::outlet::Outlet;
@@ -114,26 +116,26 @@ impl Running {
         let is_short = replica.group().pressure() >= Pressure::Compact;
         signals.is_memory_short.store(is_short, Ordering::Relaxed);
         if signals.wants_input.load(Ordering::Acquire)
-            && let Some(input) = replica.take_copy_input(client)
+            && let Some(input) = replica.gateway.take_copy_input(client)
         {
             signals.wants_input.store(false, Ordering::Release);
             // A thread that has ended says so below.
             let _ = self.answers.send(Answer::Input(input));
         }
         if signals.has_read_all.swap(false, Ordering::Relaxed) {
-            replica.end_copy_input(client);
+            replica.gateway.end_copy_input(client);
         }
         // The last pieces of a failed copy are few, and may hold the error.
         let has_failed = signals.has_failed.load(Ordering::Acquire);
         loop {
-            match replica.copy_wants_piece(client) {
+            match replica.gateway.copy_wants_piece(client) {
                 None => return false,
                 Some(false) if !has_failed => return true,
                 Some(_) => {}
             }
             let is_whole = match self.messages.try_recv() {
                 Ok(Message::Piece(piece)) => {
-                    replica.copy_produced(now, client, &piece);
+                    replica.at(now).gateway.copy_produced(client, &piece);
                     let _ = self.answers.send(Answer::Taken);
                     continue;
                 }
@@ -141,7 +143,7 @@ impl Running {
                 Ok(Message::End { is_whole }) => is_whole,
                 Err(TryRecvError::Disconnected) => false,
             };
-            replica.copy_ended(client, is_whole);
+            replica.gateway.copy_ended(client, is_whole);
             return false;
         }
     }

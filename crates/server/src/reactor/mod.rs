@@ -26,9 +26,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use gateway::HostStats;
+use group::Now;
 use mio::{Events, Poll, Waker};
 use raft::LogIndex;
-use replica::{HostStats, Now, Output, Replica};
+use replica::{Output, Replica};
 use rustix::io::Errno;
 use tracing::{error, info, warn};
 
@@ -191,7 +193,8 @@ impl Reactor {
         let clock = parts.clock;
         parts
             .replica
-            .timing()
+            .gateway
+            .timing
             .set_stopwatch(move || clock.mono_us());
         crate::os::allocator::lend(&mut parts.replica);
         Reactor {
@@ -246,10 +249,11 @@ impl Reactor {
             || listeners().any(|listener| listener.is_due(now_us));
         let until = listeners()
             .filter_map(Listener::resume_at_us)
-            .chain(parts.replica.next_turn_us())
+            .chain(parts.replica.group().next_message_us())
             .chain(parts.replica.next_defrag_us())
             .fold(self.next_tick_us, u64::min);
-        let timeout = match is_busy || !parts.disk.before_sleep(parts.replica.awaits_disk()) {
+        let timeout = match is_busy || !parts.disk.before_sleep(parts.replica.group().awaits_disk())
+        {
             true => Duration::ZERO,
             false => Duration::from_micros(until.saturating_sub(now_us)),
         };
@@ -280,7 +284,7 @@ impl Reactor {
         self.carry_out(now)?;
         self.parts.links.supervise(now, &mut self.parts.replica);
         self.parts.replica.defrag(now);
-        self.parts.replica.timing().end_turn(began_us);
+        self.parts.replica.gateway.timing.end_turn(began_us);
         self.publish(now);
         Ok(self.poll_stop(now))
     }
@@ -378,17 +382,21 @@ impl Reactor {
             match event {
                 PeerEvent::Connected(node, info) => replica.peer_connected(now, node, info),
                 PeerEvent::Disconnected(node, reason) => {
-                    replica.peer_disconnected(now, node, reason);
+                    replica.at(now).group_mut().peer_disconnected(node, reason);
                 }
                 PeerEvent::Message(node, message) => replica.peer_message(now, node, message),
-                PeerEvent::Sending(node, bytes) => replica.peer_sending(now, node, bytes),
+                PeerEvent::Sending(node, bytes) => {
+                    replica.at(now).group_mut().peer_sending(node, bytes)
+                }
                 PeerEvent::LinkSending(address, bytes) => {
-                    replica.link_sending(now, &address, bytes)
+                    replica.at(now).gateway.link_sending(&address, bytes)
                 }
-                PeerEvent::LinkBroken(address, is_gone) => {
-                    replica.link_broken(now, address, is_gone)
-                }
-                PeerEvent::Link(message) => replica.link_message(now, message),
+                PeerEvent::LinkBroken(address, is_gone) => replica
+                    .at(now)
+                    .gateway
+                    .sharded
+                    .link_broken(address, is_gone),
+                PeerEvent::Link(message) => replica.at(now).gateway.link_message(message),
                 PeerEvent::SnapshotRequest(node, connection) => {
                     parts.snapshots.supply(node, connection, replica.raft());
                 }
@@ -396,7 +404,9 @@ impl Reactor {
                     let applied = LogIndex(replica.metrics().applied_index);
                     parts.snapshots.receive(node, connection, applied);
                 }
-                PeerEvent::Denied(address, reason) => replica.peer_refused(address, &reason),
+                PeerEvent::Denied(address, reason) => {
+                    replica.gateway.auditor().record_peer(address, &reason)
+                }
                 // Return at once: no output of this turn may leave the node.
                 PeerEvent::Outdated(refused) => return Err(ServeError::Outdated(refused)),
                 PeerEvent::Removed(_) if replica.group().has_two_branches() => {}
@@ -420,11 +430,11 @@ impl Reactor {
             match completion {
                 Completion::Persisted(write) => replica.persisted(now, write),
                 Completion::EntriesRead(request, entries) => {
-                    replica.entries_read(now, request, entries);
+                    replica.at(now).group_mut().entries_read(request, entries);
                 }
                 Completion::Space { is_low } => self.disk_space(now, is_low),
-                Completion::Room(bytes) => replica.disk_room(bytes),
-                Completion::Repair(state) => replica.log_repair_changed(now, state),
+                Completion::Room(bytes) => replica.group_mut().set_disk_room(bytes),
+                Completion::Repair(state) => replica.at(now).group_mut().log_repair_changed(state),
                 Completion::Failed(failure) => return Err(ServeError::Disk(failure)),
             }
         }
@@ -472,8 +482,10 @@ impl Reactor {
             parts.observer.reload(&config);
         }
         parts.user_files.tick(&mut parts.replica);
-        parts.peers.set_sharded(parts.replica.shards().is_sharded());
-        let roster = parts.replica.shards().roster();
+        parts
+            .peers
+            .set_sharded(parts.replica.store().shards().is_sharded());
+        let roster = parts.replica.store().shards().roster();
         let shards = roster.shards().chain(roster.removed());
         let members = shards.flat_map(|it| &it.1.contact.members);
         parts.peers.know(members.map(|it| &it.peer_address));
@@ -615,18 +627,23 @@ impl Reactor {
                 threaded_writes: self.parts.clients.traffic.threaded_writes,
                 ..host::stats()
             };
-            self.parts.replica.set_host_stats(self.host);
+            self.parts.replica.node().set_host_stats(self.host);
             self.parts
                 .replica
+                .gateway
                 .set_clients_possible(descriptors::clients_possible());
             if !self.parts.replica.group().store().uses_bales() {
                 self.memory_warning.check(&metrics);
             }
             let links = self.parts.peers.link_statistics();
-            self.parts.replica.set_link_queue(links.queued_bytes);
+            self.parts
+                .replica
+                .gateway
+                .set_link_queue(links.queued_bytes);
             for peer in self.parts.peers.statistics() {
                 self.parts
                     .replica
+                    .gateway
                     .set_peer_queue(raft::NodeId(peer.node), peer.queued_bytes);
             }
         }
@@ -637,7 +654,7 @@ impl Reactor {
             snapshots: self.parts.snapshots.statistics(),
             host: self.host,
             turns: self.turns,
-            is_stopping: self.parts.replica.is_leaving(),
+            is_stopping: self.parts.replica.gateway.drain.is_leaving(),
             is_available: is_available && self.was_ready,
             unready_cause: (self.parts.replica.group())
                 .ask_conditions(|it| (!it.may_be_ready).then_some(it.cause)),
@@ -660,7 +677,7 @@ impl Reactor {
     }
 
     /// Adds the shell's conditions, which concern only the start, to the replica's readiness.
-    fn judge_readiness(&mut self, now: Now, metrics: &mut replica::Metrics) {
+    fn judge_readiness(&mut self, now: Now, metrics: &mut gateway::Metrics) {
         metrics.ready &= now.mono_us >= self.parts.serves_clients_from_us;
         self.replay.note(metrics);
         metrics.ready &= !self.awaits_indexes();
@@ -671,7 +688,8 @@ impl Reactor {
                 keys = metrics.keys,
                 "ready"
             );
-        } else if !metrics.ready && self.is_ready && !self.parts.replica.is_leaving() {
+        } else if !metrics.ready && self.is_ready && !self.parts.replica.gateway.drain.is_leaving()
+        {
             warn!(leader = metrics.leader, "not ready: reads and writes wait");
         }
         self.is_ready = metrics.ready;

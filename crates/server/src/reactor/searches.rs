@@ -12,8 +12,10 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use group::Now;
+use kv::{SearchJob, SearchJobKind};
 use mio::Waker;
-use replica::{Now, Replica, SearchJob, SearchJobKind};
+use replica::Replica;
 use tracing::error;
 
 /// A query is long from this time on.
@@ -132,8 +134,8 @@ impl Searches {
             && let Ok((job, took_us)) = self.done.try_recv()
         {
             self.running_count -= 1;
-            replica.timing().set_search_us(took_us);
-            replica.search_job_done(now, job);
+            replica.gateway.timing.set_search_us(took_us);
+            replica.at(now).node().end_search_job(job);
         }
     }
 }

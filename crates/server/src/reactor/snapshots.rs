@@ -1,8 +1,7 @@
 //! Passes snapshot requests from the replica to the snapshot threads, and completions back.
 
+use group::{DiskSample, Now};
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot};
-use replica::DiskSample;
-use replica::Now;
 
 use super::{Parts, Reactor};
 use crate::snapshots::{Completion, Memory};
@@ -62,35 +61,43 @@ impl Reactor {
                 }
             }
             Completion::WriteFailed { reason } => {
-                replica.snapshot_failed(now, &reason);
+                replica.at(now).group_mut().snapshot_failed(&reason);
                 for send in self.snapshot_state.waiting.drain(..) {
-                    replica.snapshot_sent(now, send.to, EntryId::ZERO, false);
+                    replica
+                        .at(now)
+                        .group_mut()
+                        .snapshot_sent(send.to, EntryId::ZERO, false);
                 }
             }
-            Completion::Sending { to, last } => replica.snapshot_sending(now, to, last),
+            Completion::Sending { to, last } => {
+                replica.at(now).group_mut().snapshot_sending(to, last)
+            }
             Completion::Sent {
                 to,
                 last,
                 is_installed,
-            } => replica.snapshot_sent(now, to, last, is_installed),
+            } => replica
+                .at(now)
+                .group_mut()
+                .snapshot_sent(to, last, is_installed),
             Completion::Damaged { to } => {
-                replica.snapshot_lost(now);
+                replica.at(now).group_mut().snapshot_lost();
                 self.wait_for_snapshot(now, to, LogIndex(0));
             }
             Completion::Lost { .. } => {
-                replica.snapshot_lost(now);
-                replica.request_snapshot(now);
+                replica.at(now).group_mut().snapshot_lost();
+                replica.group_mut().request_snapshot();
             }
-            Completion::Wanted => replica.request_snapshot(now),
+            Completion::Wanted => _ = replica.at(now).group_mut().request_snapshot(),
             Completion::Backup { client, answer } => {
                 observer.note_backup(now, client, &answer);
-                replica.answer_backup(now, client, answer);
+                replica.at(now).gateway.answer_backup(client, answer);
             }
             Completion::Arrived { last, answer } => match replica.begin_install(now, last) {
                 Some(keys) => self.parts.snapshots.free_keys(keys, answer),
                 None => _ = answer.send(false),
             },
-            Completion::InstallFailed => replica.install_failed(now),
+            Completion::InstallFailed => replica.at(now).group_mut().install_failed(),
             Completion::Received { loaded, answer, .. } => {
                 let last = loaded.meta.last;
                 let retired = replica.install(now, *loaded);
@@ -118,11 +125,11 @@ impl Reactor {
 
     /// Handles a change in disk space. On a low disk, a snapshot allows the log to be compacted.
     pub(super) fn disk_space(&mut self, now: Now, is_low: bool) {
-        self.parts.replica.disk_space(now, is_low);
+        self.parts.replica.at(now).group_mut().set_disk_full(is_low);
         self.snapshot_state.is_disk_low = is_low;
         self.judge_urgency();
         if is_low {
-            self.parts.replica.request_snapshot(now);
+            self.parts.replica.at(now).group_mut().request_snapshot();
         }
     }
 
@@ -135,11 +142,11 @@ impl Reactor {
         };
         if snapshot_state.is_disk_low
             && now.mono_us >= snapshot_state.reclaimed_us + interval_us
-            && !replica.is_taking_snapshot()
+            && !replica.group().compaction().is_running()
         {
             snapshot_state.reclaimed_index = applied_index;
             snapshot_state.reclaimed_us = now.mono_us;
-            replica.request_snapshot(now);
+            replica.at(now).group_mut().request_snapshot();
         }
     }
 
@@ -156,7 +163,7 @@ impl Reactor {
         let spills = self.parts.replica.group().store().spills();
         space.expect_data(spills.then_some(data_bytes));
         space.set_needs(needs, free_bytes, self.snapshot_state.is_disk_low);
-        self.parts.replica.sample_disk(DiskSample {
+        self.parts.replica.group_mut().set_disk_sample(DiskSample {
             free_bytes: free_bytes.saturating_add(space.reader_bytes()),
             log_bytes,
             snapshot_bytes: snapshots.disk_bytes,
@@ -174,13 +181,16 @@ impl Reactor {
             ..
         } = &mut self.parts;
         // No snapshot frees the log that waits for the archive, so a slow store must not hurry them.
-        let held_bytes = replica.archive_status().map_or(0, |it| it.held_bytes);
+        let held_bytes = replica
+            .group()
+            .archive_status()
+            .map_or(0, |it| it.held_bytes);
         let log_bytes = disk.log_bytes().saturating_sub(held_bytes);
         let store = replica.group().store();
         let memory = Memory {
             resident_bytes: self.host.rss_bytes,
             data_bytes: store.data_bytes().saturating_sub(store.spilled_bytes()),
-            is_short: replica.group().pressure() >= replica::Pressure::Compact
+            is_short: replica.group().pressure() >= group::Pressure::Compact
                 || replica.group().is_log_crowding_snapshot(),
         };
         let repairs = replica.group().repair_needs_snapshot();
@@ -202,10 +212,16 @@ impl Reactor {
         match peers.snapshot_target(send.to) {
             Some(target) => {
                 if snapshots.send(target, send.least) {
-                    replica.snapshot_sending(now, send.to, newest);
+                    replica
+                        .at(now)
+                        .group_mut()
+                        .snapshot_sending(send.to, newest);
                 }
             }
-            None => replica.snapshot_sent(now, send.to, EntryId::ZERO, false),
+            None => replica
+                .at(now)
+                .group_mut()
+                .snapshot_sent(send.to, EntryId::ZERO, false),
         }
     }
 
@@ -214,6 +230,6 @@ impl Reactor {
             .waiting
             .retain(|waiting| waiting.to != to);
         self.snapshot_state.waiting.push(SendSnapshot { to, least });
-        self.parts.replica.request_snapshot(now);
+        self.parts.replica.at(now).group_mut().request_snapshot();
     }
 }

@@ -19,11 +19,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bucket::Bucket;
+use gateway::{ClientPort, OutputLimits};
+use group::NodeInfo;
+use group::founding::{LISTEN_US, must_listen};
 use mio::{Interest, Poll, Waker};
 use raft::{ClusterId, ConfState, EntryId, NodeId};
-use replica::Startup;
-use replica::founding::{LISTEN_US, must_listen};
-use replica::{ClientPort, NodeInfo, OutputLimits, Replica};
+use replica::{Replica, Startup};
 use snapshot::Directory;
 use tracing::{error, info, warn};
 use vfs::Vfs;
@@ -396,7 +397,7 @@ impl Run {
         bound: &Bound,
     ) -> Result<Restored, ServeError> {
         let clock = Clock::new();
-        let replica_config = replica::Config {
+        let replica_config = group::Config {
             addresses: storage.addresses,
             feature_level_found: storage.feature_level,
             sentinel: config.sentinel(&addresses(&bound.sentinel)?),
@@ -694,7 +695,7 @@ fn install_signals(poll: &Poll) -> Result<Signals, ServeError> {
     install().map_err(ServeError::system("handle signals"))
 }
 
-fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> replica::Config {
+fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> group::Config {
     let (identity, drawn) = (&run.identity, &run.drawn);
     let announced = announced_address(config, client_addrs);
     let entry_bytes = config.usual_entry_size().bytes();
@@ -708,7 +709,7 @@ fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> re
         );
     }
     let members = identity.members.clone();
-    replica::Config {
+    group::Config {
         group: GROUP,
         incarnation: run.data_dir.incarnation(),
         feature_levels: config.feature_levels(),
@@ -739,7 +740,7 @@ fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> re
             .map(|password| password.expose().to_owned()),
         client_addr: announced.to_string(),
         info: node_info(config, identity, drawn, announced.port),
-        ..replica::Config::new(
+        ..group::Config::new(
             ClusterId(identity.cluster),
             NodeId(identity.node),
             members,
@@ -799,7 +800,7 @@ fn announced_address(config: &Config, client_addrs: &[SocketAddr]) -> Address {
     announced
 }
 
-fn hello(config: &Config, run: &Run, replica_config: &replica::Config) -> Hello {
+fn hello(config: &Config, run: &Run, replica_config: &group::Config) -> Hello {
     let identity = &run.identity;
     Hello {
         protocol_version: PROTOCOL_VERSION,

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 
+use group::storage;
 use raft::{ClusterId, NodeId};
-use replica::storage;
 use snapshot::Directory;
 use tracing::{error, info, warn};
 use vfs::{LossyVfs, StdVfs, SyncMode, Vfs};
@@ -169,7 +169,7 @@ fn lost_entries(error: &ServeError) -> Option<String> {
 fn load_beside_log(
     directory: Directory,
     scope: Scope,
-    spill: &Arc<replica::Spill>,
+    spill: &Arc<kv::Spill>,
     published: &Published,
     open_log: impl FnOnce() -> OpenedLog + Send,
 ) -> Result<(snapshots::Start, OpenedLog), ServeError> {

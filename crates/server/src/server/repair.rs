@@ -10,8 +10,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, channel, sync_chan
 use std::thread;
 use std::time::{Duration, Instant};
 
+use group::LoadedSnapshot;
 use raft::NodeId;
-use replica::LoadedSnapshot;
 use snapshot::{Directory, Found};
 use tracing::{info, warn};
 use wal::NeededSnapshot;

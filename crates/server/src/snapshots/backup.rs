@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use replica::{BackupAnswer, BackupRequest, BackupStep, ClientId};
+use gateway::{BackupAnswer, BackupRequest, BackupStep, ClientId};
 use snapshot::{Directory, SnapshotError, Source, identify};
 use tracing::warn;
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use replica::{LoadedSnapshot, Spill};
+use group::LoadedSnapshot;
+use kv::Spill;
 use snapshot::{Directory, Found, Receiver};
 use wal::NeededSnapshot;
 

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-use replica::{
-    DecodedBlock, LoadedSnapshot, Section, SectionBuilder, SnapshotError, SnapshotLoader, Spill,
-};
+use group::{LoadedSnapshot, SnapshotError, SnapshotLoader};
+use kv::{DecodedBlock, Section, SectionBuilder, Spill};
 use snapshot::{Load, Meta, Unloadable};
 
 /// More workers would only wait for the calling thread.

@@ -51,11 +51,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use gateway::{BackupAnswer, BackupRequest, ClientId};
+use group::{LoadedSnapshot, Retired, Snapshot};
+use kv::{OldKeys, Spill};
 use mio::Waker;
 use raft::{EntryId, LogIndex, NodeId, SnapshotMeta, Term};
-use replica::{
-    BackupAnswer, BackupRequest, ClientId, LoadedSnapshot, OldKeys, Retired, Snapshot, Spill,
-};
 use snapshot::{CheckedFiles, Directory, Found};
 use tracing::error;
 

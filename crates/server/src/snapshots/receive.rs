@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
+use group::SnapshotLoader;
+use kv::Spill;
 use raft::{LogIndex, NodeId};
-use replica::{SnapshotLoader, Spill};
 use snapshot::{Answer, Directory, FileId, ReceiveError, Received, Receiver, SnapshotError};
 use tracing::{info, warn};
 

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use group::LoadedSnapshot;
+use kv::Spill;
 use raft::EntryId;
-use replica::{LoadedSnapshot, Spill};
 use snapshot::{Choice, Directory, Found, LogMismatch, Position, SnapshotError, Watch};
 use thiserror::Error;
 use tracing::{error, info, warn};

@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use group::entry::features::FeatureLevels;
 use mio::{Poll, Token, Waker};
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId};
-use replica::FeatureLevels;
 use snapshot::{
     CheckedFiles, Directory, Found, Meta, NoTransfer, Receiver, SnapshotError, Source, Writer,
 };
@@ -64,7 +64,7 @@ pub(super) fn snapshots_in(directory: Directory, scrub_bytes_per_second: u64) ->
     let snapshots = Snapshots::start(
         settings,
         directory,
-        replica::Spill::in_memory(),
+        kv::Spill::in_memory(),
         None,
         Arc::default(),
         Arc::new(waker),
@@ -161,7 +161,7 @@ fn place(working_interval: Duration) -> Place {
     let outbox = Outbox::new(Arc::new(waker));
     Place {
         receiving: Receiving {
-            spill: replica::Spill::in_memory(),
+            spill: kv::Spill::in_memory(),
             directory: directory(),
             scope: SCOPE,
             outbox: Arc::new(outbox),
@@ -625,7 +625,7 @@ fn open_and_load(
     super::load(
         super::open(vfs, path)?,
         SCOPE,
-        &replica::Spill::in_memory(),
+        &kv::Spill::in_memory(),
         &mut |_, _| true,
     )
 }

@@ -13,8 +13,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use group::{Retired, Snapshot};
+use kv::OldKeys;
 use raft::EntryId;
-use replica::{OldKeys, Retired, Snapshot};
 use snapshot::{Directory, Found, Meta, Position, SnapshotError, Writer};
 use tracing::{error, info, warn};
 
@@ -183,7 +184,7 @@ impl Writing {
             }
             Err(Failure::Stopped) => {}
             Err(Failure::GaveWay) => self.outbox.complete(Completion::WriteFailed {
-                reason: replica::GAVE_WAY.to_owned(),
+                reason: group::GAVE_WAY.to_owned(),
             }),
             Err(Failure::File(error)) => {
                 error!(index = last.index.0, "no snapshot was written: {error}");

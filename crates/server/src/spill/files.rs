@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use replica::{FileRange, SPILL_FILE_BYTES};
+use kv::{FileRange, SPILL_FILE_BYTES};
 use vfs::{File, StdVfs, Vfs};
 
 use crate::space::Space;

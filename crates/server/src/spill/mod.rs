@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{env, fmt, fs, io, process, thread};
 
+use kv::Spill;
 use mio::Waker;
-use replica::Spill;
 use vfs::{Lock, StdVfs, Vfs};
 
 use self::files::Files;

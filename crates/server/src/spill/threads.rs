@@ -8,8 +8,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread::{self, Thread, ThreadId};
 use std::time::{Duration, Instant};
 
+use kv::{FileRange, Spill, SpillDisk, SpillHealth, SpillState};
 use mio::Waker;
-use replica::{FileRange, Spill, SpillDisk, SpillHealth, SpillState};
 use rustix::io::Errno;
 use tracing::{error, info, warn};
 

@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use gateway::report::Deferred;
+use gateway::{BackupAnswer, ClientId};
+use group::Now;
 use management::status::{self as model, Network, PeerLink, Readings};
-use replica::report::Deferred;
-use replica::{BackupAnswer, ClientId, Now, Replica};
+use replica::Replica;
 
 use super::known_members::MembersFile;
 use super::{NodeInfo, Snapshot};
@@ -63,7 +65,7 @@ impl Observer {
         peers: &mut Peers,
         snapshot: &mut Snapshot,
     ) {
-        snapshot.traffic = replica.traffic();
+        snapshot.traffic = replica.gateway.traffic();
         let links = snapshot.peers.iter().map(|peer| PeerLink {
             node: peer.node,
             is_connected: peer.is_connected,

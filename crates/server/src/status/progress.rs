@@ -105,7 +105,7 @@ pub(crate) struct ReplayProgress {
 }
 
 impl ReplayProgress {
-    pub(crate) fn note(&mut self, metrics: &replica::Metrics) {
+    pub(crate) fn note(&mut self, metrics: &gateway::Metrics) {
         self.is_done |= metrics.ready;
         if self.is_done {
             return;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use gateway::{HostStats, Traffic};
 use management::status::time_text;
-use replica::{HostStats, Traffic};
 use shards::Standing;
 
 use super::{NodeInfo, Row, Status};
@@ -17,7 +17,7 @@ const STALE_AFTER: Duration = Duration::from_secs(2);
 /// One publication of the reactor.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
-    pub(crate) replica: replica::Metrics,
+    pub(crate) replica: gateway::Metrics,
     pub(crate) peers: Vec<PeerStatistics>,
     pub(crate) links: LinkStatistics,
     pub(crate) snapshots: SnapshotStatistics,

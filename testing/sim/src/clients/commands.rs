@@ -154,7 +154,7 @@ impl<'a> Author<'a> {
     fn scripted(&mut self, mut commands: Vec<Command>, requests: &mut Requests<'_>) {
         let first_with = |flag| {
             commands.iter().position(|command| {
-                let spec = replica::COMMANDS.lookup(&command[0]);
+                let spec = gateway::COMMANDS.lookup(&command[0]);
                 spec.is_some_and(|spec| spec.flags.contains(flag))
             })
         };

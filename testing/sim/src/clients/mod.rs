@@ -47,8 +47,8 @@ pub(crate) mod workload;
 #[cfg(test)]
 mod tests;
 
+use gateway::Witness;
 use raft::NodeId;
-use replica::Witness;
 
 use crate::clients::client::{Client, Role};
 use crate::clients::connection::{Expect, Pending};

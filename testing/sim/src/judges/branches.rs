@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use archive::{Name, Segment, TimelineId};
+use gateway::ClientId;
 use raft::{EntryId, LogIndex, NodeId, Term};
-use replica::{ClientId, Replica};
+use replica::Replica;
 
 use crate::judges::{Fact, Violation};
 
@@ -212,7 +213,7 @@ impl Branches {
             .0
             .is_multiple_of(1 + replica.store().data_bytes() / HASHED_BYTES_PER_ENTRY);
         if is_applied && is_of_era && is_due && self.compared.insert(node, last) != Some(last) {
-            let hash = replica.state_hash();
+            let hash = replica.group().machine().state_hash();
             if *self
                 .states
                 .entry((last.term.era(), last.index))

@@ -1,7 +1,8 @@
 //! The facts of a simulated run, and the trait of the judges that see them.
 
+use group::{PeerMessage, Write};
 use raft::{EntryId, LogIndex, NodeId, Role, Term};
-use replica::{PeerMessage, Replica, Write};
+use replica::Replica;
 use wal::Record;
 
 use crate::history::History;
@@ -189,7 +190,7 @@ pub enum Fact<'a> {
     History {
         /// The node.
         node: NodeId,
-        /// The number that was drawn at the founding: see [`replica::Membership::history`].
+        /// The number that was drawn at the founding: see [`group::Membership::history`].
         history: u64,
     },
     /// A node that runs on the wrong data directory answered a client. No other fact is shown of such a node.

@@ -1,11 +1,12 @@
 //! Fabricated facts for the judges' own tests.
 
 use bytes::Bytes;
+use group::{Config, Now, PeerMessage, Write};
 use raft::{
     ConfChange, ConfState, EntryId, EntryKind, HardState, LogIndex, Message, NodeId, Role, Term,
     WriteId,
 };
-use replica::{Config, Now, Output, PeerMessage, Replica, Write};
+use replica::{Output, Replica, Startup};
 use wal::Record;
 
 use crate::judges::{Fact, Judge, Shadow, View, Violation};
@@ -221,7 +222,13 @@ pub(super) fn replica() -> Replica {
         output_bytes_max: 1 << 20,
         ..Config::new(raft::ClusterId(7), NodeId(1), members, [1; 16])
     };
-    Replica::new(config, raft::Recovered::default(), None, Now::default()).expect("it is valid")
+    Replica::open(Startup::plain(
+        config,
+        raft::Recovered::default(),
+        None,
+        Now::default(),
+    ))
+    .expect("it is valid")
 }
 /// Returns a single replica that has elected itself and applied its first entry.
 pub(super) fn replica_that_has_applied() -> Replica {

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use group::Applied;
 use raft::{LogIndex, NodeId};
-use replica::Applied;
 
 use crate::judges::Violation;
 

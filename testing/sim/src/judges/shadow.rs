@@ -335,7 +335,7 @@ impl Shadow {
         }
     }
 
-    fn handed(&mut self, node: NodeId, write: &replica::Write) {
+    fn handed(&mut self, node: NodeId, write: &group::Write) {
         self.nodes[place(node)].dropped = None;
         for record in &write.records {
             match change(record) {

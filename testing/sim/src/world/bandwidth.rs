@@ -1,7 +1,7 @@
 //! The bandwidth of a link. Messages take turns, and their receiver sees bytes long before a large one ends.
 
+use group::PeerMessage;
 use raft::Message;
-use replica::PeerMessage;
 
 /// The interval at which a receiver reads the bytes of unfinished frames.
 const READ_US: u64 = 10_000;

@@ -6,8 +6,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use group::SnapshotLoader;
 use raft::{EntryId, LogIndex, Term};
-use replica::SnapshotLoader;
 use snapshot::{Directory, FileId, ReceiveError, Receiver};
 use vfs::{Crash, MemVfs};
 use wal::{Identity, NeededSnapshot};
@@ -135,7 +135,9 @@ impl World {
                 Term::first_of(era).0
             };
             if needed.is_met_by(term, applied.0) {
-                self.input(member, |replica, now| replica.request_snapshot(now));
+                self.input(member, |replica, now| {
+                    replica.at(now).group_mut().request_snapshot();
+                });
             }
             return None;
         };

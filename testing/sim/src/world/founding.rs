@@ -1,14 +1,14 @@
 //! Nodes without data, which query their peers before they serve clients.
 //!
-//! `replica::founding` decides, as on a server. This module delivers its questions to the node at
+//! `group::founding` decides, as on a server. This module delivers its questions to the node at
 //! each address, if the network allows.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use group::admission::Hello;
+use group::founding::{Answer, Decision, Founding, KnownCluster, KnownMember, Plan};
 use raft::{ClusterId, NodeId};
-use replica::admission::Hello;
-use replica::founding::{Answer, Decision, Founding, KnownCluster, KnownMember, Plan};
 use wal::data_dir::read_identity;
 
 use crate::report::{FaultClass, TraceKind};

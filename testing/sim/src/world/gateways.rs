@@ -2,7 +2,8 @@
 //!
 //! Bytes arrive in order, after a delay. Bytes in flight are lost if the gateway's process dies.
 
-use replica::{ClientId, ClientInfo, ClientPort, Output, Witness};
+use gateway::{ClientId, ClientInfo, ClientPort, Witness};
+use replica::Output;
 
 use crate::clients::Action;
 use crate::report::TraceKind;
@@ -213,7 +214,7 @@ impl World {
             return;
         }
         if self.connections[client].backlog.is_empty()
-            || !process.replica.client_wants_input(session)
+            || !process.replica.gateway.client_wants_input(session)
         {
             return;
         }
@@ -238,7 +239,9 @@ impl World {
     pub(super) fn client_left(&mut self, node: usize, life: u32, session: ClientId) {
         if self.process(node, life).is_some() {
             self.nodes[node].forget_session(session);
-            self.input(node, |replica, _| replica.client_disconnected(session));
+            self.input(node, |replica, _| {
+                replica.gateway.client_disconnected(session)
+            });
         }
     }
 
@@ -299,9 +302,9 @@ impl World {
             return;
         };
         let mut bytes = Vec::new();
-        while let piece @ [_, ..] = process.replica.client_output(session) {
+        while let piece @ [_, ..] = process.replica.gateway.client_output(session) {
             bytes.extend_from_slice(piece);
-            process.replica.client_written(session, piece.len());
+            process.replica.gateway.client_written(session, piece.len());
         }
         if !bytes.is_empty() {
             if self.nodes[node].wrong_directory.is_some() {
@@ -337,7 +340,7 @@ impl World {
         };
         self.nodes[node].forget_session(session);
         if let Some(process) = &mut self.nodes[node].process {
-            process.replica.client_disconnected(session);
+            process.replica.gateway.client_disconnected(session);
         }
         let at_us = self.arrives_at_client_us(client);
         self.queue.push(at_us, Event::ClientGone { client, epoch });

@@ -1,16 +1,17 @@
 //! The handshake between two nodes, and its consequences.
 //!
-//! `replica::admission` holds the rules, as on a server. This module plays the server's shell. It
+//! `group::admission` holds the rules, as on a server. This module plays the server's shell. It
 //! stores the run that answers a dial, and stops a node that a member refuses
 //! permanently.
 
-use raft::{ClusterId, NodeId};
-use replica::admission::claims::judge_claim;
-use replica::admission::{
+use group::PeerInfo;
+use group::admission::claims::judge_claim;
+use group::admission::{
     Denial, Hello, MemberList, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Purpose, RefusalReason,
     Refused, judge_welcome,
 };
-use replica::{FeatureLevels, PeerInfo};
+use group::entry::features::FeatureLevels;
+use raft::{ClusterId, NodeId};
 use vfs::Crash;
 use wal::PeerRun;
 

@@ -3,8 +3,8 @@
 //! Each process starts with its own value of `read-lease`, and the leader's takes effect. So elections switch leases
 //! on and off, and change their length, under load.
 
+use gateway::ClusterSetting;
 use raft::{EntryId, LogIndex};
-use replica::ClusterSetting;
 
 use crate::judges::Violation;
 use crate::tape::{Site, SiteKind, Tape};

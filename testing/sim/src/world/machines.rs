@@ -1,7 +1,7 @@
 //! Machines that outlive their members. After a rejoin or a replacement, the same machine runs a node with a new id.
 
+use group::Disconnect;
 use raft::NodeId;
-use replica::Disconnect;
 use vfs::Crash;
 
 use crate::world::World;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use group::{Disconnect, Membership};
 use raft::{ConfState, LogIndex, NodeId};
-use replica::{Disconnect, Membership};
 use vfs::Crash;
 
 use crate::judges::Fact;

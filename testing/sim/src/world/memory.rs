@@ -2,7 +2,7 @@
 //!
 //! In a deployment, each machine has a size, and its data uses that up. Other runs only script the free memory.
 
-use replica::MemorySample;
+use group::MemorySample;
 
 use crate::report::FaultClass;
 use crate::world::World;

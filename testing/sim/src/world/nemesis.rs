@@ -8,7 +8,7 @@
 
 use std::path::{Path, PathBuf};
 
-use replica::Disconnect;
+use group::Disconnect;
 use snapshot::format::FINISHED_SUFFIX;
 use vfs::{Crash, Fault, MemVfs, OperationKind, SECTOR_BYTES, Vfs};
 

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use replica::PeerMessage;
+use group::PeerMessage;
 
 use crate::world::bandwidth::Wire;
 

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
+use gateway::{ClientId, ClusterSetting, DrainTimes};
+use group::founding::{Founding, LISTEN_US, must_listen};
+use group::{Config, Membership, Now, Write, storage};
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId, ReadEntries, Role, Term};
-use replica::founding::{Founding, LISTEN_US, must_listen};
-use replica::{ClientId, ClusterSetting, Config, Membership, Now, Output, Replica, Write, storage};
-use replica::{DrainTimes, Startup};
+use replica::{Output, Replica, Startup};
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 use wal::known_peers::PeerRun;
@@ -349,7 +350,7 @@ impl Node {
             memberships: &storage::memberships(group),
             places: group.map_or(&[], |group| &group.places),
             cluster_settings: super::spill::cluster_settings(swarm, lease.as_ref()),
-            output_limits: replica::OutputLimits::new(config.output_bytes_max),
+            output_limits: gateway::OutputLimits::new(config.output_bytes_max),
             parameters: &[],
             placement: swarm.placement(config.node),
             region: swarm.region(self.index),
@@ -367,12 +368,12 @@ impl Node {
         self.receipt
             .take_if(|(directory, _)| *directory != run.directory);
         if let Some((_, receipt)) = &self.receipt {
-            replica.receipt_recovered(receipt);
+            replica.gateway.receipt_recovered(receipt);
         }
         let disk_is_low = wal.space() == Space::Low;
-        replica.disk_space(now, disk_is_low);
+        replica.at(now).group_mut().set_disk_full(disk_is_low);
         let is_listening = must_listen(replica.raft().conf(), id, true);
-        let state = snapshot.map(|last| (last.index, replica.state_hash()));
+        let state = snapshot.map(|last| (last.index, replica.group().machine().state_hash()));
         self.process = Some(Process {
             replica,
             output: Output::default(),
@@ -430,8 +431,8 @@ impl Node {
             return;
         };
         let receipt = match client {
-            Some(client) => process.replica.receipt_for_output(client),
-            None => process.replica.receipt_for_turn(),
+            Some(client) => process.replica.gateway.receipt_for_output(client),
+            None => process.replica.gateway.receipt_for_turn(),
         };
         if let Some(receipt) = receipt {
             self.receipt = Some((process.run.directory, receipt.to_vec()));

@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gateway::{ClientId, ClientInfo};
+use group::entry::features::FeatureLevels;
 use raft::{ConfChange, EntryKind, NodeId};
-use replica::{ClientId, ClientInfo, FeatureLevels};
 use vfs::Crash;
 
 use crate::report::FaultClass;
@@ -296,12 +297,12 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else {
             return;
         };
-        let bytes = process.replica.client_output(session).to_vec();
+        let bytes = process.replica.gateway.client_output(session).to_vec();
         if bytes.is_empty() {
             return;
         }
-        process.replica.client_written(session, bytes.len());
-        process.replica.client_disconnected(session);
+        process.replica.gateway.client_written(session, bytes.len());
+        process.replica.gateway.client_disconnected(session);
         let is_answered = |it: &mut Asked| (it.node, it.session) == (node, session);
         let answered: Vec<Asked> = self.operator.asked.extract_if(.., is_answered).collect();
         self.note_bytes(&bytes);
@@ -473,7 +474,7 @@ impl World {
     }
 
     /// A leader has put a joint configuration into its log: it may die now.
-    pub(super) fn note_conf(&mut self, node: usize, write: &replica::Write) {
+    pub(super) fn note_conf(&mut self, node: usize, write: &group::Write) {
         let class = FaultClass::KilledInJoint;
         if !self.swarm.is_on(class) || self.is_healing {
             return;

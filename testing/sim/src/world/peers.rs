@@ -1,7 +1,7 @@
 //! Connects nodes and delivers their packets.
 
+use group::{Disconnect, Notice, PeerMessage, Refusal};
 use raft::{Message, NodeId};
-use replica::{Disconnect, Notice, PeerMessage, Refusal};
 
 use crate::judges::Fact;
 use crate::report::{FaultClass, TraceKind};
@@ -84,7 +84,10 @@ impl World {
             if !is_cut && is_told && self.nodes[node].is_awake(self.now_us) {
                 let peer = self.nodes[peer].id;
                 self.input(node, |replica, now| {
-                    replica.peer_disconnected(now, peer, Disconnect::Reset);
+                    replica
+                        .at(now)
+                        .group_mut()
+                        .peer_disconnected(peer, Disconnect::Reset);
                 });
             }
         }
@@ -151,7 +154,7 @@ impl World {
             return;
         }
         self.input(node, |replica, now| {
-            replica.peer_disconnected(now, peer, reason);
+            replica.at(now).group_mut().peer_disconnected(peer, reason);
         });
     }
 
@@ -227,7 +230,9 @@ impl World {
         let is_open = self.network.pair(from, to).epoch == epoch && !self.network.is_cut(from, to);
         if is_open && self.nodes[to].is_awake(self.now_us) {
             let sender = self.nodes[from].id;
-            self.input(to, |replica, now| replica.peer_sending(now, sender, size));
+            self.input(to, |replica, now| {
+                replica.at(now).group_mut().peer_sending(sender, size)
+            });
         }
     }
 

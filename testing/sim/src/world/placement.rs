@@ -1,7 +1,7 @@
 //! Zones and priorities: the settings in a run, and the judge of handovers.
 
+use group::Placement;
 use raft::NodeId;
-use replica::Placement;
 
 use crate::judges::Violation;
 use crate::world::World;

@@ -4,9 +4,10 @@
 //! writes that wait at once (group commit), works for a while, and reports; a crash in between finds
 //! them written and not synced.
 
+use gateway::{DrainTimes, Held};
+use group::{Disconnect, PeerMessage, Write, storage};
 use raft::{NodeId, WriteId};
-use replica::{Disconnect, Output, PeerMessage, Replica, Write, storage};
-use replica::{DrainTimes, Held};
+use replica::{Output, Replica};
 use vfs::Crash;
 use wal::{Preparation, Record, RecordKind, Space, WalError};
 
@@ -52,7 +53,7 @@ impl World {
     }
 
     /// Gives a running process an input and schedules the end of its turn.
-    pub(super) fn input(&mut self, node: usize, act: impl FnOnce(&mut Replica, replica::Now)) {
+    pub(super) fn input(&mut self, node: usize, act: impl FnOnce(&mut Replica, group::Now)) {
         let now = self.nodes[node].clock.at(self.now_us);
         let Some(process) = &mut self.nodes[node].process else {
             return;
@@ -85,7 +86,7 @@ impl World {
         let Some(process) = self.process(node, life) else {
             return;
         };
-        if let Some(due_us) = process.replica.next_turn_us()
+        if let Some(due_us) = process.replica.group().next_message_us()
             && process.deadline_us.replace(due_us) != Some(due_us)
         {
             let wait_us = clock.true_us(due_us.saturating_sub(clock.at(now_us).mono_us));
@@ -441,7 +442,7 @@ impl World {
     /// freed its keys for a load that failed.
     fn gave_up(&mut self, node: usize, reason: &str) {
         self.crash(node, Crash::Process, reason);
-        match reason == replica::KEYS_LOST || reason.starts_with(STOP_REASON) {
+        match reason == group::KEYS_LOST || reason.starts_with(STOP_REASON) {
             true => self.restart_later(node),
             false => self.refused(node, reason.to_owned()),
         }
@@ -655,7 +656,10 @@ impl World {
             let entries: Result<Vec<_>, _> = records.into_iter().map(storage::entry).collect();
             match entries {
                 Ok(entries) => self.input(node, |replica, now| {
-                    replica.entries_read(now, read.request, entries);
+                    replica
+                        .at(now)
+                        .group_mut()
+                        .entries_read(read.request, entries);
                 }),
                 Err(error) => self.gave_up(node, &error.to_string()),
             }
@@ -687,11 +691,13 @@ impl World {
         } else {
             process.wal.room_for_entries()
         };
-        process.replica.disk_room(room);
+        process.replica.group_mut().set_disk_room(room);
         if is_low != process.disk_is_low {
             process.disk_is_low = is_low;
             self.archive_disk_changed(node);
-            self.input(node, |replica, now| replica.disk_space(now, is_low));
+            self.input(node, |replica, now| {
+                replica.at(now).group_mut().set_disk_full(is_low)
+            });
         }
         Ok(())
     }

@@ -3,8 +3,10 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
+use gateway::Witness;
+use group::Disconnect;
+use kv::SearchJob;
 use raft::SendSnapshot;
-use replica::{Disconnect, SearchJob, Witness};
 
 /// A scheduled event. Nodes and clients are indices from 0.
 ///
@@ -106,7 +108,7 @@ pub(super) enum Event {
     ClientLeft {
         node: usize,
         life: u32,
-        session: replica::ClientId,
+        session: gateway::ClientId,
     },
     /// A client's timer.
     ClientWake { client: usize },

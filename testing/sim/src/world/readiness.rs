@@ -1,8 +1,9 @@
 //! Judges the health that nodes report. A healed cluster gets one lasting fault, whose right verdicts are known.
 
 use buggify::Point;
+use gateway::{ClientId, ClientInfo};
 use raft::NodeId;
-use replica::{ClientId, ClientInfo, Replica};
+use replica::Replica;
 
 use crate::judges::Violation;
 use crate::judges::shadow::is_quorum;
@@ -85,8 +86,9 @@ impl World {
         let readers = Vec::from_iter(readers);
         self.demand(self.swarm.request_timeout_ms * 1_000, |world| {
             let is_answered = |(node, client): &&(usize, Option<ClientId>)| {
-                let reply =
-                    |it: &Replica| client.is_some_and(|id| it.client_output(id) == b"$-1\r\n");
+                let reply = |it: &Replica| {
+                    client.is_some_and(|id| it.gateway.client_output(id) == b"$-1\r\n")
+                };
                 world.holds_on(*node, reply)
             };
             let (node, _) = readers.iter().find(|it| !is_answered(it))?;
@@ -102,7 +104,8 @@ impl World {
         self.wait_for(2 * self.overdue_us() + 1_000_000, |_| false);
         self.expect(node, "is ready", false, |it| it.metrics().ready);
         let process = self.nodes[node].process.as_mut().zip(subscriber);
-        let is_kept = process.is_some_and(|(it, client)| it.replica.client_wants_input(client));
+        let is_kept =
+            process.is_some_and(|(it, client)| it.replica.gateway.client_wants_input(client));
         self.expect(node, "keeps its subscriber", false, |_| is_kept);
         self.cut_off(node, false);
     }

@@ -133,7 +133,7 @@ impl World {
         if due.is_some() {
             scrub(&mut process.wal).or_else(|error| process.wal.begin_repair(error))?;
         }
-        if process.replica.log_repair().cause.is_some() {
+        if process.replica.group().log_repair().cause.is_some() {
             for _ in 0..REMOVALS_PER_TICK {
                 process.wal.remove_obsolete()?;
             }
@@ -156,7 +156,7 @@ impl World {
             return Ok(());
         };
         process.is_to_prepare = true;
-        let is_new = state.damage_count > process.replica.log_repair().damage_count;
+        let is_new = state.damage_count > process.replica.group().log_repair().damage_count;
         if is_new {
             (process.repairs.found_us, process.repairs.found_segment) = (local_us, segment);
         }
@@ -173,7 +173,9 @@ impl World {
             vfs.halt_at_operation(vfs.operations() + 1 + self.below(CLASS, 40) as u64);
             self.struck(FaultClass::CrashInDisk, &[node], || "in a repair".into());
         }
-        self.input(node, |replica, now| replica.log_repair_changed(now, state));
+        self.input(node, |replica, now| {
+            replica.at(now).group_mut().log_repair_changed(state)
+        });
         Ok(())
     }
 
@@ -182,7 +184,7 @@ impl World {
         for node in 0..self.nodes.len() {
             if let Some(process) = &mut self.nodes[node].process {
                 process.repairs.flips.clear();
-                if process.replica.log_repair().damage_count > REPAIRS_MAX {
+                if process.replica.group().log_repair().damage_count > REPAIRS_MAX {
                     self.kill(node, Crash::Process);
                 }
             }
@@ -193,7 +195,12 @@ impl World {
     pub(super) fn demand_repairs(&mut self, core: &[usize]) {
         self.demand(REPAIR_US_MAX, |world| {
             core.iter().find_map(|&node| {
-                let state = world.nodes[node].process.as_ref()?.replica.log_repair();
+                let state = world.nodes[node]
+                    .process
+                    .as_ref()?
+                    .replica
+                    .group()
+                    .log_repair();
                 (state.cause.is_some()).then(|| format!("n{} still repairs: {state:?}", node + 1))
             })
         });
@@ -215,7 +222,7 @@ fn scrub(wal: &mut Wal) -> Result<(), WalError> {
 /// Describes a step of a repair that nothing keeps the node from.
 fn overdue_step(process: &Process, local_us: u64) -> Option<String> {
     let replica = &process.replica;
-    let (state, raft) = (replica.log_repair(), replica.raft());
+    let (state, raft) = (replica.group().log_repair(), replica.raft());
     if state.cause.is_none() {
         let count = state.damage_count;
         return (count > REPAIRS_MAX).then(|| format!("goes on after {count} repairs"));

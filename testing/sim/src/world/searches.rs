@@ -1,6 +1,6 @@
 //! The threads that work on search indexes. A job runs after a random delay, and ends with its process.
 
-use replica::SearchJob;
+use kv::SearchJob;
 
 use crate::tape::{Site, SiteKind};
 use crate::world::World;
@@ -29,6 +29,8 @@ impl World {
                 .push(resumes_us, Event::Search { node, life, job });
         }
         job.run();
-        self.input(node, |replica, now| replica.search_job_done(now, *job));
+        self.input(node, |replica, now| {
+            replica.at(now).node().end_search_job(*job)
+        });
     }
 }

@@ -3,8 +3,8 @@
 //! It judges *progress*: there is no election without a failure, elections end, a leader with a hung disk gives way,
 //! and a large value crosses each link about once.
 
+use gateway::ClientId;
 use raft::Term;
-use replica::ClientId;
 use vfs::Crash;
 
 use crate::judges::Violation;
@@ -93,7 +93,9 @@ impl World {
     /// Describes the reply to a [visit](World::visit), unless it has come and is no error.
     pub(super) fn missing_result(&self, node: usize, session: Option<ClientId>) -> Option<String> {
         let both = self.nodes[node].process.as_ref().zip(session);
-        let reply = both.map_or(&[][..], |(it, session)| it.replica.client_output(session));
+        let reply = both.map_or(&[][..], |(it, session)| {
+            it.replica.gateway.client_output(session)
+        });
         matches!(reply, [] | [b'-', ..])
             .then(|| format!("n{} has answered \"{}\"", node + 1, reply.escape_ascii()))
     }

@@ -5,9 +5,9 @@
 
 use std::path::Path;
 
+use group::{GAVE_WAY, LoadedSnapshot, Snapshot, SnapshotLoader};
+use kv::Spill;
 use raft::{EntryId, SnapshotMeta};
-use replica::GAVE_WAY;
-use replica::{LoadedSnapshot, Snapshot, SnapshotLoader, Spill};
 use snapshot::{CheckedFiles, Directory, Found, Meta, Position, SnapshotError, Writer};
 use vfs::Vfs;
 
@@ -84,7 +84,7 @@ impl Snapshots {
         })
     }
 
-    pub(super) fn note_write(&mut self, write: &replica::Write) {
+    pub(super) fn note_write(&mut self, write: &group::Write) {
         if let Some(writing) = &mut self.writing {
             writing.logged_bytes += write
                 .records
@@ -133,7 +133,7 @@ impl World {
         let Some(process) = &self.nodes[node].process else {
             return;
         };
-        let hash = process.replica.state_hash();
+        let hash = process.replica.group().machine().state_hash();
         self.see(&Fact::State {
             node: id,
             index: last.index,
@@ -201,7 +201,9 @@ impl World {
         let directory = process.snapshots.directory.clone();
         if writing.blocks.lease().is_revoked() && !writing.blocks.is_complete() {
             drop(writing);
-            return self.input(node, |replica, now| replica.snapshot_failed(now, GAVE_WAY));
+            return self.input(node, |replica, now| {
+                replica.at(now).group_mut().snapshot_failed(GAVE_WAY)
+            });
         }
         if writing.is_last_step() {
             self.arm_crash_in_snapshot(node);
@@ -221,7 +223,9 @@ impl World {
                 drop(writing);
                 let reason = error.to_string();
                 if !self.crashed_in_file(node) {
-                    self.input(node, |replica, now| replica.snapshot_failed(now, &reason));
+                    self.input(node, |replica, now| {
+                        replica.at(now).group_mut().snapshot_failed(&reason)
+                    });
                 }
             }
         }

@@ -2,8 +2,8 @@
 //! rejoins.
 
 use buggify::Point;
+use group::PeerMessage;
 use raft::{NodeId, Term, TimeoutNow};
-use replica::PeerMessage;
 
 use crate::judges::Violation;
 use crate::judges::shadow::is_quorum;

@@ -6,8 +6,8 @@
 //! begun to load needs no connection. The `snapshot` crate chooses the file and the receiver's answer,
 //! as on a server.
 
+use group::{LoadedSnapshot, SnapshotLoader};
 use raft::{EntryId, LogIndex, NodeId, SendSnapshot, Term};
-use replica::{LoadedSnapshot, SnapshotLoader};
 use snapshot::{Answer, FileId, NoTransfer, Received, Receiver, SnapshotError, TransferSource};
 
 use crate::judges::{Fact, Violation};
@@ -76,7 +76,10 @@ impl World {
     pub(super) fn begin_transfer(&mut self, from: usize, request: SendSnapshot) {
         let Some(to) = self.node_of(request.to) else {
             return self.input(from, |replica, now| {
-                replica.snapshot_sent(now, request.to, EntryId::ZERO, false)
+                replica
+                    .at(now)
+                    .group_mut()
+                    .snapshot_sent(request.to, EntryId::ZERO, false)
             });
         };
         let lives = (self.nodes[from].life, self.nodes[to].life);
@@ -103,7 +106,10 @@ impl World {
                 self.report.transfers += 1;
                 self.transfer_later(number, 2 * self.swarm.latency_us);
                 self.input(from, |replica, now| {
-                    replica.snapshot_sending(now, request.to, last);
+                    replica
+                        .at(now)
+                        .group_mut()
+                        .snapshot_sending(request.to, last);
                 });
             }
             Err(reason) => {
@@ -113,7 +119,10 @@ impl World {
                     text: format!("no snapshot for {}: {reason}", request.to),
                 });
                 self.input(from, |replica, now| {
-                    replica.snapshot_sent(now, request.to, EntryId::ZERO, false);
+                    replica
+                        .at(now)
+                        .group_mut()
+                        .snapshot_sent(request.to, EntryId::ZERO, false);
                 });
             }
         }
@@ -163,8 +172,8 @@ impl World {
         let id = self.nodes[node].id;
         self.see(&Fact::SnapshotLost { node: id });
         self.input(node, |replica, now| {
-            replica.snapshot_lost(now);
-            replica.request_snapshot(now);
+            replica.at(now).group_mut().snapshot_lost();
+            replica.at(now).group_mut().request_snapshot();
         });
     }
 
@@ -219,7 +228,9 @@ impl World {
 
     fn install_failed(&mut self, node: usize, life: u32) {
         if self.process(node, life).is_some() {
-            self.input(node, |replica, now| replica.install_failed(now));
+            self.input(node, |replica, now| {
+                replica.at(now).group_mut().install_failed()
+            });
         }
     }
 
@@ -284,7 +295,10 @@ impl World {
                 if let Ok(true) = transfer.source.resume_with(part, &mut |_, _| true) {
                     let peer = transfer.peer;
                     self.input(from, |replica, now| {
-                        replica.snapshot_sending(now, peer, last_of(&part));
+                        replica
+                            .at(now)
+                            .group_mut()
+                            .snapshot_sending(peer, last_of(&part));
                     });
                 }
                 Ok(Stage::Offered { is_first: false })
@@ -372,7 +386,7 @@ impl World {
             let before = replica.raft().applied_index();
             replica.install(now, loaded);
             let after = replica.raft().applied_index();
-            hash = (after > before).then(|| replica.state_hash());
+            hash = (after > before).then(|| replica.group().machine().state_hash());
         });
         self.remove_replaced_snapshots(to, last);
         let id = self.nodes[to].id;
@@ -407,7 +421,10 @@ impl World {
             self.take_another_snapshot(from);
         }
         self.input(from, |replica, now| {
-            replica.snapshot_sent(now, to, last, is_installed);
+            replica
+                .at(now)
+                .group_mut()
+                .snapshot_sent(to, last, is_installed);
         });
     }
 

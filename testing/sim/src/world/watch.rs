@@ -1,7 +1,7 @@
 //! Facts for the judges, the trace, and the fingerprint of a run.
 
+use group::{Notice, PeerMessage};
 use raft::{NodeId, Role};
-use replica::{Notice, PeerMessage};
 
 use crate::history::Operation;
 use crate::judges::{Fact, View};
@@ -71,7 +71,7 @@ impl World {
         let Some(mut process) = self.nodes[node].process.take() else {
             return;
         };
-        if !process.knows_time && process.replica.log_time_ms().is_some() {
+        if !process.knows_time && process.replica.group().log_clock().time_ms().is_some() {
             process.knows_time = true;
             self.show_clocks();
         }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use group::founding::Plan;
 use raft::NodeId;
-use replica::founding::Plan;
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 

@@ -93,8 +93,9 @@ impl Gateway {
         }
     }
 
-    /// Completes a [`BackupRequest`].
-    pub fn answer_backup(&mut self, client: ClientId, answer: &Result<BackupAnswer, String>) {
+    /// Completes a `BackupRequest` with its result, or with an error text for the client.
+    pub fn answer_backup(&mut self, client: ClientId, answer: Result<BackupAnswer, String>) {
+        let answer = &answer;
         if matches!(self.awaited(client), Some(Awaited::Backup)) {
             self.answer_blocked(client, |out| write(answer, out));
         }

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use replica::report::{Field, lines, numbered, written};
-use replica::{AttachedReport, FeedReport, Replica, record};
+use gateway::report::{Field, lines, numbered, written};
+use gateway::{AttachedReport, FeedReport, record};
+use replica::Replica;
 use shards::{ShardId, Standing, State};
 
 use super::ShardTable;
@@ -58,11 +59,12 @@ impl Bulletins {
         leads: bool,
         status: impl FnOnce() -> Status,
     ) {
-        if !leads || replica.shards().standing() != Standing::Open {
+        if !leads || replica.store().shards().standing() != Standing::Open {
             return self.unsent.clear();
         }
         if self.unsent.is_empty() && now_us >= self.next_round_us {
-            (self.unsent, self.next_round_us) = (receivers(replica.shards()), now_us + ROUND_US);
+            (self.unsent, self.next_round_us) =
+                (receivers(replica.store().shards()), now_us + ROUND_US);
         }
         let addresses = self
             .unsent

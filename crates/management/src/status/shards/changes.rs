@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use replica::report::numbered;
+use gateway::report::numbered;
 use shards::{SlotSet, Status};
 
 use super::{ShardInfo, ShardTable};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replica::{AttachedReport, FeedReport, record};
+use gateway::{AttachedReport, FeedReport, record};
 use shards::{Move, Overview, Shard, ShardId, ShardView, SlotSet, Standing, State, Status};
 
 use crate::status::journal::Event;

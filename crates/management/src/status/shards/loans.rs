@@ -2,7 +2,7 @@
 //!
 //! Every replica of a shard has the same loans. An operation counts only at the node of its client.
 
-use replica::{Metrics, record};
+use gateway::{Metrics, record};
 use serde_json::{Value, json};
 use shards::ShardId;
 
@@ -49,12 +49,7 @@ pub(in crate::status) struct LoanWatch {
 }
 
 impl LoanWatch {
-    pub(in crate::status) fn observe(
-        &mut self,
-        now_us: u64,
-        metrics: &Metrics,
-        is_sample: bool,
-    ) {
+    pub(in crate::status) fn observe(&mut self, now_us: u64, metrics: &Metrics, is_sample: bool) {
         let recent_us = self.crowded_us.filter(|it| now_us < it + CROWDED_US);
         self.crowded_us = metrics.loans_crowded.then_some(now_us).or(recent_us);
         if is_sample {

@@ -357,8 +357,8 @@ fn levels(table: &ShardTable) -> Option<Problem> {
             format!(
                 "shard {} runs at feature {} and another at {}, so no slots move between them",
                 shard.number,
-                replica::FeatureLevels::name(lowest),
-                replica::FeatureLevels::name(highest)
+                group::entry::features::FeatureLevels::name(lowest),
+                group::entry::features::FeatureLevels::name(highest)
             ),
             "Finish the upgrade. To see what holds it back",
             tool(shard, "status"),

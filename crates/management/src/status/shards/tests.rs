@@ -1,4 +1,4 @@
-use replica::report::{Field, lines};
+use gateway::report::{Field, lines};
 use shards::{Contact, Facts, Member, Move, Overview, ShardView, SlotRange, State, Step};
 
 use super::*;

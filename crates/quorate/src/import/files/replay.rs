@@ -69,7 +69,7 @@ impl Touched {
     pub(super) fn note(&mut self, args: &[&[u8]]) {
         let request = index_request(args);
         let args = request.as_deref().unwrap_or(args);
-        let Some(spec) = replica::COMMANDS.lookup_request(args) else {
+        let Some(spec) = gateway::COMMANDS.lookup_request(args) else {
             return;
         };
         match (spec.container, spec.name) {
@@ -149,7 +149,7 @@ impl Replay {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let mut replay = Replay {
             store: Store::with_spill(crate::spill::temporary())
-                .with_commands(&replica::COMMANDS)
+                .with_commands(&gateway::COMMANDS)
                 .replaying_redis(),
             measured_bytes: 0,
             database: 0,
@@ -422,7 +422,7 @@ impl Replay {
 
     /// Runs a command. The error is the text of an error reply.
     fn call(&mut self, database: u32, args: &[&[u8]]) -> Result<Value, String> {
-        let spec = replica::COMMANDS.lookup_request(args);
+        let spec = gateway::COMMANDS.lookup_request(args);
         let spec = spec.ok_or("Quorate does not have this command")?;
         if let Some(reason) = spec.refusal {
             return Err(reason.to_owned());

@@ -241,7 +241,7 @@ impl Info {
         let lines = self.fields().filter_map(|(name, fields)| {
             let name = name.strip_prefix("cmdstat_")?;
             let calls = fields.strip_prefix("calls=")?.split(',').next()?;
-            let is_write = match replica::COMMANDS.lookup_full_name(name.as_bytes()) {
+            let is_write = match gateway::COMMANDS.lookup_full_name(name.as_bytes()) {
                 Some(spec) => spec.flags.contains(CommandFlags::WRITE),
                 None => name != "replconf" && !name.contains('|'),
             };

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use gateway::{Latencies, Traffic};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use replica::{Latencies, Traffic};
 
 use super::Kind;
 use crate::status::NodeInfo;

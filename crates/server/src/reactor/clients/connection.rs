@@ -11,7 +11,9 @@
 use std::collections::VecDeque;
 use std::io;
 
-use replica::{Backlog, ClientId, Now, Replica};
+use gateway::{Backlog, ClientId};
+use group::Now;
+use replica::Replica;
 use tracing::{debug, info, warn};
 
 use super::Traffic;
@@ -142,7 +144,9 @@ impl Connection {
             return self.read_socket(buffer, traffic);
         }
         let count = self.unread.take(buffer);
-        replica.set_client_read_ahead(self.id, self.unread.len());
+        replica
+            .gateway
+            .set_client_read_ahead(self.id, self.unread.len());
         Input::Bytes(count)
     }
 
@@ -154,11 +158,11 @@ impl Connection {
         buffer: &mut [u8],
         traffic: &mut Traffic,
     ) -> Input {
-        let state = replica.client_state(self.id);
+        let state = replica.gateway.client_state(self.id);
         let length = match self.phase {
             Phase::Closing { .. } => {
                 self.unread = Unread::default();
-                replica.set_client_read_ahead(self.id, 0);
+                replica.gateway.set_client_read_ahead(self.id, 0);
                 buffer.len()
             }
             Phase::Open if self.is_full() || state.may_block => {
@@ -176,7 +180,9 @@ impl Connection {
     /// Keeps bytes that the replica does not take now.
     pub(super) fn keep(&mut self, replica: &mut Replica, input: &[u8]) {
         self.unread.push(input);
-        replica.set_client_read_ahead(self.id, self.unread.len());
+        replica
+            .gateway
+            .set_client_read_ahead(self.id, self.unread.len());
     }
 
     /// Lets the socket's thread read on, as if all but the last `kept_bytes` were taken.
@@ -202,14 +208,20 @@ impl Connection {
         let (Owner::Reactor(socket), id) = (&mut self.owner, self.id) else {
             return Ok(0);
         };
-        if socket.is_read_closed() && replica.client_state(id).has_unsent_pops {
+        if socket.is_read_closed() && replica.gateway.client_state(id).has_unsent_pops {
             if socket.is_broken() {
                 return Err(io::ErrorKind::BrokenPipe.into());
             } else if now.mono_us < self.probe_until_us {
                 return Ok(0);
             } else if self.probe_count < PROBE_COUNT {
-                let count = socket.write(replica.client_output(id).get(..1).unwrap_or_default())?;
-                replica.client_written(id, count);
+                let count = socket.write(
+                    replica
+                        .gateway
+                        .client_output(id)
+                        .get(..1)
+                        .unwrap_or_default(),
+                )?;
+                replica.gateway.client_written(id, count);
                 self.probe_count += count as u8;
                 self.probe_until_us = now.mono_us + PROBE_US;
                 self.retry_us = self.probe_until_us;
@@ -218,21 +230,21 @@ impl Connection {
         }
         let mut sent_bytes = 0;
         while socket.is_writable() {
-            let needs_receipt = replica.output_needs_receipt(id);
+            let needs_receipt = replica.gateway.output_needs_receipt(id);
             self.awaits_receipt = needs_receipt && !receipts.may_store();
             if self.awaits_receipt {
                 self.retry_us = 0;
                 break;
             }
-            if needs_receipt && let Some(receipt) = replica.receipt_for_output(id) {
+            if needs_receipt && let Some(receipt) = replica.gateway.receipt_for_output(id) {
                 receipts.store(receipt)?;
             }
-            let count = socket.write(replica.client_output(id))?;
+            let count = socket.write(replica.gateway.client_output(id))?;
             if count > 0 {
-                replica.client_written(id, count);
+                replica.gateway.client_written(id, count);
                 sent_bytes += count;
             }
-            if count == 0 || replica.client_output_bytes(id) == 0 {
+            if count == 0 || replica.gateway.client_output_bytes(id) == 0 {
                 break;
             }
         }
@@ -241,13 +253,13 @@ impl Connection {
 
     /// Returns true if this tick should write without an event.
     pub(super) fn retries_write(&mut self, replica: &Replica, now: Now) -> bool {
-        if now.mono_us < self.retry_us || replica.client_output_bytes(self.id) == 0 {
+        if now.mono_us < self.retry_us || replica.gateway.client_output_bytes(self.id) == 0 {
             return false;
         }
         self.retry_us = now.mono_us + WRITE_RETRY_US;
         match &mut self.owner {
             // A write counts the pops as sent, even if the socket takes nothing.
-            Owner::Reactor(_) if replica.client_state(self.id).has_unsent_pops => {}
+            Owner::Reactor(_) if replica.gateway.client_state(self.id).has_unsent_pops => {}
             Owner::Reactor(socket) => socket.set_writable(),
             Owner::Thread(remote) => return remote.set_writable(),
         }
@@ -258,7 +270,7 @@ impl Connection {
     pub(super) fn half_close(&mut self, replica: &Replica, now: Now, open_us: u64) -> Fate {
         let mut has_given_up = false;
         if self.phase == Phase::Open {
-            let state = replica.client_state(self.id);
+            let state = replica.gateway.client_state(self.id);
             has_given_up = open_us >= self.progress_us + GIVEN_UP_US
                 && (state.may_block || state.waits_for_search)
                 && self.is_flushed(replica);
@@ -272,8 +284,8 @@ impl Connection {
 
     /// Notes that the replica closes the connection.
     pub(super) fn begin_close(&mut self, replica: &Replica, now: Now) {
-        self.was_busy = replica.client_is_busy(self.id) || !self.is_flushed(replica);
-        let has_quit = replica.client_state(self.id).has_quit;
+        self.was_busy = replica.gateway.client_is_busy(self.id) || !self.is_flushed(replica);
+        let has_quit = replica.gateway.client_state(self.id).has_quit;
         let by_us = (!has_quit).then_some(now.mono_us + CLOSE_TIMEOUT_US);
         (self.phase, self.progress_us) = (Phase::Closing { by_us }, now.mono_us);
     }
@@ -286,14 +298,14 @@ impl Connection {
         if self.is_ending() && self.is_finished(replica) {
             return Fate::Ends;
         }
-        let bytes = replica.client_output_bytes(self.id);
-        let is_subscriber = replica.client_is_subscriber(self.id);
-        let limits = replica.client_output_limits(is_subscriber);
+        let bytes = replica.gateway.client_output_bytes(self.id);
+        let is_subscriber = replica.gateway.client_is_subscriber(self.id);
+        let limits = replica.gateway.client_output_limits(is_subscriber);
         match limits.judge(bytes, has_sent, is_subscriber) {
             Backlog::Small => self.soft_since_us = None,
             Backlog::Shrinking => self.soft_since_us = Some(now.mono_us),
             Backlog::Large => self.soft_since_us = self.soft_since_us.or(Some(now.mono_us)),
-            Backlog::TooLarge if replica.is_client_output_excused(self.id) => {
+            Backlog::TooLarge if replica.gateway.is_client_output_excused(self.id) => {
                 self.soft_since_us.get_or_insert(now.mono_us);
             }
             Backlog::TooLarge => {
@@ -315,7 +327,7 @@ impl Connection {
         now: Now,
         watched: &mut Vec<ClientId>,
     ) -> Fate {
-        let is_held_back = !replica.client_wants_input(self.id);
+        let is_held_back = !replica.gateway.client_wants_input(self.id);
         if self.is_finished(replica) || self.is_overdue(replica, now, is_held_back) {
             return Fate::Ends;
         }
@@ -329,8 +341,8 @@ impl Connection {
     /// Returns the most that the replica takes in this turn. After 0, it resumes the client itself.
     #[inline]
     pub(super) fn input_bytes_max(&self, replica: &mut Replica) -> usize {
-        match replica.client_wants_input(self.id) {
-            true => replica.client_input_bytes_max(self.id),
+        match replica.gateway.client_wants_input(self.id) {
+            true => replica.gateway.client_input_bytes_max(self.id),
             false => 0,
         }
     }
@@ -361,7 +373,7 @@ impl Connection {
 
     /// Returns true if nothing remains to be done for a client that leaves.
     fn is_finished(&self, replica: &Replica) -> bool {
-        let state = replica.client_state(self.id);
+        let state = replica.gateway.client_state(self.id);
         if self.is_broken() && (state.may_block || state.waits_for_search) {
             return true;
         }
@@ -371,7 +383,7 @@ impl Connection {
             // The end of the input may stand behind requests that have no room.
             Phase::Open => is_blocked && self.is_ending(),
             Phase::HalfClosed => {
-                is_blocked || (self.unread.is_empty() && replica.client_is_idle(self.id))
+                is_blocked || (self.unread.is_empty() && replica.gateway.client_is_idle(self.id))
             }
             Phase::Closing { .. } => true,
         };
@@ -381,9 +393,11 @@ impl Connection {
     /// Returns true if a deadline has passed, and logs which.
     fn is_overdue(&self, replica: &Replica, now: Now, is_held_back: bool) -> bool {
         let (client, silent_us) = (&*self.address, now.mono_us - self.progress_us);
-        let limits = replica.client_output_limits(replica.client_is_subscriber(self.id));
+        let limits = replica
+            .gateway
+            .client_output_limits(replica.gateway.client_is_subscriber(self.id));
         let is_slow = |since_us| limits.is_too_slow(now.mono_us - since_us);
-        let state = replica.client_state(self.id);
+        let state = replica.gateway.client_state(self.id);
         let lacks_room = is_held_back && state.read_ahead_room_bytes == 0;
         // A worker that is not read could leave unseen, and take a job with it.
         let is_stuck = state.waits_for_key || (self.is_full() && silent_us >= STUCK_US);
@@ -422,7 +436,7 @@ impl Connection {
 
     /// Returns true if the socket has all of the client's output.
     fn is_flushed(&self, replica: &Replica) -> bool {
-        replica.client_output_bytes(self.id) == 0
+        replica.gateway.client_output_bytes(self.id) == 0
             && match &self.owner {
                 Owner::Reactor(socket) => !socket.has_unsent_records(),
                 Owner::Thread(remote) => remote.is_flushed(),

@@ -1,7 +1,9 @@
 //! The two steps of a turn that concern the I/O threads: taking their reports, and posting their orders.
 
+use gateway::ClientId;
+use group::Now;
 use mio::Registry;
-use replica::{ClientId, Now, Replica};
+use replica::Replica;
 
 use super::connection::Owner;
 use super::io_thread::{Report, WINDOW_BYTES};
@@ -107,9 +109,9 @@ impl Clients {
             remote.written(count, is_full);
         }
         if count > 0 {
-            replica.client_written(id, count);
+            replica.gateway.client_written(id, count);
         }
-        if is_full || replica.client_output_bytes(id) == 0 {
+        if is_full || replica.gateway.client_output_bytes(id) == 0 {
             self.judge(registry, replica, now, id, count > 0);
         } else {
             // The limits concern only the bytes that the socket refuses.

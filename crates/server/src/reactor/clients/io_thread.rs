@@ -9,9 +9,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gateway::ClientId;
 use mio::event::Event;
 use mio::{Events, Poll};
-use replica::ClientId;
 
 use super::mailbox::{Batch, Bell, Mailbox};
 use super::socket::{Change, Input, Opening, ReadFailure, Socket};

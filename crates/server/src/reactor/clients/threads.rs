@@ -15,8 +15,9 @@ use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
+use gateway::ClientId;
 use mio::{Poll, Waker};
-use replica::{ClientId, Replica};
+use replica::Replica;
 use tracing::error;
 
 use super::io_thread::{Channel, IoThread, Order, Report, TRANSIT_BYTES_MAX, WINDOW_BYTES};
@@ -155,7 +156,7 @@ impl IoThreads {
             Writing::Full => return false,
             Writing::Queued => {}
             Writing::Offered => handle.is_awaited = true,
-            Writing::Ready if replica.client_output_bytes(id) == 0 => return false,
+            Writing::Ready if replica.gateway.client_output_bytes(id) == 0 => return false,
             Writing::Ready if handle.queued.is_empty() && handle.has_room() => {
                 handle.offer(replica, id, remote, is_closing);
             }
@@ -242,7 +243,7 @@ impl IoThreads {
 
     /// Asks for a socket that the reactor must write itself. Returns true if it is on its way.
     fn recall_if_needed(&mut self, replica: &Replica, id: ClientId, remote: &mut Remote) -> bool {
-        if !remote.is_recalled && replica.client_needs_direct_writes(id) {
+        if !remote.is_recalled && replica.gateway.client_needs_direct_writes(id) {
             remote.is_recalled = true;
             let orders = &mut self.threads[remote.thread].orders;
             orders.items.push(Order::Return(id));
@@ -261,12 +262,12 @@ impl Drop for IoThreads {
 
 impl Handle {
     fn offer(&mut self, replica: &Replica, id: ClientId, remote: &mut Remote, is_awaited: bool) {
-        let output = replica.client_output(id);
+        let output = replica.gateway.client_output(id);
         let offered = &output[..output.len().min(remote.offer_bytes_max)];
         self.orders.bytes.extend_from_slice(offered);
         self.orders.items.push(Order::Write(id, offered.len()));
         self.offered_bytes += offered.len();
-        self.is_awaited |= is_awaited || replica.client_awaits_write(id);
+        self.is_awaited |= is_awaited || replica.gateway.client_awaits_write(id);
         remote.writing = Writing::Offered;
     }
 

@@ -3,8 +3,10 @@
 //! In the first four, the leader commits a change of a key that no entry names, while node 3 has those entries and
 //! does not learn of their commit.
 
+use gateway::{ClientId, ClientInfo};
+use group::{Config, Now, PeerInfo, PeerMessage};
 use raft::{ClusterId, LogIndex, Message, NodeId, Recovered};
-use replica::{ClientId, ClientInfo, Config, Now, Output, PeerInfo, PeerMessage, Replica};
+use replica::{Output, Replica, Startup};
 
 pub(super) fn change_by_a_script_is_missed() {
     assert!(after_script());
@@ -67,7 +69,7 @@ fn after_pause() -> bool {
     assert_eq!(trio.ask(1, "DEL a"), b":1\r\n");
     let client = send(&mut trio.replicas[2], early, "EXISTS a");
     trio.replicas[2].drain(trio.now, &mut Output::default());
-    !trio.replicas[2].client_output(client).is_empty()
+    !trio.replicas[2].gateway.client_output(client).is_empty()
 }
 
 /// Node 2 becomes the leader before it has applied the entry that switches leases on.
@@ -85,7 +87,7 @@ fn after_switch() -> bool {
     trio.sleeper = None;
     let client = send(&mut trio.replicas[2], trio.now, "EXISTS a");
     trio.replicas[2].drain(trio.now, &mut Output::default());
-    assert_eq!(trio.replicas[2].client_output(client), b":1\r\n");
+    assert_eq!(trio.replicas[2].gateway.client_output(client), b":1\r\n");
     is_deleted
 }
 
@@ -119,7 +121,9 @@ impl Trio {
             let mut config = Config::new(ClusterId(1), id, members.collect(), [1; 16]);
             config.election_timeout_ms *= id.0 * id.0;
             config.feature_level_max = level;
-            let mut replica = Replica::new(config, Recovered::default(), None, now).expect("new");
+            let mut replica =
+                Replica::open(Startup::plain(config, Recovered::default(), None, now))
+                    .expect("new");
             for peer in ids().filter(|it| *it != id) {
                 let info = PeerInfo {
                     feature_level: kv::FEATURE_LEVEL,
@@ -165,7 +169,7 @@ impl Trio {
     fn ask(&mut self, id: usize, line: &str) -> Vec<u8> {
         let client = send(&mut self.replicas[id - 1], self.now, line);
         self.settle();
-        self.replicas[id - 1].client_output(client).to_vec()
+        self.replicas[id - 1].gateway.client_output(client).to_vec()
     }
 
     fn pass_ms(&mut self, ms: u64) {

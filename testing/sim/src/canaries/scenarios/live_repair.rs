@@ -1,8 +1,9 @@
 //! Mistakes in the repair of a running node that need a rare state. A lone replica gets made-up reports
 //! from its log.
 
+use group::{Config, Now};
 use raft::{ClusterId, NodeId, Recovered};
-use replica::{Config, Now, Output, Replica};
+use replica::{Output, Replica, Startup};
 use wal::RepairState;
 
 pub(super) fn unreadable_entry_is_awaited_for_ever() {
@@ -38,7 +39,8 @@ impl Lone {
         let members = [(NodeId(1), "127.0.0.1:8001".to_owned())].into();
         let config = Config::new(ClusterId(1), NodeId(1), members, [1; 16]);
         let mut lone = Lone {
-            replica: Replica::new(config, Recovered::default(), None, now).expect("a new node"),
+            replica: Replica::open(Startup::plain(config, Recovered::default(), None, now))
+                .expect("a new node"),
             now,
             has_snapshot_begun: false,
             stop: None,
@@ -85,7 +87,10 @@ impl Lone {
     }
 
     fn report(&mut self, state: RepairState) {
-        self.replica.log_repair_changed(self.now, state);
+        self.replica
+            .at(self.now)
+            .group_mut()
+            .log_repair_changed(state);
         self.run_a_second();
     }
 
@@ -109,7 +114,7 @@ impl Lone {
     }
 
     fn damage(&self, beyond: u64) -> RepairState {
-        let mut state = self.replica.log_repair().clone();
+        let mut state = self.replica.group().log_repair().clone();
         state.damage_count += 1;
         state.cause = Some("a flipped bit".to_owned());
         state.last = self.replica.raft().applied_index().0 + beyond;

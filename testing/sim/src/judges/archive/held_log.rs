@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use group::Write;
 use raft::{LogIndex, NodeId};
-use replica::{Replica, Write};
+use replica::Replica;
 use wal::RecordKind;
 use wal::format::record_bytes;
 

@@ -21,8 +21,9 @@ use std::collections::BTreeMap;
 
 use archive::{Config, Gap, Kind, Name, Origin, Position, Segment, Status};
 use bytes::Bytes;
+use group::Write;
 use raft::{LogIndex, NodeId};
-use replica::{Replica, Write};
+use replica::Replica;
 
 use crate::judges::{Shadow, Violation};
 

@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use archive::{Catalog, Name, Point, Segment};
+use group::{LoadedSnapshot, ReplayError, SnapshotLoader};
 use raft::{EntryKind, LogIndex};
-use replica::{LoadedSnapshot, ReplayError, SnapshotLoader};
 use vfs::{MemVfs, Vfs};
 
 use crate::judges::archive::Contents;

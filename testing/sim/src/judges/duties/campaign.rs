@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use group::PeerMessage;
 use raft::{EntryId, Message, NodeId, RequestVote, Term};
-use replica::PeerMessage;
 
 use crate::judges::shadow::is_quorum;
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};

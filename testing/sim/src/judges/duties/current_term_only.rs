@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use group::PeerMessage;
 use raft::{AppendOutcome, LogIndex, Message, NodeId, PeerStatus, Role, Term};
-use replica::PeerMessage;
 
 use crate::judges::shadow::is_quorum;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};

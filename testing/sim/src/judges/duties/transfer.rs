@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use group::PeerMessage;
 use raft::{LogIndex, Message, NodeId, Term};
-use replica::PeerMessage;
 
 use crate::judges::shadow::Held;
 use crate::judges::{Fact, Judge, Shadow, View, Violation, violation};

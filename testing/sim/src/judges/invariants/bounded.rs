@@ -2,8 +2,9 @@
 //! not committed, entries in memory, reads that wait, messages that wait for the disk. The judge
 //! checks every [`INTERVAL`] steps.
 
+use gateway::Metrics;
+use group::Config;
 use raft::{Entry, PeerStatus, Status};
-use replica::{Config, Metrics};
 
 use crate::judges::shadow::NodeShadow;
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
@@ -101,7 +102,7 @@ impl Judge for Bounded {
         match *fact {
             Fact::Stepped { node, replica, .. } if shadow.steps().is_multiple_of(INTERVAL) => {
                 let (status, metrics) = (replica.raft().status(), replica.metrics());
-                let (held, config) = (replica.held_messages(), replica.config());
+                let (held, config) = (replica.group().held_messages(), replica.config());
                 let node = shadow.node(node);
                 self.check(&status, &measures(&status, &metrics, held, config, node))
             }

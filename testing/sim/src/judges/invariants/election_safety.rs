@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use group::PeerMessage;
 use raft::{NodeId, Role, Term};
-use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 

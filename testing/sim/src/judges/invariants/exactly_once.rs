@@ -10,9 +10,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use gateway::Metrics;
 use group::entry::batch::{self, BatchReader};
 use raft::{EntryKind, LogIndex, NodeId};
-use replica::{Metrics, Replica};
+use replica::Replica;
 
 use crate::history::{Operation, Outcome};
 use crate::judges::shadow::at;

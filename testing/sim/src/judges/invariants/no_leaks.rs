@@ -3,8 +3,9 @@
 //! the commit index. Anything left then would stay for ever (raft pull request 31, hashicorp raft
 //! issue 612).
 
+use gateway::Metrics;
 use raft::{NodeId, Status};
-use replica::{Metrics, Replica};
+use replica::Replica;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 
@@ -37,9 +38,13 @@ pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
     let may_stay = |node: NodeId| {
         let is_member = replica.raft().conf_committed().1.contains(node);
         let is_away = replica::inspect::is_relay(node) || (is_member && !shadow.node(node).up);
-        is_away && !replica.has_active_waits(node)
+        is_away && !replica.store().waits_of(node.0).next().is_some()
     };
-    if let Some(gateway) = replica.waiting_gateways().find(|&node| !may_stay(node)) {
+    if let Some(gateway) = replica
+        .group()
+        .waiting_gateways()
+        .find(|&node| !may_stay(node))
+    {
         return Some(format!(
             "waits of clients of {gateway} are left on {}",
             status.id
@@ -48,7 +53,7 @@ pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
     // The log's own time may move on at any moment, with an entry of the leader's.
     let disk_is_idle = shadow.node(status.id).is_idle();
     let held = if disk_is_idle {
-        replica.held_messages()
+        replica.group().held_messages()
     } else {
         0
     };

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use group::PeerMessage;
 use raft::{Message, NodeId, Term};
-use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 

@@ -3,8 +3,8 @@
 //! responding"). A leader sends entries ahead of its own disk (thesis, section 10.2.1), but it has to
 //! be durably a leader.
 
+use group::PeerMessage;
 use raft::{AppendOutcome, LogIndex, Message, NodeId, Term};
-use replica::PeerMessage;
 
 use crate::judges::invariants::term_monotonic::claimed_term;
 use crate::judges::shadow::{Held, NodeShadow};

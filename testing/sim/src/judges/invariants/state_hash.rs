@@ -54,7 +54,11 @@ impl StateHash {
     pub fn finish(&mut self, replicas: &[&Replica]) -> Result<(), Violation> {
         for replica in replicas.iter().filter(|replica| replica.has_whole_state()) {
             let status = replica.raft().status();
-            self.compare(status.id, status.applied, replica.state_hash())?;
+            self.compare(
+                status.id,
+                status.applied,
+                replica.group().machine().state_hash(),
+            )?;
         }
         Ok(())
     }
@@ -85,7 +89,7 @@ impl Judge for StateHash {
         }
         let is_due = view.applied.0 / INTERVAL != before.0 / INTERVAL;
         if is_due || self.hashes.contains_key(&view.applied) {
-            return self.compare(node, view.applied, replica.state_hash());
+            return self.compare(node, view.applied, replica.group().machine().state_hash());
         }
         Ok(())
     }
@@ -108,7 +112,10 @@ mod tests {
     fn equal_states_are_well_and_so_are_different_ones_after_different_entries() {
         let mut made_up = MadeUp::new(2, StateHash::default());
         let (first, second) = (replica(), replica_that_has_applied());
-        assert_ne!(first.state_hash(), second.state_hash());
+        assert_ne!(
+            first.group().machine().state_hash(),
+            second.group().machine().state_hash()
+        );
         made_up.step_of(1, applied(70), &first);
         made_up.step_of(2, applied(70), &first);
         made_up.step_of(2, applied(71), &second);

@@ -1,8 +1,8 @@
 //! A node's term never falls, whatever crashes lie between: not below what it has told others, and not
 //! below what its disk had confirmed (paper, section 5.1 and figure 2).
 
+use group::PeerMessage;
 use raft::{Message, NodeId, Term};
-use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 

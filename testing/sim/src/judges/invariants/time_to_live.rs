@@ -180,7 +180,7 @@ impl Setting {
         }
         let is_next = real_us - self.looked.0 >= LOOK_PERIOD_US && view.applied >= self.looked.1;
         if view.term == self.term && is_next {
-            let off_ms = replica.clock_off_ms(node);
+            let off_ms = replica.group().clock_off_ms(node);
             self.look_count += u32::from(off_ms.is_some_and(|it| it.abs() <= RIGHT_US_MAX / 1_000));
             self.looked = (real_us, view.last.index);
         }
@@ -393,10 +393,10 @@ impl Judge for TimeToLive {
                 view,
                 replica,
             } => {
-                let knows_time = replica.log_time_ms().is_some();
+                let knows_time = replica.group().log_clock().time_ms().is_some();
                 if knows_time && self.knowing.insert(node) && view.role == Role::Leader {
                     let voters = &shadow.conf(node).voters;
-                    let knows = |voter: &NodeId| replica.clock_off_ms(*voter).is_some();
+                    let knows = |voter: &NodeId| replica.group().clock_off_ms(*voter).is_some();
                     self.found_out(view, voters, voters.iter().all(knows));
                 }
                 if view.role == Role::Leader {

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use group::PeerMessage;
 use raft::{EntryId, LogIndex, Message, NodeId, Term};
-use replica::PeerMessage;
 
 use crate::judges::{Fact, Judge, Shadow, Violation, violation};
 

@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use archive::{Segment, TimelineId};
+use gateway::COMMANDS;
+use group::{LoadedSnapshot, Replay, ReplayStep};
 use raft::{Entry, EntryId, EntryKind, LogIndex};
 use replica::inspect::Batch;
-use replica::{COMMANDS, LoadedSnapshot, Replay, ReplayStep};
 use shards::Step;
 use shards::loans::{AnyEntry, Directive, Entry as LoanEntry};
 

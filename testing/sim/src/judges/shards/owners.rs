@@ -10,9 +10,9 @@ mod loans;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use group::LoadedSnapshot;
 use kv::key_slot;
 use raft::{Entry, LogIndex};
-use replica::LoadedSnapshot;
 use shards::{SlotRange, SlotSet, Standing, State, Transfer};
 
 use crate::judges::Violation;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gateway::Witness;
 use raft::NodeId;
-use replica::Witness;
 
 /// The number of runs over which a node remembers a pop.
 const RUNS_REMEMBERED: u64 = 16;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use group::Applied;
 use kv::{KeyEvent, WAIT_NOTE, WaitNote};
 use raft::NodeId;
-use replica::Applied;
 use replica::inspect::{Batch, BatchRecord, LoggedCommand};
 
 use crate::clients::script;

@@ -1,7 +1,7 @@
 //! The witness checker. It judges a history in O(n log n), using the log positions that servers
 //! report for their replies.
 //!
-//! Simulated replicas report the log entry at which each reply was made ([`replica::Witness`]), and
+//! Simulated replicas report the log entry at which each reply was made ([`gateway::Witness`]), and
 //! the judges know the committed log. So no search is needed. The checker replays the log through a
 //! small model, independent of the product, and compares the replies at each position. The
 //! positions must also agree with what clients saw. They are not trusted: a wrong one shows in the
@@ -43,8 +43,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use group::Applied;
 use raft::{EntryKind, LogIndex, NodeId};
-use replica::Applied;
 
 use crate::clients::Reading;
 use crate::history::{History, Position};

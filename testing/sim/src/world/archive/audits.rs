@@ -111,7 +111,7 @@ impl World {
             point: Point::Latest,
             timeline: None,
             index: last.index,
-            hash: Some(leader.state_hash()),
+            hash: Some(leader.group().machine().state_hash()),
         })
     }
 
@@ -261,7 +261,10 @@ impl World {
             .filter(|(_, replica)| replica.has_whole_state())
             .max_by_key(|(_, replica)| replica.raft().applied_index());
         if let Some((node, replica)) = newest {
-            let (index, hash) = (replica.raft().applied_index(), replica.state_hash());
+            let (index, hash) = (
+                replica.raft().applied_index(),
+                replica.group().machine().state_hash(),
+            );
             self.see(&Fact::State { node, index, hash });
         }
     }
@@ -271,7 +274,7 @@ impl World {
         nodes.iter().filter_map(|&node| {
             let place = &self.nodes[node];
             let process = (place.process.as_ref()).filter(|_| place.wrong_directory.is_none())?;
-            Some((node, process.replica.archive_status()?))
+            Some((node, process.replica.group().archive_status()?))
         })
     }
 

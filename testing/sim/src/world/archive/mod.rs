@@ -12,7 +12,7 @@ mod store;
 
 use archive::Config;
 use buggify::Point;
-use replica::Write;
+use group::Write;
 
 use crate::judges::Violation;
 use crate::judges::archive::{ArchiveJudge, Contents};
@@ -118,7 +118,7 @@ impl World {
         }
         let full_us = archive.nodes[node].full_us;
         let may_drop = process.disk_is_low
-            || process.replica.log_repair().damage_count > 0
+            || process.replica.group().log_repair().damage_count > 0
             || full_us.is_some_and(|full_us| self.now_us <= full_us + TURN_US_MAX)
             || self.swarm.points.contains(&Point::LogTailCut);
         let result = (archive.judge).handed(place.id, write, may_drop, &self.shadow);
@@ -160,12 +160,15 @@ impl World {
         {
             return;
         }
-        archive.judge.note_time(replica.log_time_ms().unwrap_or(0));
-        let count = (replica.archive_status()).map_or(0, |status| status.counters.timelines);
+        archive
+            .judge
+            .note_time(replica.group().log_clock().time_ms().unwrap_or(0));
+        let count =
+            (replica.group().archive_status()).map_or(0, |status| status.counters.timelines);
         let seen = std::mem::replace(&mut archive.nodes[node].timelines, (place.life, count));
         if count > 0 && seen != (place.life, count) {
             // The log may have been cut in this turn, up to the new timeline.
-            let base = match replica.log_repair().cause {
+            let base = match replica.group().log_repair().cause {
                 None => self.shadow.node(place.id).base.index,
                 // A repair cuts first, and the timeline follows from that.
                 Some(_) => raft.base().index,

@@ -340,7 +340,9 @@ impl World {
             self.show_in_store(node, || format!("the archive fails: {reason}"));
         }
         if let Some(id) = id {
-            self.input(node, |replica, now| replica.archive_done(now, id, result));
+            self.input(node, |replica, now| {
+                replica.at(now).group_mut().archive_done(id, result)
+            });
         }
     }
 

@@ -3,8 +3,8 @@
 //! The copies reach each other and the members. A member's dial still leads to the original, so a copy may neither
 //! be admitted nor stop anyone.
 
-use replica::admission::claims::{Original, Standing, judge_claim};
-use replica::admission::{Denial, LivePeer};
+use group::admission::claims::{Original, Standing, judge_claim};
+use group::admission::{Denial, LivePeer};
 use vfs::Crash;
 
 use crate::judges::Violation;

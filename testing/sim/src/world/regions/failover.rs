@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use gateway::RegionReport;
+use group::RegionRole;
 use raft::{EntryId, NodeId};
-use replica::{Region, RegionReport, RegionRole, fail_over, parse_report};
+use replica::{Region, fail_over, parse_report};
 use resp::Value;
 use vfs::Crash;
 

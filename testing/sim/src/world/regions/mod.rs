@@ -5,7 +5,9 @@
 mod copies;
 mod failover;
 
-use replica::{ClientId, FeatureLevels, Replica};
+use gateway::ClientId;
+use group::entry::features::FeatureLevels;
+use replica::Replica;
 use resp::{ReplyBuffer, Value};
 
 use crate::judges::Violation;
@@ -174,7 +176,14 @@ impl World {
     fn reply_to(&self, call: Call) -> Option<Value> {
         let place = Some(&self.nodes[call.node]).filter(|it| it.life == call.life)?;
         let mut buffer = ReplyBuffer::default();
-        buffer.feed(place.process.as_ref()?.replica.client_output(call.session));
+        buffer.feed(
+            place
+                .process
+                .as_ref()?
+                .replica
+                .gateway
+                .client_output(call.session),
+        );
         buffer.next_value().expect("a well-formed reply")
     }
 }

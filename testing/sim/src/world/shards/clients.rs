@@ -239,7 +239,7 @@ impl Cluster {
             (connection.is_up, connection.life) = (true, self.groups[group].world.nodes[node].life);
             if is_plain(client) {
                 let process = self.groups[group].world.nodes[node].process.as_ref();
-                let is_sharded = process.is_some_and(|it| it.replica.shards().is_sharded());
+                let is_sharded = process.is_some_and(|it| it.replica.store().shards().is_sharded());
                 self.records
                     .plain
                     .insert(connection.process, is_sharded || group > 0);

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddrV4;
 
+use group::LoadedSnapshot;
 use raft::NodeId;
-use replica::LoadedSnapshot;
 use shards::{Limits, ShardId, State};
 use vfs::Crash;
 
@@ -303,7 +303,7 @@ impl Cluster {
             .and_then(|it| world.nodes[it.1].process.as_ref());
         let state = leader
             .filter(|_| self.has_branches)
-            .map_or(self.owners.state(group), |it| it.replica.shards());
+            .map_or(self.owners.state(group), |it| it.replica.store().shards());
         let lane = Place { group, node: 0 }.lane();
         let head = format!(
             "group {group}, {stage:?}, whose n1 is {lane} above, {}",

@@ -122,7 +122,9 @@ impl Cluster {
         }
         self.with_world(to.group, |world| {
             world.nodes[to.node].read_clock(world.now_us);
-            world.input(to.node, |replica, now| replica.link_message(now, bytes));
+            world.input(to.node, |replica, now| {
+                replica.at(now).gateway.link_message(bytes)
+            });
         });
     }
 
@@ -132,7 +134,7 @@ impl Cluster {
             .clone();
         self.with_world(to.group, |world| {
             world.input(to.node, |replica, now| {
-                replica.link_sending(now, &address, size)
+                replica.at(now).gateway.link_sending(&address, size)
             });
         });
     }
@@ -141,7 +143,7 @@ impl Cluster {
         if self.groups[sender.group].world.nodes[sender.node].paused_until_us <= self.now_us {
             self.with_world(sender.group, |world| {
                 world.input(sender.node, |replica, now| {
-                    replica.link_broken(now, address, true)
+                    replica.at(now).gateway.sharded.link_broken(address, true)
                 });
             });
         }

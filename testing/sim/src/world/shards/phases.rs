@@ -252,7 +252,7 @@ impl Cluster {
         }
         let replicas = self.groups[self.first].world.replicas();
         let leader = replicas.into_iter().find(|it| it.raft().is_leader());
-        let overview = leader.and_then(|leader| leader.shards_overview());
+        let overview = leader.and_then(|leader| leader.gateway.shards_overview());
         let rests =
             overview.is_some_and(|it| it.is_resting && it.shards.len() == roster.shards().count());
         (!rests && self.owners.state(self.first).is_sharded())

@@ -45,7 +45,7 @@ impl Cluster {
         self.with_world(near, |world| session = world.visit(node, &["GET", key]));
         let reply = |cluster: &Cluster| {
             let process = cluster.groups[near].world.nodes[node].process.as_ref()?;
-            let bytes = process.replica.client_output(session?);
+            let bytes = process.replica.gateway.client_output(session?);
             (!bytes.is_empty()).then(|| bytes.escape_ascii().to_string())
         };
         self.demand(|it| reply(it).is_none().then(|| "a relayed read".to_owned()));

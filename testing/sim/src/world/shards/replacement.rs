@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use group::{LoadedSnapshot, SnapshotLoader};
 use raft::LogIndex;
-use replica::{LoadedSnapshot, SnapshotLoader};
 use shards::{ShardId, Status};
 use snapshot::{Directory, Meta, SnapshotError, Writer};
 use vfs::MemVfs;
@@ -83,8 +83,7 @@ impl World {
         self.shadow = Shadow::after(lost.shadow.ledger(), state.meta.last.index);
         let members = self.nodes.iter().map(|it| (it.id, it.peer_addr.clone()));
         let members: BTreeMap<_, _> = members.collect();
-        let head =
-            replica::adopt(&state.freeze().head, &members).expect("this release has made it");
+        let head = group::adopt(&state.freeze().head, &members).expect("this release has made it");
         let meta = Meta {
             cluster: CLUSTER,
             group: GROUP,

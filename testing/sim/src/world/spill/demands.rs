@@ -169,7 +169,11 @@ impl World {
             node,
             property,
             &format!("answer {} with {reply}", request[0]),
-            |it| client.is_some_and(|id| it.client_output(id).trim_ascii_end() == reply.as_bytes()),
+            |it| {
+                client.is_some_and(|id| {
+                    it.gateway.client_output(id).trim_ascii_end() == reply.as_bytes()
+                })
+            },
         );
     }
 

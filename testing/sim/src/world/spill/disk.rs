@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::panic::resume_unwind;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use replica::{FileRange, SpillDisk, SpillHealth, SpillState};
+use kv::{FileRange, SpillDisk, SpillHealth, SpillState};
 
 use crate::report::FaultClass;
 

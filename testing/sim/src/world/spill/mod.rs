@@ -9,7 +9,8 @@ mod disk;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use replica::{ClusterSetting, Spill, SpillDisk, SpillState};
+use gateway::ClusterSetting;
+use kv::{Spill, SpillDisk, SpillState};
 use vfs::Crash;
 
 use self::disk::Disk;
@@ -131,7 +132,8 @@ pub(super) fn cluster_settings(
 impl Process {
     /// Gives the replica its configured settings of the cluster.
     pub(super) fn configure_cluster(&mut self, swarm: &Swarm) {
-        (self.replica).configure_cluster(cluster_settings(swarm, self.lease.as_ref()));
+        (self.replica).gateway.duties.configured.values =
+            cluster_settings(swarm, self.lease.as_ref());
     }
 }
 

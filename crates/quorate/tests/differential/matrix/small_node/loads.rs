@@ -65,7 +65,7 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 /// Returns all rows that a node serves, or those that `QUORATE_TEST_COMMANDS` selects.
 pub(super) fn rows() -> Vec<&'static CommandSpec> {
-    let rows = replica::COMMANDS
+    let rows = gateway::COMMANDS
         .all()
         .flat_map(|it| it.subcommands.iter().chain([it]));
     let mut rows = Vec::from_iter(rows);

@@ -122,7 +122,7 @@ impl Effects for NoListeners {
 /// Returns the product's reply to a command.
 fn by_product(store: &mut Store, line: &str) -> Reply {
     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    let spec = replica::COMMANDS.lookup(args[0]).expect("a command");
+    let spec = gateway::COMMANDS.lookup(args[0]).expect("a command");
     let mut bytes = Vec::new();
     let mut out = Encoder::new(&mut bytes, Protocol::Resp2);
     if spec.is_write() {

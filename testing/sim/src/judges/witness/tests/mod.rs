@@ -7,9 +7,9 @@ mod types;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use group::Applied;
 use kv::CommandId;
 use raft::NodeId;
-use replica::Applied;
 use replica::inspect::{Batch, BatchRecord, LoggedCommand, WatchedKey};
 
 use crate::history::{Delivery, History, Outcome, Position, Reply};

@@ -369,7 +369,7 @@ impl Deployment<'_> {
             node.crash_disk(Crash::LoseUnsynced);
         }
         self.wait_for(dice.between(2_000_000, 8_000_000), |it| {
-            let standing = it.leader(copy).map(|it| it.1.shards().standing());
+            let standing = it.leader(copy).map(|it| it.1.store().shards().standing());
             it.leader(group).is_none() && standing != Some(Standing::Closed)
         });
         self.cluster.stop_group(copy, "the rehearsal is over");

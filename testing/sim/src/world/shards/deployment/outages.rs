@@ -167,10 +167,10 @@ impl Deployment<'_> {
         let Stage::Listed(number) = self.cluster.groups[group].stage else {
             return None;
         };
-        let roster = self.leader(self.cluster.first)?.1.shards().roster();
+        let roster = self.leader(self.cluster.first)?.1.store().shards().roster();
         let is_open = |group| {
             self.leader(group).is_some_and(|(_, it)| {
-                it.shards().standing() == Standing::Open && it.store().common_version() > 0
+                it.store().shards().standing() == Standing::Open && it.store().common_version() > 0
             })
         };
         let are_active = roster

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use group::entry::features::FeatureLevels;
 use management::config::Address;
 use procedures::admin::Admin;
 use procedures::join::{self, Newcomer};
@@ -10,7 +11,6 @@ use procedures::regions::{failover, rejoin, switchover};
 use procedures::sharding::{self, Addition, Control};
 use procedures::{finish_upgrade, members};
 use raft::NodeId;
-use replica::FeatureLevels;
 use shards::ShardId;
 use wal::Charter;
 

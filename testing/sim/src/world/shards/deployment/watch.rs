@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use gateway::report::Deferred;
 use management::config::Config;
 use management::status::{Network, NodeInfo, Observer, PeerLink, Readings};
 use replica::Replica;
-use replica::report::Deferred;
 use shards::Standing;
 
 use super::drills::SETTLE_US;
@@ -103,7 +103,7 @@ impl Deployment<'_> {
             (
                 Feature::Shards,
                 leaders()
-                    .filter(|it| !it.shards().slots().is_empty())
+                    .filter(|it| !it.store().shards().slots().is_empty())
                     .count()
                     > 1,
             ),
@@ -157,7 +157,7 @@ impl Deployment<'_> {
         let Some((place, leader)) = self.leader(group) else {
             return;
         };
-        let state = leader.shards();
+        let state = leader.store().shards();
         let number = state.number().filter(|_| state.cluster() != 0);
         let work = [
             (Feature::Moves, state.transfer().is_some()),
@@ -191,8 +191,9 @@ impl Deployment<'_> {
             .fold(known, u32::max);
         let has_old_leader =
             replicas().any(|it| it.raft().is_leader() && it.raft().term().era() < era);
-        let is_closed =
-            |(_, it): (Place, &Replica)| era > 0 && it.shards().standing() == Standing::Closed;
+        let is_closed = |(_, it): (Place, &Replica)| {
+            era > 0 && it.store().shards().standing() == Standing::Closed
+        };
         let takes_over = era > known || self.leader(group).is_some_and(is_closed);
         self.note_work([(Feature::Failover, takes_over)]);
         self.watch.groups[group].era = era;
@@ -259,7 +260,7 @@ impl Deployment<'_> {
         if let Err(violation) = verdict {
             let writers = self
                 .machines(group)
-                .filter(|it| self.replica(*it).is_some_and(Replica::is_taking_snapshot));
+                .filter(|it| self.replica(*it).is_some_and(|it| it.group().compaction().is_running()));
             let detail = format!(
                 "group {group}: {}; {} nodes write a snapshot",
                 violation.detail,
@@ -328,7 +329,7 @@ impl Deployment<'_> {
             .filter(|it| *it.0 != node.id);
         let readings = Readings {
             replica: &replica.metrics(),
-            traffic: &replica.traffic(),
+            traffic: &replica.gateway.traffic(),
             peers: peers
                 .map(|(id, it)| PeerLink {
                     node: id.0,

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use group::RegionRole;
 use management::status::Status;
 use procedures::survey::survey;
 use raft::NodeId;
-use replica::RegionRole;
 use shards::{SLOT_COUNT, ShardId, SlotSet, Standing};
 
 use super::applications::Stage as Load;
@@ -379,7 +379,7 @@ impl Deployment<'_> {
         for group in self.groups() {
             let state = match (self.cluster.groups[group].stage, self.leader(group)) {
                 (Stage::Spare, _) => continue,
-                (Stage::Listed(_), Some((_, leader))) => leader.shards(),
+                (Stage::Listed(_), Some((_, leader))) => leader.store().shards(),
                 _ => {
                     return Some(format!(
                         "group {group} has not taken the place of its shard"
@@ -400,9 +400,10 @@ impl Deployment<'_> {
 
     pub(super) fn missing_rest(&self) -> Option<String> {
         let rests = self.leader(self.cluster.first).is_some_and(|(_, it)| {
-            let count = it.shards().roster().shards().count();
-            !it.shards().is_sharded()
+            let count = it.store().shards().roster().shards().count();
+            !it.store().shards().is_sharded()
                 || it
+                    .gateway
                     .shards_overview()
                     .is_some_and(|it| it.is_resting && it.shards.len() == count)
         });

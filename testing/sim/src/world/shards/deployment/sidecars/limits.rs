@@ -118,7 +118,7 @@ impl Deployment<'_> {
 
     fn watch_promise(&mut self) {
         let replicas = || self.machines(GROUP).filter_map(|it| self.replica(it));
-        let is_sharded = replicas().any(|it| it.shards().is_sharded());
+        let is_sharded = replicas().any(|it| it.store().shards().is_sharded());
         let is_held = (self.leader(GROUP))
             .map(|it| it.1.group().machine().feature_level() < levels::SESSIONS);
         let full_us = match replicas().any(|it| it.group().lacks_space()) {
