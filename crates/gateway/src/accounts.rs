@@ -104,19 +104,19 @@ impl Node<'_> {
         MemoryReport::of(self, allocations).balance(live_bytes, host.rss_bytes)
     }
 
-    /// Counts the active sessions, and keeps their holdings within the limit. Call it at each tick.
+    /// Counts the active connections, and keeps their holdings within the limit. Call it at each tick.
     pub(crate) fn tick_accounts(&mut self) {
         let gateway = &mut *self.gateway;
         let maxmemory = self.group.store().setting(&kv::MAXMEMORY);
         let spare_bytes = (gateway.settings.account_limit.bytes(maxmemory))
             .unwrap_or(gateway.room.free.holding_bytes_max());
-        let bytes_max =
-            (gateway.sessions.account).limit_holdings(gateway.config.entry_bytes_max, spare_bytes);
+        let bytes_max = (gateway.connections.account)
+            .limit_holdings(gateway.config.entry_bytes_max, spare_bytes);
         gateway.watchers.tracking.bytes_max = Some(bytes_max);
-        gateway.sessions.tick_audits();
+        gateway.connections.tick_audits();
         let timeout_us = gateway.timeout_us();
         gateway
-            .sessions
+            .connections
             .tick_uploads(gateway.now.mono_us, timeout_us);
         if gateway.stats.startup_bytes.is_none() {
             self.gateway.stats.startup_bytes = Some(self.memory_report().other_bytes);
@@ -148,7 +148,7 @@ impl Node<'_> {
 
     fn client_bytes(&self) -> u64 {
         let (gateway, watchers) = (&self.gateway, &self.gateway.watchers);
-        let bytes = gateway.sessions.account.allocated_bytes()
+        let bytes = gateway.connections.account.allocated_bytes()
             + gateway.reads.memory()
             + watchers.tracking.memory()
             + watchers.pubsub.reported.memory()

@@ -27,8 +27,8 @@ use shards::{SLOT_COUNT, Standing};
 use tracing::{info, warn};
 
 use crate::client::{ClientId, ClientPort};
-use crate::session::Sessions;
-use crate::session::output_limits::{Backlog, OutputLimits};
+use crate::connection::Connections;
+use crate::connection::output_limits::{Backlog, OutputLimits};
 use crate::sharded::all_shards::AllShards;
 
 use self::copy::Format;
@@ -202,7 +202,7 @@ impl AttachedReplicas {
     /// Appends the changes up to the store's last entry to the stream.
     pub(crate) fn add_changes(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         changes: Result<Vec<ChangePart>, ChangesLost>,
         store: &Store,
     ) {
@@ -211,7 +211,7 @@ impl AttachedReplicas {
         }
         if store.has_taken_module_changes() {
             // A replica without the module would skip the write, and differ from then on.
-            self.drop_where(sessions, |_, replica| {
+            self.drop_where(connections, |_, replica| {
                 (replica.next_offset.is_some() && !replica.has_modules).then_some(MODULE_WRITTEN)
             });
         }
@@ -221,11 +221,11 @@ impl AttachedReplicas {
         // A move records no changes. An arrival raises the epoch, and a departure lowers the count.
         let slots = (store.shards().epoch(), store.shards().slots().count());
         if std::mem::replace(&mut self.slots, slots) != slots {
-            self.end_stream(sessions, "the slots of this shard have changed");
+            self.end_stream(connections, "the slots of this shard have changed");
         }
         match changes {
             Ok(parts) => self.stream.add_changes(parts, store.applied()),
-            Err(_) => self.end_stream(sessions, "the changes of one turn were too large"),
+            Err(_) => self.end_stream(connections, "the changes of one turn were too large"),
         }
         self.stream.encode_changes(self.wants_changes());
         if self.replicas.values().all(|it| it.next_offset.is_none()) {
@@ -234,8 +234,10 @@ impl AttachedReplicas {
     }
 
     /// Disconnects the replicas that have begun to follow the stream, because it has a gap.
-    pub(crate) fn end_stream(&mut self, sessions: &mut Sessions, reason: &str) {
-        self.drop_where(sessions, |_, replica| replica.next_offset.map(|_| reason));
+    pub(crate) fn end_stream(&mut self, connections: &mut Connections, reason: &str) {
+        self.drop_where(connections, |_, replica| {
+            replica.next_offset.map(|_| reason)
+        });
         self.stream.close();
     }
 
@@ -243,7 +245,7 @@ impl AttachedReplicas {
     /// `chosen` is the setting `rdb-target`.
     pub(crate) fn begin_copies(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         (store, all_shards): (&Store, &mut AllShards),
         (chosen, now): (Option<Target>, Now),
         random: &mut Random,
@@ -257,7 +259,7 @@ impl AttachedReplicas {
             it.phase == Phase::Waiting && (it.handshake.is_copy_only || !is_paused)
         });
         for (&client, replica) in waiting.take(room) {
-            let port = sessions.find(client).map(|it| it.info.port);
+            let port = connections.find(client).map(|it| it.info.port);
             let needs_shards = port == Some(ClientPort::Data)
                 && replica.handshake.contents().has_keys
                 && !has_all_keys(store);
@@ -275,7 +277,7 @@ impl AttachedReplicas {
             let cut = match cut.transpose() {
                 Ok(cut) => cut,
                 Err(error) => {
-                    replica.refuse(sessions, client, &error);
+                    replica.refuse(connections, client, &error);
                     self.paused_until_us = now.mono_us + REFUSAL_PAUSE_US;
                     continue;
                 }
@@ -286,7 +288,7 @@ impl AttachedReplicas {
                     .stream
                     .open(format.recording(), store.applied(), random);
                 if !format.follow(recording) {
-                    replica.refuse(sessions, client, MIXED_RELEASES);
+                    replica.refuse(connections, client, MIXED_RELEASES);
                     self.paused_until_us = now.mono_us + REFUSAL_PAUSE_US;
                     continue;
                 }
@@ -294,7 +296,7 @@ impl AttachedReplicas {
             }
             if replica.reports_offset {
                 let reply = format!("+FULLRESYNC {} {}\r\n", self.stream.id(), self.stream.end());
-                send(sessions, client, |out| out.raw(reply.as_bytes()));
+                send(connections, client, |out| out.raw(reply.as_bytes()));
             }
             (replica.phase, replica.has_modules) = (Phase::Preparing, format.has_modules());
             copies.push(FullCopy {
@@ -314,21 +316,21 @@ impl AttachedReplicas {
     /// Appends a piece of a copy to its client's output.
     pub(crate) fn add_piece(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         client: ClientId,
         piece: &[u8],
         now: Now,
     ) {
         if let Some(replica) = self.replicas.get_mut(&client).filter(|_| !piece.is_empty()) {
             (replica.phase, replica.progress_us) = (Phase::Copying, now.mono_us);
-            send(sessions, client, |out| out.raw(piece));
+            send(connections, client, |out| out.raw(piece));
         }
     }
 
     /// Ends a copy. A client whose copy is incomplete is disconnected.
     pub(crate) fn end_copy(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         client: ClientId,
         is_whole: bool,
         now: Now,
@@ -337,7 +339,7 @@ impl AttachedReplicas {
             Some(replica) if is_whole => replica.phase = Phase::Copied,
             _ => {
                 self.replicas.remove(&client);
-                sessions.close(client);
+                connections.close(client);
                 self.paused_until_us = now.mono_us + REFUSAL_PAUSE_US;
             }
         }
@@ -394,7 +396,7 @@ impl AttachedReplicas {
     /// `is_current` is false while this node may lack committed entries.
     pub(crate) fn feed(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         limits: OutputLimits,
         now: Now,
         is_current: bool,
@@ -403,14 +405,15 @@ impl AttachedReplicas {
         if is_current {
             self.stream.ping(now);
         }
-        let is_open = |client: &ClientId| sessions.find(*client).is_some_and(|it| !it.is_closing());
+        let is_open =
+            |client: &ClientId| connections.find(*client).is_some_and(|it| !it.is_closing());
         self.replicas.retain(|client, _| is_open(client));
         self.stream.encode_changes(self.wants_changes());
         for (&client, replica) in &mut self.replicas {
-            replica.advance(sessions, client, &self.stream, now);
+            replica.advance(connections, client, &self.stream, now);
         }
         let (end, queued_bytes) = (self.stream.end(), self.stream.queued_bytes() as u64);
-        self.drop_where(sessions, |(unwritten_bytes, active_us), replica| {
+        self.drop_where(connections, |(unwritten_bytes, active_us), replica| {
             let unsent_bytes = replica
                 .next_offset
                 .map_or(0, |offset| end - offset + queued_bytes);
@@ -431,7 +434,7 @@ impl AttachedReplicas {
             if replica.next_offset == Some(oldest) {
                 bytes += std::mem::take(&mut stream_bytes);
             }
-            sessions.set_bytes_elsewhere(client, bytes);
+            connections.set_bytes_elsewhere(client, bytes);
         }
     }
 
@@ -443,20 +446,20 @@ impl AttachedReplicas {
 
     /// Returns true if a replica has room for bytes of the stream, or if queued changes can be encoded.
     #[inline]
-    pub(crate) fn has_work(&self, sessions: &Sessions) -> bool {
+    pub(crate) fn has_work(&self, connections: &Connections) -> bool {
         !self.replicas.is_empty()
             && (self.wants_changes()
                 || self.replicas.iter().any(|(client, replica)| {
                     replica.phase == Phase::Online
                         && replica.next_offset != Some(self.stream.end())
-                        && has_room(sessions, *client)
+                        && has_room(connections, *client)
                 }))
     }
 
     /// Returns true if a client has room for a piece of its copy, or `None` if it needs no more.
-    pub(crate) fn wants_piece(&self, sessions: &Sessions, client: ClientId) -> Option<bool> {
+    pub(crate) fn wants_piece(&self, connections: &Connections, client: ClientId) -> Option<bool> {
         let is_attached = self.replicas.contains_key(&client);
-        is_attached.then(|| has_room(sessions, client))
+        is_attached.then(|| has_room(connections, client))
     }
 
     pub(crate) fn recording(&self) -> Option<Recording> {
@@ -494,23 +497,23 @@ impl AttachedReplicas {
             })
     }
 
-    /// Disconnects each replica for which `judge` has a reason. It gets the session's unwritten bytes
+    /// Disconnects each replica for which `judge` has a reason. It gets the connection's unwritten bytes
     /// and the time of its last input.
     fn drop_where<'a>(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         mut judge: impl FnMut((usize, u64), &mut Attached) -> Option<&'a str>,
     ) {
         self.replicas.retain(|&client, replica| {
-            let session = sessions.find(client);
-            let facts = session.map_or((0, 0), |it| (it.output.unwritten_bytes(), it.active_us));
+            let connection = connections.find(client);
+            let facts = connection.map_or((0, 0), |it| (it.output.unwritten_bytes(), it.active_us));
             let reason = judge(facts, replica);
             if let Some(reason) = reason {
                 warn!(
                     replica = replica.address,
                     "a Redis replica is disconnected, because {reason}; it can ask for a new copy"
                 );
-                sessions.close(client);
+                connections.close(client);
             }
             reason.is_none()
         });
@@ -527,27 +530,33 @@ impl Attached {
     }
 
     /// Sends an error in place of the copy, and disconnects.
-    fn refuse(&self, sessions: &mut Sessions, client: ClientId, error: &str) {
+    fn refuse(&self, connections: &mut Connections, client: ClientId, error: &str) {
         let reason = error.split_once(' ').map_or(error, |(_, reason)| reason);
         warn!(replica = self.address, "{reason}");
-        send(sessions, client, |out| out.error(error));
-        sessions.close(client);
+        send(connections, client, |out| out.error(error));
+        connections.close(client);
     }
 
     /// Sends what the phase calls for.
-    fn advance(&mut self, sessions: &mut Sessions, client: ClientId, stream: &Stream, now: Now) {
+    fn advance(
+        &mut self,
+        connections: &mut Connections,
+        client: ClientId,
+        stream: &Stream,
+        now: Now,
+    ) {
         let may_stream = !self.handshake.has_eof || self.acknowledged.is_some();
         match self.phase {
             Phase::Waiting | Phase::Preparing
                 if now.since_us(self.progress_us) >= NEWLINE_INTERVAL_US =>
             {
                 self.progress_us = now.mono_us;
-                send(sessions, client, |out| out.raw(b"\n"));
+                send(connections, client, |out| out.raw(b"\n"));
             }
             Phase::Copied if self.handshake.is_copy_only => {
-                let session = sessions.find(client);
-                if session.is_some_and(|session| session.output.is_empty()) {
-                    sessions.close(client);
+                let connection = connections.find(client);
+                if connection.is_some_and(|connection| connection.output.is_empty()) {
+                    connections.close(client);
                 }
             }
             Phase::Copied if may_stream => {
@@ -557,12 +566,12 @@ impl Attached {
             _ => {}
         }
         while self.phase == Phase::Online
-            && has_room(sessions, client)
+            && has_room(connections, client)
             && let Some(offset) = self.next_offset.filter(|offset| *offset < stream.end())
         {
             let bytes = stream.bytes_at(offset);
             self.next_offset = Some(offset + bytes.len() as u64);
-            send(sessions, client, |out| out.raw(bytes));
+            send(connections, client, |out| out.raw(bytes));
         }
     }
 
@@ -643,17 +652,17 @@ fn has_all_keys(store: &Store) -> bool {
     !state.is_sharded() || (is_open_first && state.slots().count() == SLOT_COUNT)
 }
 
-fn has_room(sessions: &Sessions, client: ClientId) -> bool {
-    let session = sessions.find(client);
-    session.is_some_and(|it| !it.is_closing() && it.output.unwritten_bytes() < OUTPUT_BYTES_MAX)
+fn has_room(connections: &Connections, client: ClientId) -> bool {
+    let connection = connections.find(client);
+    connection.is_some_and(|it| !it.is_closing() && it.output.unwritten_bytes() < OUTPUT_BYTES_MAX)
 }
 
-fn send(sessions: &mut Sessions, client: ClientId, write: impl FnOnce(&mut Encoder<'_>)) {
-    if let Some(session) = sessions.find_mut(client) {
+fn send(connections: &mut Connections, client: ClientId, write: impl FnOnce(&mut Encoder<'_>)) {
+    if let Some(connection) = connections.find_mut(client) {
         write(&mut Encoder::new(
-            &mut session.output.buffer,
+            &mut connection.output.buffer,
             Protocol::Resp2,
         ));
-        sessions.flush(client);
+        connections.flush(client);
     }
 }

@@ -1,6 +1,6 @@
 //! The clients that wait: for keys, streams, searches, copies of their writes, or the end of a deferred command.
 //!
-//! A session holds the reason as a [`Blocked`]. [`BlockedClients`] finds the sessions by their events, and
+//! A connection holds the reason as a [`Blocked`]. [`BlockedClients`] finds the connections by their events, and
 //! keeps all deadlines in one queue.
 
 mod copies;
@@ -20,11 +20,11 @@ use raft::LogIndex;
 
 use crate::attached::AttachedReplicas;
 use crate::client::{AFTER_ENTRY, ClientId, ClientPort, NOBODY, Witness};
+use crate::connection::account::Message;
+use crate::connection::blocked::{Awaited, Blocked, Deadline};
+use crate::connection::{Connections, ReplyEnd};
 use crate::errors::is_elsewhere;
 use crate::outbox::Outbox;
-use crate::session::account::Message;
-use crate::session::blocked::{Awaited, Blocked, Deadline};
-use crate::session::{ReplyEnd, Sessions};
 use crate::stats::Stats;
 
 use self::copies::CopyCounts;
@@ -36,7 +36,7 @@ use self::streams::StreamWaits;
 
 pub use self::receipt::RECEIPT_BYTES_MAX;
 
-/// The indexes of the blocked sessions.
+/// The indexes of the blocked connections.
 #[derive(Debug)]
 pub(crate) struct BlockedClients {
     pub(crate) keys: KeyWaits,
@@ -70,14 +70,14 @@ impl BlockedClients {
     /// Blocks a client, if it is still connected.
     pub(crate) fn block(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         client: ClientId,
         blocked: Blocked,
         deadline: Option<Deadline>,
     ) {
         // A WAIT that was refused when it ran again has left its wait behind.
-        self.release(sessions, client);
-        let Some(session) = sessions.find_mut(client) else {
+        self.release(connections, client);
+        let Some(connection) = connections.find_mut(client) else {
             return;
         };
         match &blocked {
@@ -97,16 +97,20 @@ impl BlockedClients {
         }
         self.deadlines
             .extend(deadline.map(|deadline| (deadline, client)));
-        (session.wait.blocked, session.wait.deadline) = (Some(blocked), deadline);
-        session.holdings.outdate();
-        sessions.schedule_audit(client);
+        (connection.wait.blocked, connection.wait.deadline) = (Some(blocked), deadline);
+        connection.holdings.outdate();
+        connections.schedule_audit(client);
     }
 
     /// Ends a client's wait without a reply, and returns it.
-    pub(crate) fn release(&mut self, sessions: &mut Sessions, client: ClientId) -> Option<Blocked> {
-        let session = sessions.find_mut(client)?;
-        let blocked = session.wait.blocked.take()?;
-        if let Some(deadline) = session.wait.deadline.take() {
+    pub(crate) fn release(
+        &mut self,
+        connections: &mut Connections,
+        client: ClientId,
+    ) -> Option<Blocked> {
+        let connection = connections.find_mut(client)?;
+        let blocked = connection.wait.blocked.take()?;
+        if let Some(deadline) = connection.wait.deadline.take() {
             self.deadlines.remove(&(deadline, client));
         }
         match &blocked {
@@ -115,7 +119,7 @@ impl BlockedClients {
             Blocked::Copies(_) => self.copies.remove(client),
             Blocked::Queries(reply) => {
                 (reply.open_tickets()).for_each(|it| _ = self.queries.remove(&it));
-                sessions.set_open_reply_bytes(client, 0);
+                connections.set_open_reply_bytes(client, 0);
             }
             Blocked::Deferred(..) => {
                 self.polled.remove(&client);
@@ -125,9 +129,9 @@ impl BlockedClients {
     }
 
     /// Ends the wait of a client that leaves, also in the log.
-    pub(crate) fn abandon(&mut self, sessions: &mut Sessions, client: ClientId) {
+    pub(crate) fn abandon(&mut self, connections: &mut Connections, client: ClientId) {
         self.held.remove(held::Held::Request(client));
-        if let Some(Blocked::Keys(wait)) = self.release(sessions, client) {
+        if let Some(Blocked::Keys(wait)) = self.release(connections, client) {
             self.held.remove(held::Held::Claim(wait));
             self.keys.leave(wait);
         }
@@ -155,7 +159,7 @@ impl BlockedClients {
 /// The parts of a node that ending a wait needs.
 pub(crate) struct Blocking<'a> {
     pub(crate) blocked: &'a mut BlockedClients,
-    pub(crate) sessions: &'a mut Sessions,
+    pub(crate) connections: &'a mut Connections,
     pub(crate) outbox: &'a mut Outbox,
     pub(crate) reports: &'a mut relay::Reports,
     pub(crate) stats: &'a mut Stats,
@@ -170,36 +174,36 @@ impl Blocking<'_> {
     /// Answers a client that waits for keys or streams, which ends its run.
     fn answer(&mut self, client: ClientId, message: &mut Message, is_silent: bool) {
         let reply = message.bytes();
-        let blocked = self.blocked.release(self.sessions, client);
-        let Some(session) = self.sessions.find_mut(client) else {
+        let blocked = self.blocked.release(self.connections, client);
+        let Some(connection) = self.connections.find_mut(client) else {
             return;
         };
-        if reply.starts_with(b"-MOVED") && session.info.port == ClientPort::Data && !is_silent {
+        if reply.starts_with(b"-MOVED") && connection.info.port == ClientPort::Data && !is_silent {
             // The wait is older than the shards. The relay takes its request now.
             let resolved = match blocked {
                 Some(Blocked::Streams { wait, .. }) => Some(wait.args),
                 _ => None,
             };
-            session.repeat_blocking_request(resolved);
-            return self.sessions.wake(client);
+            connection.repeat_blocking_request(resolved);
+            return self.connections.wake(client);
         }
-        let offset = session.output.end();
-        if session.may_have_pops {
+        let offset = connection.output.end();
+        if connection.may_have_pops {
             (self.blocked).pop_answered(client, ReplyEnd::of(reply, offset + reply.len() as u64));
         }
         let index = LogIndex(self.group.store().applied());
         if let Some(error) = reply.strip_prefix(b"-")
-            && !(session.uses_marks() && is_elsewhere(error))
-            && let Some(spec) = session.last_command
+            && !(connection.uses_marks() && is_elsewhere(error))
+            && let Some(spec) = connection.last_command
         {
             self.stats.count_late_error(spec.id, reply);
         }
-        session.last_logged = index;
-        session.end_run();
-        let has_input = !session.input.pending().is_empty();
+        connection.last_logged = index;
+        connection.end_run();
+        let has_input = !connection.input.pending().is_empty();
         if buggify::ENABLED && !is_silent {
             let order = AFTER_ENTRY;
-            self.sessions.add_witness(Witness {
+            self.connections.add_witness(Witness {
                 client,
                 offset,
                 index,
@@ -207,11 +211,11 @@ impl Blocking<'_> {
             });
         }
         match is_silent {
-            true => self.sessions.flush(client),
-            false => self.sessions.send(client, message),
+            true => self.connections.flush(client),
+            false => self.connections.send(client, message),
         }
         if has_input {
-            self.sessions.wake(client);
+            self.connections.wake(client);
         }
     }
 }

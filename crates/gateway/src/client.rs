@@ -46,7 +46,7 @@ pub enum ClientPort {
     Sentinel,
     /// `direct-bind`: the port of cluster clients.
     Direct,
-    /// No port: a relay has opened the session, for a client of any node.
+    /// No port: a relay has opened the connection, for a client of any node.
     Relayed,
 }
 

@@ -116,8 +116,8 @@ use kv::CommandTable;
 use resp::Encoder;
 
 use crate::client::ClientId;
+use crate::connection::blocked::Deferred;
 use crate::node::Node;
-use crate::session::blocked::Deferred;
 
 use self::kinds::{Kind, kind};
 
@@ -159,7 +159,7 @@ pub(crate) enum Schedule {
     /// Runs in order, at any log position. The command neither reads keys nor affects later
     /// commands (PING, INFO, CONFIG GET).
     InPlace,
-    /// Runs alone on its connection, because it changes the session (HELLO, SELECT).
+    /// Runs alone on its connection, because it changes the connection (HELLO, SELECT).
     Alone,
     /// Runs at a confirmed read index, and holds back later commands. A subscription on a lagging
     /// node thus receives no old messages.
@@ -260,7 +260,7 @@ pub(crate) fn run_session_command(
         }
         Kind::Watch => transaction::watch(node, client, command, out),
         Kind::Unwatch => {
-            node.session(client).unwatch();
+            node.connection(client).unwatch();
             out.ok();
         }
         _ => out.error("ERR this command is not supported here"),

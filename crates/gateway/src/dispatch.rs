@@ -5,7 +5,7 @@
 //! - A write may follow writes in flight, because batches are applied in order.
 //! - Any other command may join a run that has a write, and executes when that run is applied.
 //!   Otherwise it waits until the connection has nothing in flight.
-//! - A command that changes the session, such as HELLO, SELECT or SUBSCRIBE, runs alone. Nothing
+//! - A command that changes the connection, such as HELLO, SELECT or SUBSCRIBE, runs alone. Nothing
 //!   follows a blocking command until it is answered.
 //!
 //! A waiting request stays in the input buffer, which serves as the queue. The shell keeps further
@@ -44,13 +44,13 @@ use smallvec::SmallVec;
 use crate::client::ClientId;
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::{self, COMMANDS, Schedule, SessionCommand};
+use crate::connection::CatchUp;
+use crate::connection::account::FREE_BYTES;
 use crate::drain::is_preamble;
 use crate::duties::QUORATE_SET;
 use crate::errors::{self, Failure};
 use crate::node::Node;
 use crate::outbox::plan::{Mark, Plan};
-use crate::session::CatchUp;
-use crate::session::account::FREE_BYTES;
 use crate::stats::timing::RequestKind;
 
 type Request<'a> = SmallVec<[&'a [u8]; 8]>;
@@ -118,8 +118,8 @@ impl Node<'_> {
     pub fn run_runnable(&mut self) {
         self.serve_held();
         // Clients that are woken meanwhile wait for the next round.
-        for _ in 0..self.gateway.sessions.runnable().len() {
-            if let Some(client) = self.gateway.sessions.take_runnable() {
+        for _ in 0..self.gateway.connections.runnable().len() {
+            if let Some(client) = self.gateway.connections.take_runnable() {
                 self.advance(client, &[]);
             }
         }
@@ -132,24 +132,24 @@ impl Node<'_> {
     /// Starts as many requests as possible, first from the stored input and then from `fresh`.
     /// Stores the rest.
     fn advance(&mut self, client: ClientId, fresh: &[u8]) {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return;
         };
-        session.wait.is_paused = false;
+        connection.wait.is_paused = false;
         if !fresh.is_empty() {
-            session.heard_us = self.gateway.now.mono_us;
+            connection.heard_us = self.gateway.now.mono_us;
         }
-        let (mut parser, mut stored, start) = session.input.take(fresh.len());
+        let (mut parser, mut stored, start) = connection.input.take(fresh.len());
         if start == stored.len() {
             stored.clear();
             let started = self.start_requests(client, &mut parser, fresh, true);
             stored.extend_from_slice(&fresh[started.bytes..]);
             self.store_input(client, parser, stored, 0, started.stalled);
         } else if stored.try_reserve(fresh.len()).is_err() {
-            match session.has_run_in_flight() {
+            match connection.has_run_in_flight() {
                 false => self.refuse_connection(client, limits::NO_MEMORY),
                 // An error would be taken for the reply to a command in flight.
-                true => self.gateway.sessions.close(client),
+                true => self.gateway.connections.close(client),
             }
         } else {
             stored.extend_from_slice(fresh);
@@ -168,24 +168,24 @@ impl Node<'_> {
         start: usize,
         stalled: bool,
     ) {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return;
         };
-        session.wait.held_since_us = session.wait.held_since_us.filter(|_| stalled);
-        if session.input.taken_bytes > FREE_BYTES {
-            session.holdings.outdate();
+        connection.wait.held_since_us = connection.wait.held_since_us.filter(|_| stalled);
+        if connection.input.taken_bytes > FREE_BYTES {
+            connection.holdings.outdate();
         }
-        session.input.put_back(parser, input, start, stalled);
-        let has_ended_upload = session.has_ended_upload();
-        let needs_audit = session.holdings.needs_audit();
-        if session.input.resume() {
-            self.gateway.sessions.resume(client);
+        connection.input.put_back(parser, input, start, stalled);
+        let has_ended_upload = connection.has_ended_upload();
+        let needs_audit = connection.holdings.needs_audit();
+        if connection.input.resume() {
+            self.gateway.connections.resume(client);
         }
         if needs_audit {
-            self.gateway.sessions.schedule_audit(client);
+            self.gateway.connections.schedule_audit(client);
         }
         if has_ended_upload {
-            self.gateway.sessions.end_upload(client);
+            self.gateway.connections.end_upload(client);
         }
     }
 
@@ -205,7 +205,7 @@ impl Node<'_> {
             if !self.may_start(client) {
                 break true;
             }
-            let limits = match self.session(client).is_authenticated() {
+            let limits = match self.connection(client).is_authenticated() {
                 true => Limits::AUTHENTICATED,
                 false => Limits::UNAUTHENTICATED,
             };
@@ -264,14 +264,14 @@ impl Node<'_> {
             return Taken::Yes;
         };
         if let Some(unmarked) = supplied::unmarked_name(name)
-            && !self.session(client).uses_marks()
+            && !self.connection(client).uses_marks()
         {
             *name = unmarked;
         }
-        let session = self.session(client);
+        let connection = self.connection(client);
         if name.first() == Some(&crate::resumption::SIGN)
-            || session.attachment.is_some()
-            || session.deadline.is_some()
+            || connection.attachment.is_some()
+            || connection.deadline.is_some()
         {
             return self.start_for_sidecar(client, run, &request);
         }
@@ -281,11 +281,11 @@ impl Node<'_> {
     /// Lets an empty request count as a sign of life and use up CLIENT REPLY SKIP, as in Redis.
     fn skip_nothing(&mut self, client: ClientId, run: &Run) {
         let now_us = self.gateway.now.mono_us;
-        let session = self.session(client);
-        session.active_us = now_us;
-        if run.target == Target::Undecided && !session.has_run_in_flight() {
-            session.reply_mode.begin();
-            session.reply_mode.end();
+        let connection = self.connection(client);
+        connection.active_us = now_us;
+        if run.target == Target::Undecided && !connection.has_run_in_flight() {
+            connection.reply_mode.begin();
+            connection.reply_mode.end();
         }
     }
 
@@ -293,24 +293,24 @@ impl Node<'_> {
     fn may_start(&mut self, client: ClientId) -> bool {
         let now_us = self.gateway.now.mono_us;
         let limits = self.gateway.room.limits;
-        let Some((session, account)) = self.gateway.sessions.find_with_account(client) else {
+        let Some((connection, account)) = self.gateway.connections.find_with_account(client) else {
             return false;
         };
-        if !session.takes_requests() {
+        if !connection.takes_requests() {
             return false;
         }
-        let unread_bytes = session.output.unwritten_bytes();
-        if limits.stops_requests(unread_bytes, session.is_authenticated())
+        let unread_bytes = connection.output.unwritten_bytes();
+        if limits.stops_requests(unread_bytes, connection.is_authenticated())
             // The output of a listener or a replica may never become empty.
-            || (account.stops_requests(unread_bytes) && !session.is_listener() && !session.is_attached)
+            || (account.stops_requests(unread_bytes) && !connection.is_listener() && !connection.is_attached)
         {
             return false;
         }
-        if session.is_asleep(now_us)
-            || session.dismissed_us.is_some()
+        if connection.is_asleep(now_us)
+            || connection.dismissed_us.is_some()
             || self.gateway.dismissal.has_stood_still(now_us)
         {
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return false;
         }
         true
@@ -319,8 +319,8 @@ impl Node<'_> {
     /// Checks one request, and adds it to the run or answers it.
     fn start(&mut self, client: ClientId, run: &mut Run, args: &[&[u8]]) -> Taken {
         let now_us = self.gateway.now.mono_us;
-        let session = self.session(client);
-        session.active_us = now_us;
+        let connection = self.connection(client);
+        connection.active_us = now_us;
         let spec = match find_command(args) {
             Ok(spec) => spec,
             Err(reply) => {
@@ -332,8 +332,8 @@ impl Node<'_> {
                 return taken;
             }
         };
-        session.uses_data = !spec.flags.contains(CommandFlags::ADMIN)
-            && (session.uses_data || !matches!(spec.handler, Handler::Session));
+        connection.uses_data = !spec.flags.contains(CommandFlags::ADMIN)
+            && (connection.uses_data || !matches!(spec.handler, Handler::Session));
         if self.gateway.dismissal.has_thawed() && self.stops_stale_write(client, spec) {
             return Taken::No;
         }
@@ -356,10 +356,10 @@ impl Node<'_> {
         let is_change = matches!(kind(spec.id), Kind::Write | Kind::Exec)
             || (spec.flags.contains(CommandFlags::ADMIN) && !is_preamble(spec));
         let (now_us, gateway) = (self.gateway.now.mono_us, &mut *self.gateway);
-        let session = gateway.sessions.connected(client);
-        let is_stopped = is_change && gateway.dismissal.stops_change(session, now_us);
+        let connection = gateway.connections.connected(client);
+        let is_stopped = is_change && gateway.dismissal.stops_change(connection, now_us);
         if is_stopped {
-            gateway.sessions.stall(client);
+            gateway.connections.stall(client);
         }
         is_stopped
     }
@@ -404,7 +404,7 @@ impl Node<'_> {
             },
         };
         if let Some(refusal) = refusal {
-            if commands::sentinel_ignores(self.session(client), spec) {
+            if commands::sentinel_ignores(self.connection(client), spec) {
                 return self.reply_literal(client, run, b"+OK\r\n");
             }
             if refusal == commands::NOAUTH && self.may_join(client, run) {
@@ -427,22 +427,22 @@ impl Node<'_> {
             let gateway = &mut *self.gateway;
             (gateway.duties.passwords).share(self.group, password, &mut gateway.errands.messages);
         }
-        self.session(client).last_command = Some(spec);
+        self.connection(client).last_command = Some(spec);
         if let Some(taken) = self.start_common(client, run, spec, args) {
             return taken;
         }
-        let session = self.session(client);
+        let connection = self.connection(client);
         let kind = kind(spec.id);
-        if session.multi().is_some() && !leaves_queue(spec, kind) {
+        if connection.multi().is_some() && !leaves_queue(spec, kind) {
             return self.queue(client, run, spec, kind, args);
         }
         if matches!(kind, Kind::Read | Kind::Write | Kind::Exec) && self.gateway.holds_requests() {
             let now_us = self.gateway.now.mono_us;
-            self.session(client)
+            self.connection(client)
                 .wait
                 .held_since_us
                 .get_or_insert(now_us);
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Taken::No;
         }
         match kind {
@@ -457,11 +457,11 @@ impl Node<'_> {
                     && taken == Taken::Yes
                     && run.target != Target::Undecided
                 {
-                    self.session(client).run_alone();
+                    self.connection(client).run_alone();
                 }
                 if may_wait && matches!(kind, Kind::Write) {
                     self.gateway.blocked.keys.pops.expect_pop();
-                    self.session(client).may_have_pops = true;
+                    self.connection(client).may_have_pops = true;
                 }
                 taken
             }
@@ -492,31 +492,31 @@ impl Node<'_> {
             return false;
         };
         let store = self.group.store();
-        let session = self.gateway.session(client);
-        let writes = match session.multi() {
+        let connection = self.gateway.connection(client);
+        let writes = match connection.multi() {
             Some(multi) if spec.name == "exec" => {
                 commands::transaction::is_paused_as_write(multi, store)
             }
             _ => store.is_paused_as_write(spec, args),
         };
         // A replica's acknowledgements must arrive during a pause.
-        session.wait.is_paused = writes || !(pause.writes_only || session.is_attached);
-        session.wait.is_paused
+        connection.wait.is_paused = writes || !(pause.writes_only || connection.is_attached);
+        connection.wait.is_paused
     }
 
     /// Returns the error reply if the client may not run this command now.
     fn refusal(&mut self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
-        let session = self.gateway.sessions.find(client)?;
-        if !session.is_authenticated() && !commands::allowed_without_authentication(spec) {
-            let refusal = match session.is_sentinel_client() {
-                true => commands::sentinel_refusal(self, session, spec, args),
+        let connection = self.gateway.connections.find(client)?;
+        if !connection.is_authenticated() && !commands::allowed_without_authentication(spec) {
+            let refusal = match connection.is_sentinel_client() {
+                true => commands::sentinel_refusal(self, connection, spec, args),
                 false => Some(commands::NOAUTH.to_owned()),
             };
             if refusal.is_some() {
                 return refusal;
             }
         }
-        if session.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
+        if connection.in_subscriber_mode() && !commands::allowed_in_subscriber_mode(spec) {
             return Some(commands::subscriber_mode_error(spec));
         }
         if (spec.container == "cluster" || spec.name == "asking")
@@ -533,7 +533,7 @@ impl Node<'_> {
             // The script may have ended in this turn.
             && self.group.store().paused_command().is_some()
             // The request's own shard decides.
-            && !(self.relays_for(client) && self.session(client).db() == 0 && !spec.key_specs.is_empty())
+            && !(self.relays_for(client) && self.connection(client).db() == 0 && !spec.key_specs.is_empty())
         {
             return self.gateway.busy_error().map(str::to_owned);
         }
@@ -547,7 +547,7 @@ impl Node<'_> {
         let may_return = |it: Rules| !matches!(it.requests, Requests::RefusedForGood(_));
         let is_for_good = !self.group.conditions_allow(may_return);
         match kind(spec.id) {
-            Kind::Read | Kind::Write => is_for_good || self.session(client).multi().is_none(),
+            Kind::Read | Kind::Write => is_for_good || self.connection(client).multi().is_none(),
             Kind::Exec => is_for_good,
             _ => {
                 is_for_good
@@ -611,24 +611,24 @@ impl Node<'_> {
 
     /// Returns true if holding a write back any longer could make it time out.
     fn has_waited_long(&mut self, client: ClientId) -> bool {
-        let since_us = self.session(client).input.waiting_since_us;
+        let since_us = self.connection(client).input.waiting_since_us;
         since_us.is_some_and(|it| self.gateway.now.since_us(it) >= self.gateway.timeout_us() / 2)
     }
 
     /// Returns true if a request other than a write may join the run.
     fn may_join(&mut self, client: ClientId, run: &Run) -> bool {
-        run.target != Target::Undecided || !self.session(client).has_run_in_flight()
+        run.target != Target::Undecided || !self.connection(client).has_run_in_flight()
     }
 
     /// Returns true if the client has no request in flight or in this run.
     fn is_alone(&mut self, client: ClientId, run: &Run) -> bool {
-        run.target == Target::Undecided && !self.session(client).has_run_in_flight()
+        run.target == Target::Undecided && !self.connection(client).has_run_in_flight()
     }
 
     /// Returns true if a write may join the run. It may follow writes in flight, but not reads.
     fn may_write(&mut self, client: ClientId, run: &Run) -> bool {
         run.target == Target::Log
-            || (self.session(client).may_write() && run.read_count <= LOGGED_READS_MAX)
+            || (self.connection(client).may_write() && run.read_count <= LOGGED_READS_MAX)
     }
 
     fn start_read(
@@ -651,7 +651,7 @@ impl Node<'_> {
             return Taken::No;
         }
         run.read_count += 1;
-        let db = self.session(client).db();
+        let db = self.connection(client).db();
         self.target_reads(run);
         self.plan(run).read(client, spec.id, db, args);
         Taken::Yes
@@ -684,7 +684,7 @@ impl Node<'_> {
         ) {
             return taken;
         }
-        let db = self.session(client).db();
+        let db = self.connection(client).db();
         self.target_log(run);
         self.name_request(client, true);
         self.gateway.promise(promised_bytes);
@@ -734,9 +734,9 @@ impl Node<'_> {
         if gathered > 0 && is_full {
             self.gateway.outbox.close_batch(now_us, timeout_us);
         }
-        let session = self.session(client);
-        session.input.waiting_since_us = None;
-        let limit_us = match session.deadline {
+        let connection = self.connection(client);
+        connection.input.waiting_since_us = None;
+        let limit_us = match connection.deadline {
             Some(crate::resumption::Deadline::At(limit_us)) => {
                 Some(limit_us).filter(|_| self.is_numbered(client))
             }
@@ -749,10 +749,10 @@ impl Node<'_> {
     /// Makes a write wait for room in the outbox, until its deadline.
     fn wait_for_room(&mut self, client: ClientId, run: &mut Run) -> Taken {
         let now_us = self.gateway.now.mono_us;
-        let session = self.session(client);
-        let waited_us = now_us - *session.input.waiting_since_us.get_or_insert(now_us);
+        let connection = self.connection(client);
+        let waited_us = now_us - *connection.input.waiting_since_us.get_or_insert(now_us);
         if waited_us < self.gateway.timeout_us() {
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Taken::No;
         }
         let waited_ms = waited_us / 1000;
@@ -777,9 +777,9 @@ impl Node<'_> {
         let plan = self.plan(run);
         plan.end_run(client);
         plan.arrived_us.get_or_insert(now_us);
-        let session = self.session(client);
-        session.begin_run(run.target == Target::Log);
-        if let Some(since_us) = session.wait.held_since_us.take() {
+        let connection = self.connection(client);
+        connection.begin_run(run.target == Target::Log);
+        if let Some(since_us) = connection.wait.held_since_us.take() {
             let kind = if run.target == Target::Log {
                 RequestKind::Write
             } else {

@@ -26,7 +26,7 @@ use kv::{CommandFlags, CommandSpec, Handler};
 use resp::{Encoder, Protocol};
 use shards::Standing;
 
-use crate::session::{Session, Sessions};
+use crate::connection::{Connection, Connections};
 
 /// A client is quiet after this time without a request. The drain also outlasts its last client by this time.
 const QUIET_US: u64 = 250_000;
@@ -96,14 +96,14 @@ pub(crate) enum Phase {
 
 impl Drain {
     /// Begins the drain, unless it has begun. It ends at once if it would help no client.
-    pub(crate) fn begin(&mut self, group: &Group, sessions: &Sessions, now: Now) {
+    pub(crate) fn begin(&mut self, group: &Group, connections: &Connections, now: Now) {
         if !matches!(self.progress, Progress::Unbegun) {
             return;
         }
         self.progress = Progress::Ended;
-        if self.times.notice_us > 0 && has_applications(sessions) && can_send_clients_on(group) {
+        if self.times.notice_us > 0 && has_applications(connections) && can_send_clients_on(group) {
             tracing::info!(
-                clients = sessions.count(),
+                clients = connections.count(),
                 "draining: clients have {} ms to move to other nodes",
                 self.times.notice_us / 1_000
             );
@@ -116,7 +116,7 @@ impl Drain {
     pub(crate) fn tick(
         &mut self,
         group: &Group,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         (started, now): (Now, Now),
         is_busy: bool,
     ) {
@@ -125,7 +125,7 @@ impl Drain {
         else {
             return;
         };
-        if has_applications(sessions) {
+        if has_applications(connections) {
             *used_us = now.mono_us;
         }
         let end_us = (*used_us + QUIET_US).min(*began_us + self.times.total_us());
@@ -136,9 +136,9 @@ impl Drain {
             _ if is_busy => {}
             Phase::Notice | Phase::LateNotice => {
                 let left_us = *began_us + self.times.notice_us - now.mono_us;
-                push_moving(sessions, started, left_us);
+                push_moving(connections, started, left_us);
             }
-            _ => close_quiet(sessions, phase, now),
+            _ => close_quiet(connections, phase, now),
         }
     }
 
@@ -194,26 +194,26 @@ impl Drain {
 
     /// Closes the connections whose last reply leaves in this turn.
     #[inline]
-    pub(crate) fn close_answered(&self, sessions: &mut Sessions, now: Now) {
+    pub(crate) fn close_answered(&self, connections: &mut Connections, now: Now) {
         if !self.is_closing(now) {
             return;
         }
         let is_late = self.phase(now) >= Some(Phase::ClosingAnswered);
         // A request follows a handshake or a pool's check at once.
-        let has_worked = |it: &Session| !it.last_command.is_none_or(is_preamble);
-        let is_done = |it: &Session| {
+        let has_worked = |it: &Connection| !it.last_command.is_none_or(is_preamble);
+        let is_done = |it: &Connection| {
             let needs_no_pause = is_late || !self.may_be_in_pipeline(it);
             is_between_requests(it) && (is_quiet(it, now) || (needs_no_pause && has_worked(it)))
         };
-        for client in sessions.flushing().to_vec() {
-            if sessions.find(client).is_some_and(is_done) {
-                sessions.quit(client);
+        for client in connections.flushing().to_vec() {
+            if connections.find(client).is_some_and(is_done) {
+                connections.quit(client);
             }
         }
     }
 
     /// Returns true if a request must wait until its client is quiet.
-    pub(crate) fn awaits_quiet(&self, it: &Session, spec: &CommandSpec, now: Now) -> bool {
+    pub(crate) fn awaits_quiet(&self, it: &Connection, spec: &CommandSpec, now: Now) -> bool {
         self.phase(now) == Some(Phase::ClosingQuiet)
             && !is_preamble(spec)
             && !spec.flags.contains(CommandFlags::ADMIN)
@@ -224,7 +224,7 @@ impl Drain {
     }
 
     /// Returns true if this request is a pool's check, which the drain fails by closing the connection.
-    pub(crate) fn closes_at(&self, it: &Session, spec: &CommandSpec, now: Now) -> bool {
+    pub(crate) fn closes_at(&self, it: &Connection, spec: &CommandSpec, now: Now) -> bool {
         // A pool gives up if a new connection fails its check.
         let is_pooled = now.since_us(it.connected_us) >= QUIET_US && !it.is_in_transaction();
         spec.name == "ping" && self.is_closing(now) && is_pooled
@@ -234,7 +234,7 @@ impl Drain {
     ///
     /// Redisson waits for its whole timeout if it sends a request just as the connection closes. Its users ask for this
     /// error by their client name. A batch would fail on it, so batches stay until their connection closes.
-    pub(crate) fn asks_to_reconnect(&self, it: &Session, spec: &CommandSpec, now: Now) -> bool {
+    pub(crate) fn asks_to_reconnect(&self, it: &Connection, spec: &CommandSpec, now: Now) -> bool {
         self.phase(now) >= Some(Phase::LateNotice)
             && !matches!(spec.handler, Handler::Session)
             && it.name.bytes().starts_with(b"redisson")
@@ -242,7 +242,7 @@ impl Drain {
     }
 
     /// Returns true if the client's last request may be a piece of a pipeline.
-    fn may_be_in_pipeline(&self, it: &Session) -> bool {
+    fn may_be_in_pipeline(&self, it: &Connection) -> bool {
         match self.times.held {
             Held::Nothing => false,
             Held::Pipelines => (it.pipelined_us).is_some_and(|us| it.heard_us < us + QUIET_US),
@@ -252,22 +252,22 @@ impl Drain {
 }
 
 /// Notes a request that its client has sent together with another. A handshake does not count.
-pub(crate) fn note_pipeline(session: &mut Session, spec: &CommandSpec) {
+pub(crate) fn note_pipeline(connection: &mut Connection, spec: &CommandSpec) {
     if !is_preamble(spec) {
-        session.pipelined_us = Some(session.heard_us);
+        connection.pipelined_us = Some(connection.heard_us);
     }
 }
 
 /// Returns true if a client has just sent a request or got a reply.
-pub(crate) fn is_busy(session: &Session, now: Now) -> bool {
-    now.since_us(session.heard_us.max(session.active_us)) < QUIET_US
+pub(crate) fn is_busy(connection: &Connection, now: Now) -> bool {
+    now.since_us(connection.heard_us.max(connection.active_us)) < QUIET_US
 }
 
 /// Pushes `MOVING` to the clients that have asked for it. They connect again after half of the time that it names.
-fn push_moving(sessions: &mut Sessions, started: Now, left_us: u64) {
-    let awaits = |it: &Session| it.awaits_moving && it.protocol == Protocol::Resp3;
-    let may_move = |it: &Session| awaits(it) && !it.is_closing() && !has_state(it);
-    for client in sessions.select(may_move) {
+fn push_moving(connections: &mut Connections, started: Now, left_us: u64) {
+    let awaits = |it: &Connection| it.awaits_moving && it.protocol == Protocol::Resp3;
+    let may_move = |it: &Connection| awaits(it) && !it.is_closing() && !has_state(it);
+    for client in connections.select(may_move) {
         let mut message = Vec::new();
         let mut out = Encoder::new(&mut message, Protocol::Resp3);
         out.push(4);
@@ -276,21 +276,21 @@ fn push_moving(sessions: &mut Sessions, started: Now, left_us: u64) {
         out.integer(started.wall_ms.cast_signed());
         out.integer(left_us.div_ceil(1_000_000).cast_signed());
         out.null();
-        let session = sessions.connected(client);
-        session.awaits_moving = false;
-        session.output.push(&message);
-        sessions.flush(client);
+        let connection = connections.connected(client);
+        connection.awaits_moving = false;
+        connection.output.push(&message);
+        connections.flush(client);
     }
 }
 
-fn close_quiet(sessions: &mut Sessions, phase: Phase, now: Now) {
-    let is_done = |it: &Session| is_between_requests(it) && is_quiet(it, now);
-    let is_answered = |it: &Session| !it.has_run_in_flight() || it.waits_anywhere();
-    let closes = |it: &Session| is_done(it) || (phase == Phase::ClosingAll && is_answered(it));
-    let clients = sessions.clients();
+fn close_quiet(connections: &mut Connections, phase: Phase, now: Now) {
+    let is_done = |it: &Connection| is_between_requests(it) && is_quiet(it, now);
+    let is_answered = |it: &Connection| !it.has_run_in_flight() || it.waits_anywhere();
+    let closes = |it: &Connection| is_done(it) || (phase == Phase::ClosingAll && is_answered(it));
+    let clients = connections.clients();
     let clients = clients.filter(|(_, it)| is_application(it) && closes(it));
     for client in Vec::from_iter(clients.map(|(client, _)| client)) {
-        sessions.close(client);
+        connections.close(client);
     }
 }
 
@@ -301,22 +301,22 @@ fn can_send_clients_on(group: &Group) -> bool {
     group.is_ready() && (is_retired || group.can_spare_this_node())
 }
 
-fn is_quiet(session: &Session, now: Now) -> bool {
-    now.since_us(session.heard_us) >= QUIET_US
+fn is_quiet(connection: &Connection, now: Now) -> bool {
+    now.since_us(connection.heard_us) >= QUIET_US
 }
 
-fn has_applications(sessions: &Sessions) -> bool {
-    sessions.clients().any(|(_, it)| is_application(it))
+fn has_applications(connections: &Connections) -> bool {
+    connections.clients().any(|(_, it)| is_application(it))
 }
 
 /// Returns false for Sentinel clients, Redis replicas, probes and operators, such as the one who has sent SHUTDOWN.
-pub(crate) fn is_application(session: &Session) -> bool {
+pub(crate) fn is_application(connection: &Connection) -> bool {
     let is_of_operator =
         |spec: &CommandSpec| spec.flags.contains(CommandFlags::ADMIN) && !is_preamble(spec);
-    !session.is_sentinel_client()
-        && !session.is_attached
-        && !session.is_probe
-        && !session.last_command.is_some_and(is_of_operator)
+    !connection.is_sentinel_client()
+        && !connection.is_attached
+        && !connection.is_probe
+        && !connection.last_command.is_some_and(is_of_operator)
 }
 
 /// Returns true for the commands that set up or check a connection.
@@ -325,12 +325,12 @@ pub(crate) fn is_preamble(spec: &CommandSpec) -> bool {
 }
 
 /// Returns true if a move would lose something. A client notices a closed connection, but node-redis hides a move.
-fn has_state(session: &Session) -> bool {
-    session.is_listener() || session.tracker.is_some() || session.is_in_transaction()
+fn has_state(connection: &Connection) -> bool {
+    connection.is_listener() || connection.tracker.is_some() || connection.is_in_transaction()
 }
 
-pub(crate) fn is_between_requests(session: &Session) -> bool {
-    !session.has_run_in_flight()
-        && session.input.pending().is_empty()
-        && !session.is_in_transaction()
+pub(crate) fn is_between_requests(connection: &Connection) -> bool {
+    !connection.has_run_in_flight()
+        && connection.input.pending().is_empty()
+        && !connection.is_in_transaction()
 }

@@ -1,4 +1,4 @@
-//! The clients' side of a node, sans-IO: sessions, and their requests until they are answered.
+//! The clients' side of a node, sans-IO: connections, and their requests until they are answered.
 //!
 //! A [`Gateway`] packs the writes of its clients into batches for the log. When its own node applies
 //! such a batch, the gateway is the [`group::Sink`] and makes the replies. Reads wait for a read index,
@@ -28,7 +28,7 @@
 //! | `users/` | confirmations of logins, and the users of this node's files |
 //! | `stats/`, `settings` | counters, latencies and the slow log; the parameters of CONFIG SET |
 //! | `relayed_replies` | the buffer for replies that every replica makes |
-//! | `session/` | a connection: its state, its input and its output |
+//! | `connection/` | a connection: its state, its input and its output |
 //! | `audit/` | the events of the audit log |
 //! | `duties/` | eviction, memory limits, settings, compaction and upgrades, which see no client |
 //! | `outbox/` | writes and reads on their way to the group, with the plans of their replies |
@@ -40,7 +40,7 @@
 //! The modules below `node/` never see the whole gateway, so a function's arguments show all that it can touch.
 //!
 //! **To add a session command**, put its row and its handler into a file of `commands/`. A command that
-//! is answered later also names its event in `session/blocked.rs`. Data commands belong to [`kv`].
+//! is answered later also names its event in `connection/blocked.rs`. Data commands belong to [`kv`].
 //!
 //! # What a client is told
 //!
@@ -58,6 +58,7 @@ mod blocked;
 mod client;
 mod commands;
 mod common_state;
+mod connection;
 mod dismissal;
 mod dispatch;
 mod drain;
@@ -72,7 +73,6 @@ mod region_step;
 mod relayed_replies;
 mod reply;
 mod round;
-mod session;
 mod settings;
 mod sharded;
 mod sidecars;
@@ -98,6 +98,9 @@ pub use commands::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
 pub use commands::{NodeState, RegionReport, StandbyReport};
+pub use connection::Orders;
+pub use connection::blocked::Deferred;
+pub use connection::output_limits::{Backlog, OutputLimits};
 pub use drain::{DrainTimes, Held};
 pub use duties::{ClusterSetting, kept_bytes_max};
 pub use errors::Failure;
@@ -107,9 +110,6 @@ pub use node::{Gateway, GroupRequest, Node};
 pub use outbox::plan::Plan;
 pub use region_step::{RegionStep, Rejoin};
 pub use reply::{PausedPlan, Reporter, Runner};
-pub use session::Orders;
-pub use session::blocked::Deferred;
-pub use session::output_limits::{Backlog, OutputLimits};
 pub use sharded::Sharded;
 pub use sharded::all_shards::MarkRequest;
 pub use sidecars::{Answerer, Keeper, Keeps};

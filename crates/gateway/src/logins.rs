@@ -12,10 +12,10 @@ use raft::LogIndex;
 use crate::client::{ClientId, ClientPort};
 use crate::commands::{COMMANDS, excludes_users};
 use crate::common_state::{doubts_users, owns_common_state};
+use crate::connection::Connection;
+use crate::connection::blocked::Awaited;
+use crate::connection::login::Round;
 use crate::node::{Gateway, Node};
-use crate::session::Session;
-use crate::session::blocked::Awaited;
-use crate::session::login::Round;
 
 /// The effect of a change of users on one connection.
 enum Verdict {
@@ -30,41 +30,42 @@ impl Node<'_> {
     /// On the Sentinel port, it becomes a Sentinel client if that needs no password.
     pub(crate) fn reset_login(&mut self, client: ClientId) {
         let is_open = self.gateway.config.sentinel.password.is_none();
-        match self.session(client).info.port {
+        match self.connection(client).info.port {
             ClientPort::Data | ClientPort::Direct | ClientPort::Relayed => {
                 if !self.log_in_by_certificate(client) {
                     self.log_in(client, &self.default_user(), None);
-                    let login = &mut self.session(client).login;
+                    let login = &mut self.connection(client).login;
                     login.is_certificate_pending |= !login.certified_names.is_empty();
                 }
             }
-            ClientPort::Sentinel => self.session(client).log_in_to_sentinel(is_open),
+            ClientPort::Sentinel => self.connection(client).log_in_to_sentinel(is_open),
         }
     }
 
     /// Takes the names of a client's verified certificate, before its first request.
     pub fn client_certified(&mut self, client: ClientId, names: Vec<String>) {
-        if let Some(session) = self
+        if let Some(connection) = self
             .gateway
-            .sessions
+            .connections
             .find_mut(client)
             .filter(|it| !excludes_users(it))
         {
-            session.login.certified_names = names;
+            connection.login.certified_names = names;
             self.gateway.access.has_certificate_logins = true;
-            self.session(client).login.is_certificate_pending = !self.log_in_by_certificate(client);
+            self.connection(client).login.is_certificate_pending =
+                !self.log_in_by_certificate(client);
         }
     }
 
     /// Logs a client in as the first user that its certificate names, and that is on. Returns false if there is none.
     pub(crate) fn log_in_by_certificate(&mut self, client: ClientId) -> bool {
         let proof = Some(Sha256::CERTIFICATE);
-        let session = self
+        let connection = self
             .gateway
-            .sessions
+            .connections
             .find(client)
             .filter(|_| self.group.machine().feature_level() >= levels::LOGINS);
-        let names = session.iter().flat_map(|it| &it.login.certified_names);
+        let names = connection.iter().flat_map(|it| &it.login.certified_names);
         let Some(user) = names
             .filter_map(|it| self.user(it.as_bytes()))
             .find(|it| it.accepts_proof(proof))
@@ -83,28 +84,28 @@ impl Node<'_> {
             true => Round::NEVER,
             false => self.gateway.access.rounds.next(),
         });
-        self.session(client).log_in(user, password, round);
+        self.connection(client).log_in(user, password, round);
     }
 
     /// Confirms the logins whose read index is at most `applied`, and wakes the requests that wait for that.
     pub fn confirm_logins(&mut self, applied: LogIndex) {
         if !self.awaits_acl_file() && self.gateway.access.rounds.confirm(applied) {
-            self.gateway.sessions.wake_stalled();
+            self.gateway.connections.wake_stalled();
         }
     }
 
     /// Brings all connections in line with the users, before the next command is applied.
     pub(crate) fn users_changed(&mut self) {
         let default = self.default_user();
-        let sessions = self.gateway.sessions.iter();
+        let connections = self.gateway.connections.iter();
         let verdicts = Vec::from_iter(
-            sessions.map(|(client, session)| (client, self.judge(session, &default))),
+            connections.map(|(client, connection)| (client, self.judge(connection, &default))),
         );
         for (client, verdict) in verdicts {
             match verdict {
                 Verdict::Stays => {
                     let users = self.group.store().users();
-                    let login = &mut self.gateway.session(client).login;
+                    let login = &mut self.gateway.connection(client).login;
                     let user = users.by_id(login.user()).unwrap_or(&default);
                     login.hidden_databases = user.hidden_databases();
                 }
@@ -123,23 +124,23 @@ impl Node<'_> {
         }
     }
 
-    fn judge(&self, session: &Session, default: &Arc<User>) -> Verdict {
-        let login = &session.login;
+    fn judge(&self, connection: &Connection, default: &Arc<User>) -> Verdict {
+        let login = &connection.login;
         let user = match self.group.store().users().by_id(login.user()) {
-            _ if session.is_closing() || excludes_users(session) => return Verdict::Stays,
-            _ if !session.is_authenticated() => return Verdict::StartsOver,
+            _ if connection.is_closing() || excludes_users(connection) => return Verdict::Stays,
+            _ if !connection.is_authenticated() => return Verdict::StartsOver,
             None if login.user() != UserId::DEFAULT => return Verdict::Closes,
             // A restored shard may have known another user under this id.
             Some(user) if user.name() != login.name() => return Verdict::Closes,
             user => user.unwrap_or(default),
         };
         if !self.gateway.access.rounds.is_confirmed(login.round()) && !login.is_accepted_by(user) {
-            return match session.has_lasting_request() {
+            return match connection.has_lasting_request() {
                 true => Verdict::Closes,
                 false => Verdict::StartsOver,
             };
         }
-        match session.may_continue_as(user, &COMMANDS) {
+        match connection.may_continue_as(user, &COMMANDS) {
             true => Verdict::Stays,
             false => Verdict::Closes,
         }
@@ -209,23 +210,26 @@ impl Node<'_> {
 impl Gateway {
     /// Names a client as the caller of the next record of the batch that is being gathered.
     pub(crate) fn name_caller(&mut self, client: ClientId) {
-        if let Some(session) = self.sessions.find(client) {
-            let is_confirmed = self.access.rounds.is_confirmed(session.login.round());
-            let caller = session.login.caller(is_confirmed);
+        if let Some(connection) = self.connections.find(client) {
+            let is_confirmed = self.access.rounds.is_confirmed(connection.login.round());
+            let caller = connection.login.caller(is_confirmed);
             push_caller(self.outbox.gathering().records(), &caller);
         }
     }
 
     /// Returns the encoded caller of a connected client's next write.
     pub(crate) fn caller(&self, client: ClientId) -> Vec<u8> {
-        let session = self.sessions.find(client).expect("the client is connected");
-        self.caller_of(session).encode().to_vec()
+        let connection = self
+            .connections
+            .find(client)
+            .expect("the client is connected");
+        self.caller_of(connection).encode().to_vec()
     }
 
     #[inline]
-    pub(crate) fn caller_of(&self, session: &Session) -> Caller {
-        let is_confirmed = self.access.rounds.is_confirmed(session.login.round());
-        session.login.caller(is_confirmed)
+    pub(crate) fn caller_of(&self, connection: &Connection) -> Caller {
+        let is_confirmed = self.access.rounds.is_confirmed(connection.login.round());
+        connection.login.caller(is_confirmed)
     }
 
     /// Puts a change of users into the log that no client waits for.
@@ -242,15 +246,15 @@ impl Gateway {
     /// Closes a connection, and ends its wait at once so that it is handed nothing more.
     fn force_disconnect(&mut self, client: ClientId) {
         let awaits_shards = matches!(self.awaited(client), Some(Awaited::Shards));
-        let session = self.session(client);
-        session.log_out();
-        if awaits_shards && !session.has_lasting_request() {
+        let connection = self.connection(client);
+        connection.log_out();
+        if awaits_shards && !connection.has_lasting_request() {
             // The connection closes after that reply.
             return;
         }
-        if session.waits_for_data() {
-            self.blocked.abandon(&mut self.sessions, client);
+        if connection.waits_for_data() {
+            self.blocked.abandon(&mut self.connections, client);
         }
-        self.sessions.close(client);
+        self.connections.close(client);
     }
 }

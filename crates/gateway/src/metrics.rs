@@ -70,9 +70,9 @@ metrics! {
         "members_connected" members_connected: u64 =
             group.members().values().filter(|it| it.connected).count() as u64;
         /// Clients connected
-        "connected_clients" clients: u64 = gateway.sessions.count() as u64;
+        "connected_clients" clients: u64 = gateway.connections.count() as u64;
         /// Bytes that wait for clients, as maxmemory-clients counts them
-        "client_output_bytes" client_output_bytes: u64 = gateway.sessions.account.bytes() as u64;
+        "client_output_bytes" client_output_bytes: u64 = gateway.connections.account.bytes() as u64;
         /// Batches of this node not yet applied
         "batches_unapplied" batches_unapplied: u64 = gateway.outbox.unapplied_count() as u64;
         /// Bytes in batches of this node not yet applied
@@ -153,11 +153,11 @@ metrics! {
         /// Entries applied
         "raft_entries_applied" entries_applied: u64 = stats.entries_applied;
         /// Clients connected since the start
-        "clients" clients_total: u64 = gateway.sessions.total();
+        "clients" clients_total: u64 = gateway.connections.total();
         /// Clients refused for lack of room
         "clients_rejected" clients_rejected: u64 = stats.rejected_connections;
         /// Clients disconnected to keep within maxmemory-clients
-        "clients_evicted" clients_evicted: u64 = gateway.sessions.account.evicted_count;
+        "clients_evicted" clients_evicted: u64 = gateway.connections.account.evicted_count;
         /// Commands run for clients of this node
         "commands" commands: u64 = stats.commands_processed;
         /// Batches of this node applied

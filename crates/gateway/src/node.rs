@@ -17,6 +17,9 @@ use crate::attached::AttachedReplicas;
 use crate::audit::{Audit, Auditor};
 use crate::blocked::{BlockedClients, Blocking};
 use crate::client::{BackupRequest, ClientId, ClientPort, Shutdown};
+use crate::connection::blocked::Deferred;
+use crate::connection::ids::UNNUMBERED;
+use crate::connection::{Connection, Connections, Orders};
 use crate::dismissal::Dismissal;
 use crate::drain::Drain;
 use crate::duties::{Duties, Review};
@@ -24,9 +27,6 @@ use crate::migration::Migrations;
 use crate::outbox::Outbox;
 use crate::outbox::reads::Reads;
 use crate::region_step::RegionStep;
-use crate::session::blocked::Deferred;
-use crate::session::ids::UNNUMBERED;
-use crate::session::{Orders, Session, Sessions};
 use crate::settings::Settings;
 use crate::sharded::Sharded;
 use crate::sidecars::{Keeping, Sidecars};
@@ -60,7 +60,7 @@ pub struct Gateway {
     /// Random numbers that may differ between replicas.
     pub(crate) random: Random,
 
-    pub(crate) sessions: Sessions,
+    pub(crate) connections: Connections,
     pub(crate) access: Access,
     pub(crate) blocked: BlockedClients,
     pub(crate) watchers: Watchers,
@@ -132,7 +132,7 @@ impl Gateway {
             now,
             started: now,
             random: Random::new(config.seed),
-            sessions: Sessions::new(shard, config.node, config.incarnation),
+            connections: Connections::new(shard, config.node, config.incarnation),
             access: Access::default(),
             blocked: BlockedClients::new(&config),
             watchers: Watchers::new(commands, settings.tracked_keys_max),
@@ -160,7 +160,7 @@ impl Gateway {
     pub fn auditor(&mut self) -> Auditor<'_> {
         Auditor {
             audit: &mut self.audit,
-            clients: &mut self.sessions,
+            clients: &mut self.connections,
             commands: self.commands,
             wall_ms: self.now.wall_ms,
         }
@@ -183,7 +183,7 @@ impl Gateway {
             (self.holds.receipt_awaited_us).get_or_insert(self.now.mono_us);
         }
         self.sharded.take_links(group, wait_us, links);
-        self.sessions.orders()
+        self.connections.orders()
     }
 
     /// Closes the open batch, and proposes or forwards the unsent ones. `clocks` are the log's time and the
@@ -197,7 +197,7 @@ impl Gateway {
         // To keep it open while others are uncommitted saves no measurable processor time, and slows writes between zones.
         self.outbox.close_batch(now_us, self.timeout_us());
         self.outbox
-            .withdraw_pops(|it| self.sessions.find(it).is_none());
+            .withdraw_pops(|it| self.connections.find(it).is_none());
         if self.waits_for_receipt() {
             return;
         }
@@ -223,10 +223,10 @@ impl Gateway {
         self.stats.links.get(&peer).copied().unwrap_or_default()
     }
 
-    /// Returns the session of a connected client. Panics if the client is gone, which the caller
+    /// Returns the connection of a connected client. Panics if the client is gone, which the caller
     /// must rule out.
-    pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
-        self.sessions.connected(client)
+    pub(crate) fn connection(&mut self, client: ClientId) -> &mut Connection {
+        self.connections.connected(client)
     }
 
     /// Logs the long command that has just ended, whose client is not here. It has held this node up too.
@@ -257,7 +257,7 @@ impl Gateway {
     ) {
         if self.watchers.is_in_use() {
             self.watchers
-                .watch_call(&mut self.sessions, self.now, client, id, args);
+                .watch_call(&mut self.connections, self.now, client, id, args);
         }
         let (settings, wall_ms) = (&self.settings, self.now.wall_ms);
         let has_failed = reply.first() == Some(&b'-');
@@ -276,10 +276,10 @@ impl Gateway {
             has_failed,
         };
         if call.may_be_logged(settings)
-            && let Some(session) = self.sessions.find(client)
+            && let Some(connection) = self.connections.find(client)
         {
             self.command_logs
-                .record(self.commands, settings, session, wall_ms, &call);
+                .record(self.commands, settings, connection, wall_ms, &call);
         }
     }
 
@@ -292,32 +292,32 @@ impl Gateway {
     pub fn send_invalidations(&mut self) {
         let is_claimed = |wait| self.blocked.keys.is_claimed(wait);
         self.watchers
-            .send_invalidations(&mut self.sessions, self.now, is_claimed);
+            .send_invalidations(&mut self.connections, self.now, is_claimed);
     }
 
     pub(crate) fn close_unauthenticated(&mut self) {
         let now_us = self.now.mono_us;
-        let late = self.sessions.select(|session| {
-            !session.is_authenticated()
-                && !session.is_sentinel_client()
-                && session.info.port != ClientPort::Relayed
-                && !session.is_closing()
-                && now_us.saturating_sub(session.connected_us) > AUTHENTICATION_DEADLINE_US
+        let late = self.connections.select(|connection| {
+            !connection.is_authenticated()
+                && !connection.is_sentinel_client()
+                && connection.info.port != ClientPort::Relayed
+                && !connection.is_closing()
+                && now_us.saturating_sub(connection.connected_us) > AUTHENTICATION_DEADLINE_US
         });
         for client in late {
-            if let Some(session) = self.sessions.find_mut(client) {
-                Encoder::new(&mut session.output.buffer, session.protocol)
+            if let Some(connection) = self.connections.find_mut(client) {
+                Encoder::new(&mut connection.output.buffer, connection.protocol)
                     .error("NOAUTH Authentication took too long.");
             }
-            self.sessions.flush(client);
-            self.sessions.close(client);
+            self.connections.flush(client);
+            self.connections.close(client);
         }
     }
 
-    /// Asserts the invariants that hold between two turns. It visits all sessions, so only tests call it.
+    /// Asserts the invariants that hold between two turns. It visits all connections, so only tests call it.
     pub fn check_invariants(&self) {
-        self.sessions.check_invariants(|client, session| {
-            (session.wait.is_paused && self.holds.pause.is_some())
+        self.connections.check_invariants(|client, connection| {
+            (connection.wait.is_paused && self.holds.pause.is_some())
                 || self.blocked.copies.contains(client)
         });
         self.outbox.check_invariants();
@@ -342,9 +342,9 @@ impl<'a> Node<'a> {
         Node { gateway, group }
     }
 
-    /// Returns the session of a connected client: see [`Gateway::session`].
-    pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
-        self.gateway.session(client)
+    /// Returns the connection of a connected client: see [`Gateway::connection`].
+    pub(crate) fn connection(&mut self, client: ClientId) -> &mut Connection {
+        self.gateway.connection(client)
     }
 
     /// Borrows the parts that ending a wait needs.
@@ -353,7 +353,7 @@ impl<'a> Node<'a> {
         Blocking {
             attached: &gateway.attached,
             blocked: &mut gateway.blocked,
-            sessions: &mut gateway.sessions,
+            connections: &mut gateway.connections,
             outbox: &mut gateway.outbox,
             reports: &mut gateway.sharded.reports,
             stats: &mut gateway.stats,
@@ -371,7 +371,7 @@ impl<'a> Node<'a> {
         Keeping {
             sidecars: &mut gateway.sidecars,
             backlog: &mut gateway.watchers.pubsub.backlog,
-            sessions: &mut gateway.sessions,
+            connections: &mut gateway.connections,
             outbox: &mut gateway.outbox,
             group: self.group,
             now_us: gateway.now.mono_us,

@@ -5,7 +5,7 @@ use group::entry::relayed::Style;
 use resp::Encoder;
 
 use crate::client::ClientId;
-use crate::session::account::FREE_BYTES;
+use crate::connection::account::FREE_BYTES;
 
 /// The replies to the relayed batch that is being applied. They outlast a pause.
 #[derive(Debug, Default)]

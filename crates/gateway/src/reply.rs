@@ -24,11 +24,11 @@ use resp::{Encoder, Protocol};
 
 use crate::client::{AFTER_ENTRY, ClientId, Witness};
 use crate::commands::{COMMANDS, log_late_denials};
+use crate::connection::Connection;
+use crate::connection::blocked::Blocked;
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
-use crate::session::Session;
-use crate::session::blocked::Blocked;
 
 use self::pause::PartialReply;
 use self::transaction::Transaction;
@@ -85,7 +85,7 @@ pub struct Runner<'a> {
     client: Option<ClientId>,
     /// The protocol that client speaks.
     protocol: Protocol,
-    /// The client's output, taken out of its session while its steps run.
+    /// The client's output, taken out of its connection while its steps run.
     out: Vec<u8>,
     /// The length of the output before the client's steps began.
     out_start: usize,
@@ -171,7 +171,7 @@ impl<'a> Runner<'a> {
                     // The store may have held the events until now.
                     self.gateway
                         .watchers
-                        .note_writer(&self.gateway.sessions, self.client);
+                        .note_writer(&self.gateway.connections, self.client);
                     break;
                 }
                 self.end_exec(group);
@@ -234,7 +234,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Moves on to the next step that makes a reply, and prepares its session. Returns false at the
+    /// Moves on to the next step that makes a reply, and prepares its connection. Returns false at the
     /// end of the plan.
     fn begin_reply(&mut self, group: &Group) -> bool {
         loop {
@@ -247,7 +247,7 @@ impl<'a> Runner<'a> {
                 Some(Step::EndRun) => self.end_run(group),
                 Some(Step::Close) => {
                     if let Some(client) = self.client {
-                        self.gateway.sessions.quit(client);
+                        self.gateway.connections.quit(client);
                     }
                 }
                 Some(_) if self.must_wait_for_client() => {
@@ -262,12 +262,12 @@ impl<'a> Runner<'a> {
         if let Some(client) = self.client {
             self.gateway
                 .watchers
-                .send_invalidations_to(&mut self.gateway.sessions, client);
-            if let Some(session) = self.gateway.sessions.find_mut(client) {
-                session.reply_mode.begin();
-                self.is_silent = session.reply_mode.is_silent();
+                .send_invalidations_to(&mut self.gateway.connections, client);
+            if let Some(connection) = self.gateway.connections.find_mut(client) {
+                connection.reply_mode.begin();
+                self.is_silent = connection.reply_mode.is_silent();
                 if group.store().index_count() > 0 {
-                    session.load.begin_command(group.store().noted_count());
+                    connection.load.begin_command(group.store().noted_count());
                 }
             }
         }
@@ -286,13 +286,13 @@ impl<'a> Runner<'a> {
         let Some(client) = self.client else { return };
         let made_bytes = self.out.len() - self.out_start;
         if self.gateway.room.limits.ends_pipeline(made_bytes)
-            || made_bytes > self.gateway.sessions.account.bytes_max
+            || made_bytes > self.gateway.connections.account.bytes_max
         {
             tracing::warn!(
                 bytes = made_bytes,
                 "a pipeline asks for more than client-output-limit or maxmemory-clients at once, its client is disconnected"
             );
-            self.gateway.sessions.close(client);
+            self.gateway.connections.close(client);
             self.leave();
         }
     }
@@ -306,15 +306,15 @@ impl<'a> Runner<'a> {
 
     fn enter(&mut self, client: ClientId) {
         self.client = None;
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
             self.client = Some(client);
-            self.protocol = session.protocol;
-            self.out = session.output.lend();
+            self.protocol = connection.protocol;
+            self.out = connection.output.lend();
             self.out_start = self.out.len();
         }
     }
 
-    /// Returns the output to the session. Messages that arrived for this client meanwhile follow
+    /// Returns the output to the connection. Messages that arrived for this client meanwhile follow
     /// its replies.
     fn leave(&mut self) {
         let out_start = std::mem::take(&mut self.out_start);
@@ -323,31 +323,33 @@ impl<'a> Runner<'a> {
             return;
         };
         let out = std::mem::take(&mut self.out);
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
-            session.output.give_back(out);
-            if session.output.buffer.len() > out_start {
-                self.gateway.sessions.flush(client);
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
+            connection.output.give_back(out);
+            if connection.output.buffer.len() > out_start {
+                self.gateway.connections.flush(client);
             }
         }
     }
 
     fn end_run(&mut self, group: &Group) {
         let Some(client) = self.client else { return };
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return;
         };
-        if session.waits_for_data() || matches!(session.wait.blocked, Some(Blocked::Queries(_))) {
+        if connection.waits_for_data()
+            || matches!(connection.wait.blocked, Some(Blocked::Queries(_)))
+        {
             // The run ends with its wait.
             return;
         }
-        session.end_run();
-        match (self.point, &mut session.wait.catch_up) {
-            (Point::Log, _) => session.last_logged = LogIndex(group.store().applied()),
+        connection.end_run();
+        match (self.point, &mut connection.wait.catch_up) {
+            (Point::Log, _) => connection.last_logged = LogIndex(group.store().applied()),
             (Point::Failed(failure), Some(catch_up)) => catch_up.failure = Some(failure),
             _ => {}
         }
-        if !session.input.pending().is_empty() {
-            self.gateway.sessions.wake(client);
+        if !connection.input.pending().is_empty() {
+            self.gateway.connections.wake(client);
         }
     }
 
@@ -362,30 +364,31 @@ impl<'a> Runner<'a> {
             self.begin_read_wait(*wait);
         }
         let client = self.client;
-        let Some(session) = client.and_then(|client| self.gateway.sessions.find_mut(client)) else {
+        let Some(connection) = client.and_then(|client| self.gateway.connections.find_mut(client))
+        else {
             // The client has disconnected, so its output is dropped.
             self.out.clear();
             self.out_start = 0;
             return;
         };
-        session.reply_mode.end();
+        connection.reply_mode.end();
         if group.store().index_count() > 0 {
-            (session.load).end_command(group.store().noted_count(), self.gateway.now.mono_us);
+            (connection.load).end_command(group.store().noted_count(), self.gateway.now.mono_us);
         }
         let mut start = self.begun.length;
-        if let Some(capture) = &mut session.capture {
+        if let Some(capture) = &mut connection.capture {
             capture.take_reply(&mut self.out, start);
         }
         let is_sent = self.out.len() > start;
-        if !session.output.buffer.is_empty() {
+        if !connection.output.buffer.is_empty() {
             let reply = self.out.split_off(start);
-            self.out.append(&mut session.output.buffer);
+            self.out.append(&mut connection.output.buffer);
             start = self.out.len();
             self.out.extend(reply);
         }
         self.begun.length = start;
-        if session.audited.is_some()
-            && session.capture.is_none()
+        if connection.audited.is_some()
+            && connection.capture.is_none()
             && let Some(client) = client
         {
             self.gateway
@@ -397,7 +400,7 @@ impl<'a> Runner<'a> {
         }
         if let Some(client) = client {
             self.gateway.watchers.watch_reply(
-                &mut self.gateway.sessions,
+                &mut self.gateway.connections,
                 client,
                 self.out.get(start..).unwrap_or_default(),
             );
@@ -409,11 +412,11 @@ impl<'a> Runner<'a> {
         let (Some(client), Some(order)) = (self.client, self.executed) else {
             return;
         };
-        if let Some(session) = self.gateway.sessions.find(client) {
+        if let Some(connection) = self.gateway.connections.find(client) {
             let applied = LogIndex(group.store().applied());
-            self.gateway.sessions.add_witness(Witness {
+            self.gateway.connections.add_witness(Witness {
                 client,
-                offset: session.output.position_of(start),
+                offset: connection.output.position_of(start),
                 index: self
                     .plan
                     .early_index
@@ -454,12 +457,12 @@ impl<'a> Runner<'a> {
     }
 
     #[inline]
-    fn session(&self) -> Option<&Session> {
-        self.gateway.sessions.find(self.client?)
+    fn connection(&self) -> Option<&Connection> {
+        self.gateway.connections.find(self.client?)
     }
 
-    fn session_mut(&mut self) -> Option<&mut Session> {
-        self.gateway.sessions.find_mut(self.client?)
+    fn connection_mut(&mut self) -> Option<&mut Connection> {
+        self.gateway.connections.find_mut(self.client?)
     }
 
     fn encoder(&mut self) -> Encoder<'_> {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use group::Config;
 use kv::export::Target;
 
-use crate::session::output_limits::{ClassLimits, OutputLimits};
+use crate::connection::output_limits::{ClassLimits, OutputLimits};
 
 /// This node's current settings. CONFIG SET edits a copy, and installs it only if all arguments are
 /// valid.

@@ -23,10 +23,10 @@ use shards::common::{Change, Stored};
 use shards::{Agent, Chunk, Contact, Figures, Host, Local, Member, Request, SlotRange, SlotSize};
 
 use crate::client::ClientId;
+use crate::connection::Multi;
+use crate::connection::account::Account;
+use crate::connection::blocked::Sequel;
 use crate::relayed_replies::RelayedReplies;
-use crate::session::Multi;
-use crate::session::account::Account;
-use crate::session::blocked::Sequel;
 
 use self::all_shards::{AllShards, MarkRequest};
 use self::relaying::Relaying;

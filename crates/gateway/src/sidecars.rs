@@ -10,9 +10,9 @@ use group::Group;
 use kv::{SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
 
 use crate::client::ClientId;
+use crate::connection::Connections;
 use crate::outbox::Outbox;
 use crate::resumption::{Notice, Obstacle};
-use crate::session::Sessions;
 use crate::watch::backlog::{BACKLOG_BYTES_MAX, Backlog};
 
 use self::keeper::Draft;
@@ -42,7 +42,7 @@ pub struct Sidecars {
 pub(crate) struct Keeping<'a> {
     pub(crate) sidecars: &'a mut Sidecars,
     pub(crate) backlog: &'a mut Backlog,
-    pub(crate) sessions: &'a mut Sessions,
+    pub(crate) connections: &'a mut Connections,
     pub(crate) outbox: &'a mut Outbox,
     pub(crate) group: &'a Group,
     pub(crate) now_us: u64,
@@ -59,9 +59,9 @@ impl Keeping<'_> {
             }
             return;
         }
-        let bytes_max = self.sessions.account.kept_bytes_max();
+        let bytes_max = self.connections.account.kept_bytes_max();
         self.sidecars.kept.trim(bytes_max);
-        self.sessions.account.kept_bytes = self.sidecars.kept.bytes();
+        self.connections.account.kept_bytes = self.sidecars.kept.bytes();
         self.backlog
             .end_entry(store.applied(), bytes_max.min(BACKLOG_BYTES_MAX));
         if self.backlog.must_tell() {
@@ -72,7 +72,7 @@ impl Keeping<'_> {
     /// Frees all kept replies and messages, as when a snapshot has skipped some.
     pub(crate) fn forget(&mut self) {
         *self.sidecars = Sidecars::default();
-        self.sessions.account.kept_bytes = 0;
+        self.connections.account.kept_bytes = 0;
         *self.backlog = Backlog::default();
     }
 
@@ -83,7 +83,7 @@ impl Keeping<'_> {
             return;
         }
         self.sidecars.kept.retain(|id| store.session(id).is_some());
-        self.sessions.account.kept_bytes = self.sidecars.kept.bytes();
+        self.connections.account.kept_bytes = self.sidecars.kept.bytes();
         self.tell_positions();
         if session_obstacle(self.group).is_none()
             && self.group.raft().leader().is_some()
@@ -98,7 +98,7 @@ impl Keeping<'_> {
         let Some(position) = self.backlog.tell() else {
             return;
         };
-        let clients = self.sessions.select(|it| {
+        let clients = self.connections.select(|it| {
             let is_behind = it
                 .attachment
                 .as_ref()
@@ -107,18 +107,18 @@ impl Keeping<'_> {
         });
         let notice = Notice::Reached(position).to_bytes();
         for client in clients {
-            let session = self.sessions.connected(client);
-            (session.attachment.iter_mut()).for_each(|it| it.reached = position);
-            session.output.push(&notice);
-            self.sessions.flush(client);
+            let connection = self.connections.connected(client);
+            (connection.attachment.iter_mut()).for_each(|it| it.reached = position);
+            connection.output.push(&notice);
+            self.connections.flush(client);
         }
     }
 
     fn renew_sessions(&mut self) {
         let store = self.group.store();
         let (now_us, log_ms) = (self.now_us, self.group.due_ms());
-        let left = self.sessions.iter().filter_map(|(client, session)| {
-            let it = session.attachment.as_ref()?;
+        let left = self.connections.iter().filter_map(|(client, connection)| {
+            let it = connection.attachment.as_ref()?;
             let is_under_way = it.renewed_us > 0 && now_us < it.renewed_us + RENEWAL_US;
             let left_ms = store.session(it.session)?.until_ms.saturating_sub(log_ms);
             (left_ms < EARLY_MS && !is_under_way).then_some((client, it.session, left_ms))
@@ -143,7 +143,7 @@ impl Keeping<'_> {
     fn renew(&mut self, sessions: impl Iterator<Item = (ClientId, u64)>) {
         let now_us = self.now_us;
         let ids = sessions.map(|(client, id)| {
-            let attachment = self.sessions.connected(client).attachment.iter_mut();
+            let attachment = self.connections.connected(client).attachment.iter_mut();
             attachment.for_each(|it| it.renewed_us = now_us);
             id
         });

@@ -14,12 +14,12 @@ use kv::{MemoryRoom, Store};
 use raft::{LogIndex, NodeId, ReadToken};
 
 use crate::commands;
+use crate::connection::Connection;
+use crate::connection::blocked::{Blocked, WaitEnd};
 use crate::dismissal::dismiss_listeners;
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::Plan;
-use crate::session::Session;
-use crate::session::blocked::{Blocked, WaitEnd};
 
 impl Gateway {
     /// Sets the time of the input that comes next.
@@ -64,7 +64,7 @@ impl Gateway {
 
     #[inline]
     fn has_room_for_starved_read(&self) -> bool {
-        self.reads.has_starved() && !self.sessions.account.is_short()
+        self.reads.has_starved() && !self.connections.account.is_short()
     }
 
     /// Counts an entry that begins.
@@ -141,12 +141,12 @@ impl Gateway {
     /// Like [`Gateway::has_work`], while no read can run.
     #[inline]
     pub fn has_work_besides_reads(&self) -> bool {
-        !self.sessions.runnable().is_empty()
+        !self.connections.runnable().is_empty()
             || self.has_room_for_held()
-            || self.sessions.has_cut()
-            || self.attached.has_work(&self.sessions)
+            || self.connections.has_cut()
+            || self.attached.has_work(&self.connections)
             || self.sharded.has_work()
-            || self.sessions.has_inner_orders()
+            || self.connections.has_inner_orders()
     }
 
     /// Returns true if a client waits for a write, a read or a key.
@@ -171,7 +171,7 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         match gateway.drain.is_stopping() {
             // These commands were in flight when the stop began.
-            true => gateway.sessions.close_where(Session::waits_anywhere),
+            true => gateway.connections.close_where(Connection::waits_anywhere),
             false => gateway
                 .watchers
                 .check_freshness(&mut gateway.reads, gateway.now.mono_us),
@@ -190,8 +190,8 @@ impl Node<'_> {
             self.end_foreign_channels();
         }
         let gateway = &mut *self.gateway;
-        (gateway.dismissal).tick_clients(group, &mut gateway.sessions, now);
-        gateway.sessions.wake_stalled();
+        (gateway.dismissal).tick_clients(group, &mut gateway.connections, now);
+        gateway.connections.wake_stalled();
     }
 
     /// Disconnects the clients that are idle or unauthenticated for too long. Call it once a second.
@@ -199,7 +199,7 @@ impl Node<'_> {
         commands::close_idle(self);
         self.gateway.close_unauthenticated();
         let gateway = &mut *self.gateway;
-        dismiss_listeners(self.group, &mut gateway.sessions, &gateway.blocked);
+        dismiss_listeners(self.group, &mut gateway.connections, &gateway.blocked);
         self.check_relays();
         let is_stopping = self.gateway.drain.is_stopping();
         self.keeping().check(is_stopping);
@@ -213,7 +213,7 @@ impl Node<'_> {
     /// Moves the notes about waiting clients into batches.
     #[inline]
     pub fn write_wait_notes(&mut self) {
-        if self.gateway.blocked.keys.has_notes() || self.gateway.sessions.has_cut() {
+        if self.gateway.blocked.keys.has_notes() || self.gateway.connections.has_cut() {
             self.blocking().write_wait_notes();
         }
     }
@@ -225,7 +225,7 @@ impl Node<'_> {
             self.gateway.sharded.reports.restart_silences();
             commands::note_master(self);
             let era = self.group.consensus().term.era();
-            (self.gateway.sessions)
+            (self.gateway.connections)
                 .close_where(|it| it.attachment.as_ref().is_some_and(|it| it.era != era));
         }
         let consensus = self.group.consensus();
@@ -246,12 +246,12 @@ impl Node<'_> {
             self.wake_held();
             self.keeping().end_entry();
             let (gateway, store) = (&mut *self.gateway, self.group.store());
-            (gateway.sharded).keep_reports(store, &mut gateway.sessions.account);
+            (gateway.sharded).keep_reports(store, &mut gateway.connections.account);
             if store.shards().is_sharded() {
                 let (watchers, random) = (&mut gateway.watchers, &mut gateway.random);
                 (gateway.sharded).keep_published(store, watchers, random, gateway.now.mono_us);
                 if let Some(shard) = store.shards().number() {
-                    gateway.sessions.set_shard(shard);
+                    gateway.connections.set_shard(shard);
                 }
             }
         }
@@ -291,7 +291,7 @@ impl Node<'_> {
         may_resend
             || gateway.blocked.keys.has_notes()
             || !gateway.errands.requests.is_empty()
-            || !gateway.sessions.runnable().is_empty()
+            || !gateway.connections.runnable().is_empty()
             || !gateway.reads.for_log.is_empty()
     }
 
@@ -299,33 +299,37 @@ impl Node<'_> {
     #[inline]
     pub fn close_answered(&mut self) {
         let gateway = &mut *self.gateway;
-        let (sessions, now) = (&mut gateway.sessions, gateway.now);
-        gateway.dismissal.close_answered(self.group, sessions, now);
-        gateway.drain.close_answered(sessions, now);
+        let (connections, now) = (&mut gateway.connections, gateway.now);
+        gateway
+            .dismissal
+            .close_answered(self.group, connections, now);
+        gateway.drain.close_answered(connections, now);
     }
 
     /// Begins the drain, unless it has begun.
     pub fn begin_drain(&mut self) {
         let gateway = &mut *self.gateway;
-        (gateway.drain).begin(self.group, &gateway.sessions, gateway.now);
+        (gateway.drain).begin(self.group, &gateway.connections, gateway.now);
     }
 
     /// Continues the drain. `is_busy` is true while a command is paused.
     pub fn tick_drain(&mut self, is_busy: bool) {
         let (times, gateway) = ((self.gateway.started, self.gateway.now), &mut *self.gateway);
-        (gateway.drain).tick(self.group, &mut gateway.sessions, times, is_busy);
+        (gateway.drain).tick(self.group, &mut gateway.connections, times, is_busy);
     }
 
     /// Takes no more input, and ends the waits that could last for ever.
     pub fn begin_stop(&mut self) {
         self.gateway.drain.stop_input();
         self.blocking().end_copy_waits();
-        self.gateway.sessions.close_where(Session::waits_anywhere);
+        self.gateway
+            .connections
+            .close_where(Connection::waits_anywhere);
     }
 
     /// Closes all clients of a stopping node, after their replies.
     pub fn close_clients(&mut self) {
-        self.gateway.sessions.close_where(|_| true);
+        self.gateway.connections.close_where(|_| true);
     }
 
     /// Follows an installed snapshot, which has `skipped` entries and replaced the `old` data. Requests
@@ -357,13 +361,15 @@ impl Node<'_> {
         self.gateway.blocked.streams.note_changes();
         self.gateway.watchers.tracking.invalidate_all();
         let gateway = &mut *self.gateway;
-        (gateway.sharded).skip_published(&mut gateway.watchers, &mut gateway.sessions);
+        (gateway.sharded).skip_published(&mut gateway.watchers, &mut gateway.connections);
         // They must close first, or they would hear of a position beyond the skipped messages.
         self.gateway
-            .sessions
+            .connections
             .close_where(|it| it.is_subscribed() && it.attachment.is_some());
         self.end_entry(true);
-        self.gateway.sessions.close_where(Session::is_subscribed);
+        self.gateway
+            .connections
+            .close_where(Connection::is_subscribed);
         self.gateway.drop_attached();
     }
 
@@ -382,7 +388,7 @@ impl Node<'_> {
             .blocked
             .take_overdue(self.gateway.now.mono_us, log_ms)
         {
-            match self.session(client).wait.blocked {
+            match self.connection(client).wait.blocked {
                 Some(Blocked::Keys(wait)) => self.blocking().end_uncertain_wait(wait),
                 Some(Blocked::Streams { .. }) => {
                     self.blocking().end_read_wait(client, WaitEnd::Timeout)

@@ -17,11 +17,11 @@ use group::Now;
 use kv::{CommandFlags, CommandId, CommandSpec, CommandTable, KeyEvent, Store, Trace};
 
 use crate::client::{ClientId, NOBODY};
+use crate::connection::Connections;
+use crate::connection::blocked::Blocked;
+use crate::connection::holdings::name_bytes;
+use crate::connection::tracker::Tracker;
 use crate::outbox::reads::Reads;
-use crate::session::Sessions;
-use crate::session::blocked::Blocked;
-use crate::session::holdings::name_bytes;
-use crate::session::tracker::Tracker;
 
 use self::monitor::Source;
 use self::pubsub::PubSub;
@@ -46,7 +46,7 @@ pub(crate) struct Watchers {
     pub(crate) pubsub: PubSub,
     pub(crate) masters: Masters,
     pub(crate) tracking: Tracking,
-    /// The newest session with each [`quiet_id`](crate::session::Session::quiet_id).
+    /// The newest connection with each [`quiet_id`](crate::connection::Connection::quiet_id).
     quiet_sessions: BTreeMap<u64, ClientId>,
     /// The clients that have sent MONITOR.
     pub(crate) monitors: BTreeSet<ClientId>,
@@ -86,7 +86,7 @@ impl Watchers {
 
     pub(crate) fn start_tracking(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: ClientId,
         tracker: Tracker,
@@ -95,30 +95,34 @@ impl Watchers {
             self.fresh_us = now.mono_us;
         }
         self.tracking.add_client(client, &tracker);
-        if let Some(session) = sessions.find_mut(client) {
-            session.holdings.prefix_bytes = tracker.prefixes.iter().map(|it| name_bytes(it)).sum();
-            session.tracker = Some(Box::new(tracker));
+        if let Some(connection) = connections.find_mut(client) {
+            connection.holdings.prefix_bytes =
+                tracker.prefixes.iter().map(|it| name_bytes(it)).sum();
+            connection.tracker = Some(Box::new(tracker));
         }
     }
 
-    pub(crate) fn stop_tracking(&mut self, sessions: &mut Sessions, client: ClientId) {
-        if let Some(tracker) = sessions.find_mut(client).and_then(|it| it.tracker.take()) {
+    pub(crate) fn stop_tracking(&mut self, connections: &mut Connections, client: ClientId) {
+        if let Some(tracker) = connections
+            .find_mut(client)
+            .and_then(|it| it.tracker.take())
+        {
             self.tracking.remove_client(client, &tracker);
-            self.set_quiet_id(sessions, client, None);
+            self.set_quiet_id(connections, client, None);
         }
     }
 
-    /// Makes the relayed writes of the client with this id cause no invalidation in a tracking session.
+    /// Makes the relayed writes of the client with this id cause no invalidation in a tracking connection.
     pub(crate) fn set_quiet_id(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         client: ClientId,
         id: Option<u64>,
     ) {
-        let Some(session) = sessions.find_mut(client).filter(|it| it.quiet_id != id) else {
+        let Some(connection) = connections.find_mut(client).filter(|it| it.quiet_id != id) else {
             return;
         };
-        if let Some(old) = std::mem::replace(&mut session.quiet_id, id)
+        if let Some(old) = std::mem::replace(&mut connection.quiet_id, id)
             && self.quiet_sessions.get(&old) == Some(&client)
         {
             self.quiet_sessions.remove(&old);
@@ -127,12 +131,12 @@ impl Watchers {
     }
 
     /// Ends tracking and monitoring for a client that leaves or sends RESET.
-    pub(crate) fn stop_watching(&mut self, sessions: &mut Sessions, client: ClientId) {
-        self.stop_tracking(sessions, client);
+    pub(crate) fn stop_watching(&mut self, connections: &mut Connections, client: ClientId) {
+        self.stop_tracking(connections, client);
         if self.monitors.remove(&client)
-            && let Some(session) = sessions.find_mut(client)
+            && let Some(connection) = connections.find_mut(client)
         {
-            session.is_monitor = false;
+            connection.is_monitor = false;
         }
     }
 
@@ -140,20 +144,20 @@ impl Watchers {
     #[inline]
     pub(crate) fn before_command(
         &mut self,
-        sessions: &Sessions,
+        connections: &Connections,
         client: Option<ClientId>,
         store: &Store,
     ) {
         if self.is_in_use() || store.notifications().selects(KeyEvent::Miss) {
             store.begin_trace();
-            self.note_writer(sessions, client);
+            self.note_writer(connections, client);
         }
     }
 
     /// Names the client whose changes the next events report, for NOLOOP.
-    pub(crate) fn note_writer(&mut self, sessions: &Sessions, client: Option<ClientId>) {
+    pub(crate) fn note_writer(&mut self, connections: &Connections, client: Option<ClientId>) {
         let has_no_loop =
-            |client: &ClientId| tracker(sessions, *client).is_some_and(|it| it.no_loop);
+            |client: &ClientId| tracker(connections, *client).is_some_and(|it| it.no_loop);
         self.tracking.quiet_writer = client.filter(has_no_loop);
     }
 
@@ -167,7 +171,7 @@ impl Watchers {
     #[inline(always)]
     pub(crate) fn after_command(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: Option<ClientId>,
         args: &[&[u8]],
@@ -177,16 +181,16 @@ impl Watchers {
         if !store.is_paused()
             && let (Some(trace), Some(client)) = (store.take_trace(), client)
         {
-            self.watch_script(sessions, now, client, args, &trace);
-            self.publish_misses(sessions, &trace, store);
-            self.end_caching(sessions, client);
+            self.watch_script(connections, now, client, args, &trace);
+            self.publish_misses(connections, &trace, store);
+            self.end_caching(connections, client);
         }
     }
 
     /// Shows a finished command to the monitors, and remembers the keys that it has read.
     pub(crate) fn watch_call(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: ClientId,
         id: CommandId,
@@ -196,79 +200,88 @@ impl Watchers {
             return;
         };
         if !spec.flags.contains(CommandFlags::ADMIN) {
-            self.show_monitors(sessions, now, client, Source::Client, args);
+            self.show_monitors(connections, now, client, Source::Client, args);
         }
         if reads_keys(spec) {
-            self.remember_keys(sessions, client, spec, args);
+            self.remember_keys(connections, client, spec, args);
         }
         if matches!(spec.handler, kv::Handler::Session) && spec.container != "client" {
-            self.end_caching(sessions, client);
+            self.end_caching(connections, client);
         }
     }
 
     /// Notes the start of EXEC. Monitors see MULTI only now, so that it precedes its commands.
     pub(crate) fn watch_transaction(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: ClientId,
     ) {
         self.in_transaction = Some(client);
-        self.show_monitors(sessions, now, client, Source::Client, &[b"multi"]);
+        self.show_monitors(connections, now, client, Source::Client, &[b"multi"]);
     }
 
     pub(crate) fn watch_transaction_end(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: ClientId,
     ) {
         self.in_transaction = None;
-        self.show_monitors(sessions, now, client, Source::Client, &[b"exec"]);
-        self.end_caching(sessions, client);
+        self.show_monitors(connections, now, client, Source::Client, &[b"exec"]);
+        self.end_caching(connections, client);
     }
 
     /// Notes a transaction that `command` has ended without running it.
     pub(crate) fn watch_discard(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: ClientId,
         command: &[u8],
     ) {
         // A relay sends a refused transaction again.
-        if sessions.find(client).is_some_and(|it| !it.uses_marks()) {
-            self.show_monitors(sessions, now, client, Source::Client, &[b"multi"]);
-            self.show_monitors(sessions, now, client, Source::Client, &[command]);
+        if connections.find(client).is_some_and(|it| !it.uses_marks()) {
+            self.show_monitors(connections, now, client, Source::Client, &[b"multi"]);
+            self.show_monitors(connections, now, client, Source::Client, &[command]);
         }
         // Earlier reads of a pipeline may still need a CLIENT CACHING YES.
-        if tracker(sessions, client).is_some_and(|tracker| !tracker.remembers()) {
-            self.end_caching(sessions, client);
+        if tracker(connections, client).is_some_and(|tracker| !tracker.remembers()) {
+            self.end_caching(connections, client);
         }
     }
 
     /// Notes a reply. A refused command also uses up CLIENT CACHING.
     #[inline]
-    pub(crate) fn watch_reply(&mut self, sessions: &mut Sessions, client: ClientId, reply: &[u8]) {
+    pub(crate) fn watch_reply(
+        &mut self,
+        connections: &mut Connections,
+        client: ClientId,
+        reply: &[u8],
+    ) {
         if self.tracking.is_in_use() && reply.starts_with(b"-") {
-            self.end_caching(sessions, client);
+            self.end_caching(connections, client);
         }
     }
 
     /// Writes a client's invalidations. No reply to that client may be half finished.
     #[inline]
-    pub(crate) fn send_invalidations_to(&mut self, sessions: &mut Sessions, client: ClientId) {
+    pub(crate) fn send_invalidations_to(
+        &mut self,
+        connections: &mut Connections,
+        client: ClientId,
+    ) {
         if self.tracking.is_in_use()
-            && let Some(receiver) = self.tracking.send(client, sessions)
+            && let Some(receiver) = self.tracking.send(client, connections)
         {
-            sessions.flush(receiver);
+            connections.flush(receiver);
         }
     }
 
     /// Writes the invalidations of all clients. No command may be paused.
     pub(crate) fn send_invalidations(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         is_claimed: impl Fn(kv::WaitId) -> bool,
     ) {
@@ -278,12 +291,12 @@ impl Watchers {
         self.tracking.shrink(self.keys_max, DROPPED_PER_TURN_MAX);
         for client in self.tracking.queued_clients() {
             // As in Redis, the reply to a blocking command precedes the invalidations that it causes.
-            let blocked = sessions
+            let blocked = connections
                 .find(client)
                 .and_then(|it| it.wait.blocked.as_ref());
             let is_served = matches!(blocked, Some(Blocked::Keys(wait)) if is_claimed(*wait));
             if !(is_served && self.tracking.hold(client, now.mono_us)) {
-                self.send_invalidations_to(sessions, client);
+                self.send_invalidations_to(connections, client);
             }
         }
     }
@@ -310,7 +323,7 @@ impl Watchers {
     /// that it declares are tracked: clients file a script's result under either.
     fn watch_script(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: ClientId,
         args: &[&[u8]],
@@ -319,44 +332,44 @@ impl Watchers {
         let mut has_read = false;
         for (database, call) in &trace.calls {
             let call: Vec<&[u8]> = call.iter().map(Vec::as_slice).collect();
-            self.show_monitors(sessions, now, client, Source::Script(*database), &call);
+            self.show_monitors(connections, now, client, Source::Script(*database), &call);
             if let Some(spec) = self
                 .commands
                 .lookup_request(&call)
                 .filter(|spec| reads_keys(spec))
             {
-                self.remember_keys(sessions, client, spec, &call);
+                self.remember_keys(connections, client, spec, &call);
                 has_read = true;
             }
         }
         if has_read && let Some(spec) = self.commands.lookup_request(args) {
-            self.remember_keys(sessions, client, spec, args);
+            self.remember_keys(connections, client, spec, args);
         }
-        if trace.is_truncated() && tracker(sessions, client).is_some_and(Tracker::remembers) {
+        if trace.is_truncated() && tracker(connections, client).is_some_and(Tracker::remembers) {
             self.tracking.invalidate_client(client);
         }
     }
 
-    fn publish_misses(&mut self, sessions: &mut Sessions, trace: &Trace, store: &Store) {
+    fn publish_misses(&mut self, connections: &mut Connections, trace: &Trace, store: &Store) {
         let notifications = store.notifications();
         if !notifications.selects(KeyEvent::Miss) {
             return;
         }
         for (database, key) in &trace.misses {
             for (channel, message) in notifications.messages(KeyEvent::Miss, *database, key) {
-                self.pubsub.publish(sessions, false, &channel, &message);
+                self.pubsub.publish(connections, false, &channel, &message);
             }
         }
     }
 
     fn remember_keys(
         &mut self,
-        sessions: &Sessions,
+        connections: &Connections,
         client: ClientId,
         spec: &CommandSpec,
         args: &[&[u8]],
     ) {
-        if tracker(sessions, client).is_some_and(Tracker::remembers) {
+        if tracker(connections, client).is_some_and(Tracker::remembers) {
             for place in kv::command_keys(spec, args).unwrap_or_default() {
                 self.tracking.remember(client, args[place]);
                 self.tracking.shrink(self.keys_max, 1);
@@ -365,9 +378,11 @@ impl Watchers {
     }
 
     /// Ends the effect of CLIENT CACHING, unless the client's transaction is still running.
-    pub(crate) fn end_caching(&mut self, sessions: &mut Sessions, client: ClientId) {
+    pub(crate) fn end_caching(&mut self, connections: &mut Connections, client: ClientId) {
         if self.in_transaction != Some(client)
-            && let Some(tracker) = sessions.find_mut(client).and_then(|it| it.tracker.as_mut())
+            && let Some(tracker) = connections
+                .find_mut(client)
+                .and_then(|it| it.tracker.as_mut())
         {
             tracker.is_reversed = false;
         }
@@ -379,6 +394,6 @@ fn reads_keys(spec: &CommandSpec) -> bool {
     spec.flags.contains(CommandFlags::READONLY) && !spec.flags.contains(CommandFlags::NOSCRIPT)
 }
 
-fn tracker(sessions: &Sessions, client: ClientId) -> Option<&Tracker> {
-    sessions.find(client)?.tracker.as_deref()
+fn tracker(connections: &Connections, client: ClientId) -> Option<&Tracker> {
+    connections.find(client)?.tracker.as_deref()
 }

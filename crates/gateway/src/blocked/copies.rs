@@ -10,8 +10,8 @@ use group::{AskCopies, Copies, PeerMessage};
 use raft::{LogIndex, NodeId, Term};
 
 use crate::client::ClientId;
-use crate::session::blocked::{Blocked, WaitEnd};
-use crate::session::{Session, Sessions};
+use crate::connection::blocked::{Blocked, WaitEnd};
+use crate::connection::{Connection, Connections};
 
 use super::Blocking;
 
@@ -66,9 +66,9 @@ impl CopyCounts {
     }
 
     /// Returns the last index that a client waits for.
-    pub(crate) fn last_awaited(&self, sessions: &Sessions) -> Option<LogIndex> {
-        let waiting = self.waiting.iter().filter_map(|it| sessions.find(*it));
-        waiting.map(|session| session.last_logged).max()
+    pub(crate) fn last_awaited(&self, connections: &Connections) -> Option<LogIndex> {
+        let waiting = self.waiting.iter().filter_map(|it| connections.find(*it));
+        waiting.map(|connection| connection.last_logged).max()
     }
 
     /// Returns true if a client of this node, or of a follower, waits.
@@ -86,8 +86,8 @@ impl CopyCounts {
 impl Blocking<'_> {
     /// Counts the local (0 or 1) and remote copies of a client's last write. Without a report
     /// from the leader, the remote count is the minimum that the commit implies.
-    pub(crate) fn copies_of(&self, session: &Session, needs_disks: bool) -> (i64, i64) {
-        let last = session.last_logged;
+    pub(crate) fn copies_of(&self, connection: &Connection, needs_disks: bool) -> (i64, i64) {
+        let last = connection.last_logged;
         // A relay may name an entry that a failover has dropped. It learns that once this node applies the fork.
         if last > self.group.consensus().applied && !self.group.has_applied_era() {
             return (0, 0);
@@ -99,7 +99,7 @@ impl Blocking<'_> {
         let own = self.config.node;
         let local = i64::from(self.group.consensus().durable >= last);
         // A WAIT in a transaction does not go to the relay, so `last` may lack the client's writes.
-        let has_waited = matches!(session.wait.blocked, Some(Blocked::Copies(_)));
+        let has_waited = matches!(connection.wait.blocked, Some(Blocked::Copies(_)));
         if !has_waited || self.blocked.copies.held.is_empty() {
             let least = match self.group.consensus().is_changing {
                 true => 0,
@@ -116,8 +116,8 @@ impl Blocking<'_> {
     }
 
     /// Returns true if a client's wait is over.
-    pub(crate) fn wait_is_over(&self, session: &Session) -> bool {
-        let Some(Blocked::Copies(wait)) = &session.wait.blocked else {
+    pub(crate) fn wait_is_over(&self, connection: &Connection) -> bool {
+        let Some(Blocked::Copies(wait)) = &connection.wait.blocked else {
             return true;
         };
         let now_us = self.now.mono_us;
@@ -131,7 +131,7 @@ impl Blocking<'_> {
         }
         let waited_ms = now_us.saturating_sub(wait.since_us) / 1000;
         let is_known = wait.is_told || waited_ms >= self.config.request_timeout_ms;
-        let (local, others) = self.copies_of(session, wait.needs_disks);
+        let (local, others) = self.copies_of(connection, wait.needs_disks);
         is_known && local >= wait.local && others >= wait.replicas
     }
 
@@ -148,14 +148,14 @@ impl Blocking<'_> {
         }
         let waiting = &self.blocked.copies.waiting;
         let is_over = |client: &&ClientId| {
-            let session = self.sessions.find(**client);
-            session.is_none_or(|session| self.wait_is_over(session))
+            let connection = self.connections.find(**client);
+            connection.is_none_or(|connection| self.wait_is_over(connection))
         };
         let over: Vec<ClientId> = waiting.iter().filter(is_over).copied().collect();
         for client in over {
-            // The wait stays in the session, and its command is parsed again from the input.
+            // The wait stays in the connection, and its command is parsed again from the input.
             self.blocked.copies.waiting.remove(&client);
-            self.sessions.wake(client);
+            self.connections.wake(client);
         }
     }
 
@@ -226,7 +226,7 @@ impl Blocking<'_> {
         let is_asked = asked.is_some_and(|(node, term, at_us)| {
             (node, term) == (leader, self.group.raft().term()) && now_us < at_us + ASK_AGAIN_US
         });
-        if let Some(until) = self.blocked.copies.last_awaited(self.sessions)
+        if let Some(until) = self.blocked.copies.last_awaited(self.connections)
             && !is_asked
         {
             self.blocked.copies.asked = Some((leader, self.group.raft().term(), now_us));
@@ -237,12 +237,12 @@ impl Blocking<'_> {
 
     /// Ends a client's wait. Returns false if it does not wait.
     pub(crate) fn end_copy_wait(&mut self, client: ClientId, end: WaitEnd) -> bool {
-        let session = self.sessions.find_mut(client);
-        let Some(wait) = session.and_then(Session::copy_wait) else {
+        let connection = self.connections.find_mut(client);
+        let Some(wait) = connection.and_then(Connection::copy_wait) else {
             return false;
         };
         wait.end.get_or_insert(end);
-        self.sessions.wake(client);
+        self.connections.wake(client);
         true
     }
 
@@ -260,8 +260,8 @@ impl Blocking<'_> {
         }
         self.blocked.copies.held = held;
         for client in &self.blocked.copies.waiting {
-            let session = self.sessions.find_mut(*client);
-            if let Some(wait) = session.and_then(Session::copy_wait) {
+            let connection = self.connections.find_mut(*client);
+            if let Some(wait) = connection.and_then(Connection::copy_wait) {
                 wait.is_told = true;
             }
         }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use kv::{Store, WaitNote};
 
 use crate::client::ClientId;
-use crate::session::account::FREE_BYTES;
-use crate::session::{ReplyEnd, Session};
+use crate::connection::account::FREE_BYTES;
+use crate::connection::{Connection, ReplyEnd};
 
 use super::{BlockedClients, Blocking};
 
@@ -60,11 +60,11 @@ impl UnlistedPops {
     }
 
     /// Takes the returns of a client that will get no more output. The newest comes first, which restores the order.
-    fn take_returns(&mut self, client: ClientId, session: &Session) -> Vec<WaitNote> {
+    fn take_returns(&mut self, client: ClientId, connection: &Connection) -> Vec<WaitNote> {
         // A client may send a plain pop only to remove elements, and leave without its reply.
-        let is_cut = session.is_closing() && !session.has_quit();
+        let is_cut = connection.is_closing() && !connection.has_quit();
         // The log takes back only a session's last request. The sidecar gets the kept replies to earlier ones.
-        let last = session.attachment.as_ref().map(|it| it.logged);
+        let last = connection.attachment.as_ref().map(|it| it.logged);
         let pops = self.0.remove(&client).unwrap_or_default().into_iter().rev();
         pops.filter(|it| it.is_blocking || is_cut)
             .filter(|it| Store::number_of_pop(&it.record).is_none_or(|it| Some(it) == last))
@@ -89,8 +89,8 @@ impl BlockedClients {
     }
 
     /// Queues the return of the pops whose replies a disconnected client lacks.
-    pub(crate) fn return_pops(&mut self, client: ClientId, session: &Session) {
-        let returns = self.keys.unlisted.take_returns(client, session);
+    pub(crate) fn return_pops(&mut self, client: ClientId, connection: &Connection) {
+        let returns = self.keys.unlisted.take_returns(client, connection);
         self.keys.notes.extend(returns);
         self.keys.pops.remove_client(client);
         self.lanes.remove_client(client);
@@ -101,13 +101,13 @@ impl Blocking<'_> {
     /// Closes the sidecars' connections whose output was dropped, each after the returns of its pops. Otherwise the
     /// sidecar could resume its session first, and would then need a kept reply that is too large to keep.
     pub(super) fn close_cut_sessions(&mut self) {
-        for client in self.sessions.take_cut() {
-            let Some(session) = self.sessions.find(client) else {
+        for client in self.connections.take_cut() {
+            let Some(connection) = self.connections.find(client) else {
                 continue;
             };
-            let returns = self.blocked.keys.unlisted.take_returns(client, session);
+            let returns = self.blocked.keys.unlisted.take_returns(client, connection);
             if returns.is_empty() {
-                self.sessions.close(client);
+                self.connections.close(client);
                 continue;
             }
             for note in returns {

@@ -1,4 +1,4 @@
-//! The line of the pops and the replays whose output has no room in the [account](crate::session::account).
+//! The line of the pops and the replays whose output has no room in the [account](crate::connection::account).
 //!
 //! A reply of the log cannot wait, so a pop waits before it enters the log. The claim of a served wait does the
 //! same, and its elements stay in the state meanwhile. Each pop that goes on gets a *promise* of room for its reply.

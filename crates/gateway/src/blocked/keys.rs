@@ -18,10 +18,10 @@ use raft::NodeId;
 use resp::{Encoder, Protocol};
 
 use crate::client::ClientId;
+use crate::connection::Connections;
+use crate::connection::account::{FREE_BYTES, Message};
+use crate::connection::blocked::{Blocked, Deadline};
 use crate::errors::Failure;
-use crate::session::Sessions;
-use crate::session::account::{FREE_BYTES, Message};
-use crate::session::blocked::{Blocked, Deadline};
 
 use super::cut::UnlistedPops;
 use super::held::Held;
@@ -48,7 +48,7 @@ pub(crate) struct KeyWaits {
     began: Option<(WaitId, u64)>,
     /// The pop that the last command made without waiting, and its record.
     popped: Option<(PopId, Vec<u8>)>,
-    /// The record of such a pop if it belongs to a session. It stays out of the receipt, because
+    /// The record of such a pop if it belongs to a connection. It stays out of the receipt, because
     /// another node may hand out its reply.
     popped_for_session: Option<Vec<u8>>,
     /// True from such a pop until its client has the reply.
@@ -211,7 +211,7 @@ impl BlockedClients {
     #[inline(always)]
     pub(crate) fn note_began(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         client: Option<ClientId>,
         is_silent: bool,
     ) {
@@ -233,11 +233,11 @@ impl BlockedClients {
         let Some((wait, until_ms)) = self.keys.began.take() else {
             return;
         };
-        let session = client.and_then(|client| sessions.find(client));
-        let (Some(client), Some(session)) = (client, session) else {
+        let connection = client.and_then(|client| connections.find(client));
+        let (Some(client), Some(connection)) = (client, connection) else {
             return self.keys.notes.push(WaitNote::Forget(wait));
         };
-        let protocol = session.protocol;
+        let protocol = connection.protocol;
         let local = KeyWait {
             client,
             protocol,
@@ -245,7 +245,7 @@ impl BlockedClients {
         };
         self.keys.clients.insert(wait, local);
         let deadline = (until_ms > 0).then_some(Deadline::Log(until_ms));
-        self.block(sessions, client, Blocked::Keys(wait), deadline);
+        self.block(connections, client, Blocked::Keys(wait), deadline);
     }
 }
 
@@ -402,7 +402,7 @@ impl Blocking<'_> {
         if bytes <= FREE_BYTES {
             return self.write_claim(wait, 0);
         }
-        if self.blocked.held.is_empty() && !self.sessions.account.is_short() {
+        if self.blocked.held.is_empty() && !self.connections.account.is_short() {
             return self.write_claim(wait, bytes);
         }
         // After a snapshot, `claims` must have only those that the log may have got.
@@ -425,6 +425,6 @@ impl Blocking<'_> {
         self.blocked.keys.pops.expect_pop();
         (self.outbox).push_note(WaitNote::Take(wait), self.config, self.now.mono_us);
         self.outbox.gathering().promised_bytes += promised_bytes;
-        self.sessions.account.promised_bytes += promised_bytes;
+        self.connections.account.promised_bytes += promised_bytes;
     }
 }

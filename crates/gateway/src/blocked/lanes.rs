@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use relay::{Place, PopEvent, Relay};
 
 use crate::client::ClientId;
+use crate::connection::{Connections, ReplyEnd};
 use crate::outbox::Outbox;
-use crate::session::{ReplyEnd, Sessions};
 
 use super::pops::Pops;
 use super::{BlockedClients, receipt};
@@ -33,7 +33,7 @@ impl LanePops {
         &mut self,
         relay: &mut Relay<ClientId>,
         place: &Place<'_>,
-        sessions: &Sessions,
+        connections: &Connections,
     ) {
         for (identity, event) in relay.take_pops() {
             let pops = (self.shards.entry(identity)).or_insert_with(|| Pops::new(self.incarnation));
@@ -42,9 +42,9 @@ impl LanePops {
                 PopEvent::Batch(header) => pops.begin_batch(&header),
                 PopEvent::Inherited(pop, record) => pops.replay(pop, || record),
                 PopEvent::Popped(client, pop, record) => {
-                    match client.and_then(|it| Some((it, sessions.find(it)?))) {
-                        Some((client, session)) => {
-                            pops.hold(client, session.reply_mode.silences_next(), pop, record);
+                    match client.and_then(|it| Some((it, connections.find(it)?))) {
+                        Some((client, connection)) => {
+                            pops.hold(client, connection.reply_mode.silences_next(), pop, record);
                         }
                         None => pops.give_back(pop, record),
                     }

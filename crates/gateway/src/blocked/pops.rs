@@ -18,8 +18,8 @@ use group::entry::batch::BatchHeader;
 use kv::{PopId, WaitNote};
 
 use crate::client::ClientId;
+use crate::connection::ReplyEnd;
 use crate::outbox::Outbox;
-use crate::session::ReplyEnd;
 
 use super::receipt::Receipt;
 

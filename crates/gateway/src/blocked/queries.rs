@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use kv::QueryTicket;
 
 use crate::client::ClientId;
-use crate::session::Sessions;
-use crate::session::blocked::{Blocked, Deadline, OpenReply};
+use crate::connection::Connections;
+use crate::connection::blocked::{Blocked, Deadline, OpenReply};
 
 use super::BlockedClients;
 
@@ -21,14 +21,14 @@ pub(crate) type QueryWaits = BTreeMap<QueryTicket, ClientId>;
 impl BlockedClients {
     pub(crate) fn begin_query_wait(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now_us: u64,
         client: ClientId,
         reply: Box<OpenReply>,
     ) {
         let deadline = Deadline::Local(now_us + BUILD_WAIT_US);
         let bytes = reply.held_bytes();
-        self.block(sessions, client, Blocked::Queries(reply), Some(deadline));
-        sessions.set_open_reply_bytes(client, bytes);
+        self.block(connections, client, Blocked::Queries(reply), Some(deadline));
+        connections.set_open_reply_bytes(client, bytes);
     }
 }

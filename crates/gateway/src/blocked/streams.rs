@@ -8,10 +8,10 @@ use kv::{ReadWait, Store};
 use resp::{Encoder, Protocol};
 
 use crate::client::{ClientId, ClientPort};
+use crate::connection::Connections;
+use crate::connection::account::Message;
+use crate::connection::blocked::{Blocked, Deadline, WaitEnd};
 use crate::errors::UNBLOCKED;
-use crate::session::Sessions;
-use crate::session::account::Message;
-use crate::session::blocked::{Blocked, Deadline, WaitEnd};
 
 use super::{BlockedClients, Blocking};
 
@@ -104,7 +104,7 @@ impl BlockedClients {
     /// Blocks a client whose read has found nothing.
     pub(crate) fn begin_read_wait(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now_us: u64,
         client: ClientId,
         wait: ReadWait,
@@ -113,14 +113,14 @@ impl BlockedClients {
         let until_us = now_us.saturating_add(wait.timeout_ms.saturating_mul(1_000));
         let deadline = (wait.timeout_ms > 0).then_some(Deadline::Local(until_us));
         self.block(
-            sessions,
+            connections,
             client,
             Blocked::Streams { wait, is_silent },
             deadline,
         );
-        if (sessions.find(client)).is_some_and(|it| it.info.port == ClientPort::Relayed) {
+        if (connections.find(client)).is_some_and(|it| it.info.port == ClientPort::Relayed) {
             // The endpoint tells the relay the ids.
-            sessions.flush(client);
+            connections.flush(client);
         }
     }
 }
@@ -131,7 +131,10 @@ impl Blocking<'_> {
         let store = self.group.store();
         let last = &mut LastReplies::default();
         while let Some(client) = self.blocked.streams.changed.pop_first() {
-            let is_relayed = self.sessions.find(client).is_some_and(|it| it.uses_marks());
+            let is_relayed = self
+                .connections
+                .find(client)
+                .is_some_and(|it| it.uses_marks());
             self.try_reply(client, last, |wait, out| {
                 store.read_again_for(is_relayed, wait, out)
             });
@@ -157,11 +160,11 @@ impl Blocking<'_> {
         write: impl FnOnce(&ReadWait, &mut Encoder<'_>) -> bool,
     ) {
         let mut reply = Vec::new();
-        if let Some(session) = self.sessions.find(client)
-            && let Some(Blocked::Streams { wait, is_silent }) = &session.wait.blocked
-            && write(wait, &mut Encoder::new(&mut reply, session.protocol))
+        if let Some(connection) = self.connections.find(client)
+            && let Some(Blocked::Streams { wait, is_silent }) = &connection.wait.blocked
+            && write(wait, &mut Encoder::new(&mut reply, connection.protocol))
         {
-            let message = match session.protocol {
+            let message = match connection.protocol {
                 Protocol::Resp2 => &mut last.resp2,
                 Protocol::Resp3 => &mut last.resp3,
             };

@@ -6,8 +6,8 @@ use kv::CommandSpec;
 use resp::Encoder;
 
 use crate::client::ClientId;
+use crate::connection::blocked::{Awaited, Blocked, Deadline, Deferred};
 use crate::node::{Gateway, Node};
-use crate::session::blocked::{Awaited, Blocked, Deadline, Deferred};
 
 use super::cluster::{backup, member_changes, migrate};
 use super::connection::answers;
@@ -22,10 +22,10 @@ impl Gateway {
         spec: &'static CommandSpec,
         args: &[&[u8]],
     ) -> Deferred {
-        let session = self.session(client);
-        session.reply_mode.begin();
-        session.begin_run(false);
-        session.run_alone();
+        let connection = self.connection(client);
+        connection.reply_mode.begin();
+        connection.begin_run(false);
+        connection.run_alone();
         Deferred {
             client,
             spec,
@@ -47,12 +47,12 @@ impl Gateway {
             Blocked::Deferred(Box::new(deferred), awaited),
         );
         self.blocked
-            .block(&mut self.sessions, client, blocked, deadline);
+            .block(&mut self.connections, client, blocked, deadline);
     }
 
     /// Returns the event that a client's deferred command waits for.
     pub(crate) fn awaited(&mut self, client: ClientId) -> Option<&mut Awaited> {
-        match &mut self.sessions.find_mut(client)?.wait.blocked {
+        match &mut self.connections.find_mut(client)?.wait.blocked {
             Some(Blocked::Deferred(_, awaited)) => Some(awaited),
             _ => None,
         }
@@ -60,13 +60,13 @@ impl Gateway {
 
     /// Returns true if a deferred command waits for an event that `selects` accepts.
     pub(crate) fn awaits_any(&self, selects: impl Fn(&Awaited) -> bool) -> bool {
-        let mut sessions = self
+        let mut connections = self
             .blocked
             .polled()
             .iter()
-            .filter_map(|client| self.sessions.find(*client));
-        sessions.any(
-            |session| matches!(&session.wait.blocked, Some(Blocked::Deferred(_, it)) if selects(it)),
+            .filter_map(|client| self.connections.find(*client));
+        connections.any(
+            |connection| matches!(&connection.wait.blocked, Some(Blocked::Deferred(_, it)) if selects(it)),
         )
     }
 
@@ -77,7 +77,7 @@ impl Gateway {
         write: impl FnOnce(&mut Encoder<'_>),
     ) {
         if let Some(Blocked::Deferred(deferred, _)) =
-            self.blocked.release(&mut self.sessions, client)
+            self.blocked.release(&mut self.connections, client)
         {
             self.answer(*deferred, write);
         }
@@ -95,12 +95,12 @@ impl Gateway {
         write: impl FnOnce(&[&[u8]], &mut Encoder<'_>),
     ) {
         let client = deferred.client;
-        let Some(session) = self.sessions.find_mut(client) else {
+        let Some(connection) = self.connections.find_mut(client) else {
             return;
         };
-        session.end_run();
+        connection.end_run();
         let mut reply = Vec::new();
-        let mut out = Encoder::new(&mut reply, session.protocol);
+        let mut out = Encoder::new(&mut reply, connection.protocol);
         let args = deferred.args();
         write(&args, &mut out);
         let duration_us = self.now.mono_us - deferred.since_us;
@@ -109,11 +109,11 @@ impl Gateway {
         let times = (duration_us, if is_execution { duration_us } else { 0 });
         self.note_call(client, deferred.spec.id, &args, &reply, times);
         self.auditor().record_reply(client, Some(&reply));
-        if let Some(session) = self.sessions.find_mut(client) {
-            session.end_reply(&reply);
-            self.sessions.flush(client);
+        if let Some(connection) = self.connections.find_mut(client) {
+            connection.end_reply(&reply);
+            self.connections.flush(client);
         }
-        self.sessions.wake(client);
+        self.connections.wake(client);
     }
 }
 
@@ -130,15 +130,15 @@ impl Node<'_> {
 
     /// Answers a client's deferred command if its event has happened, or if it is overdue.
     pub(crate) fn poll(&mut self, client: ClientId, is_overdue: bool) {
-        let Some(session) = self.gateway.sessions.find(client) else {
+        let Some(connection) = self.gateway.connections.find(client) else {
             return;
         };
-        let Some(Blocked::Deferred(deferred, awaited)) = &session.wait.blocked else {
+        let Some(Blocked::Deferred(deferred, awaited)) = &connection.wait.blocked else {
             return;
         };
         let overdue_ms = is_overdue.then(|| deferred.waited_ms(self.gateway.now.mono_us));
         let mut reply = Vec::new();
-        let out = &mut Encoder::new(&mut reply, session.protocol);
+        let out = &mut Encoder::new(&mut reply, connection.protocol);
         match *awaited {
             Awaited::Deadline => out.ok(),
             Awaited::Backup | Awaited::Agent | Awaited::Shards => {}

@@ -93,7 +93,7 @@ pub(super) fn endpoint<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> 
 
 /// Like [`endpoint`], for the kind of port that the client has dialled. The host is empty if the member has no such port.
 pub(crate) fn same_port<'a>(node: &'a Node<'_>, client: ClientId, id: NodeId) -> (&'a str, u16) {
-    let is_direct = (node.gateway.sessions.find(client)).is_some_and(|it| it.is_direct());
+    let is_direct = (node.gateway.connections.find(client)).is_some_and(|it| it.is_direct());
     match node.group.members().get(&id).filter(|_| is_direct) {
         Some(member) => reachable(node, client, &member.direct_addr),
         None => endpoint(node, client, id),
@@ -104,8 +104,8 @@ fn reachable<'a>(node: &'a Node<'_>, client: ClientId, address: &'a str) -> (&'a
     let config = &node.gateway.config;
     let (host, port) = host_and_port(address);
     let is_guess = config.info.lacks_client_host && host == host_and_port(&config.client_addr).0;
-    let session = node.gateway.sessions.find(client).filter(|_| is_guess);
-    let dialled = session.map(|session| host_and_port(&session.info.local_addr));
+    let connection = node.gateway.connections.find(client).filter(|_| is_guess);
+    let dialled = connection.map(|connection| host_and_port(&connection.info.local_addr));
     // A unix socket has no port.
     (
         dialled
@@ -143,7 +143,7 @@ fn redis_mode(node: &Node) -> u64 {
 
 /// Returns true if an answer must cover other shards too, because the client has dialled an ordinary port.
 pub(crate) fn answers_for_cluster(node: &Node, client: ClientId) -> bool {
-    let port = node.gateway.sessions.find(client).map(|it| it.info.port);
+    let port = node.gateway.connections.find(client).map(|it| it.info.port);
     let standing = node.group.store().shards().standing();
     matches!(standing, Standing::Open | Standing::Retired)
         && matches!(port, Some(ClientPort::Data | ClientPort::Relayed))

@@ -9,8 +9,8 @@ pub(super) use kv::{CommandSpec, Group};
 pub(super) use resp::Encoder;
 
 pub(super) use crate::client::ClientId;
+pub(super) use crate::connection::blocked::Deferred;
 pub(super) use crate::node::Node;
-pub(super) use crate::session::blocked::Deferred;
 
 pub(super) use super::reply::*;
 pub(super) use super::{

@@ -8,8 +8,8 @@ use resp::{Encoder, Protocol};
 
 use crate::client::{ClientId, ClientInfo};
 use crate::commands::COMMANDS;
+use crate::connection::Connection;
 use crate::node::{Gateway, Node};
-use crate::session::Session;
 
 const STARTED: Now = Now {
     wall_ms: 1_700_000_000_000,
@@ -76,8 +76,8 @@ impl TestNode {
         Node::new(&mut self.gateway, &self.group)
     }
 
-    pub(crate) fn session(&mut self, client: ClientId) -> &mut Session {
-        self.gateway.session(client)
+    pub(crate) fn connection(&mut self, client: ClientId) -> &mut Connection {
+        self.gateway.connection(client)
     }
 
     pub(crate) fn edit_member(&mut self, id: u64, edit: impl FnOnce(&mut Member)) {
@@ -95,13 +95,13 @@ impl TestNode {
     /// A client that has just connected.
     pub(crate) fn connect(&mut self) -> ClientId {
         let info = ClientInfo {
-            peer_addr: format!("127.0.0.1:{}", 50_000 + self.gateway.sessions.total()),
+            peer_addr: format!("127.0.0.1:{}", 50_000 + self.gateway.connections.total()),
             local_addr: "10.0.0.1:7000".to_owned(),
             ..ClientInfo::default()
         };
         let client = self
             .gateway
-            .sessions
+            .connections
             .insert(info, self.gateway.now.mono_us, false);
         self.view().reset_login(client);
         client
@@ -110,7 +110,7 @@ impl TestNode {
     /// A client that speaks RESP3.
     pub(crate) fn connect_resp3(&mut self) -> ClientId {
         let client = self.connect();
-        self.session(client).protocol = Protocol::Resp3;
+        self.connection(client).protocol = Protocol::Resp3;
         client
     }
 
@@ -123,8 +123,8 @@ impl TestNode {
 
     fn reply_bytes(&mut self, client: ClientId, args: &[&[u8]]) -> Vec<u8> {
         let mut reply = Vec::new();
-        let session = self.session(client);
-        let mut out = Encoder::new(&mut reply, session.protocol);
+        let connection = self.connection(client);
+        let mut out = Encoder::new(&mut reply, connection.protocol);
         let spec = match crate::dispatch::find_command(args) {
             Ok(spec) => spec,
             Err(text) => {
@@ -132,11 +132,11 @@ impl TestNode {
                 return reply;
             }
         };
-        if !session.is_authenticated() && !super::allowed_without_authentication(spec) {
+        if !connection.is_authenticated() && !super::allowed_without_authentication(spec) {
             out.error(super::NOAUTH);
             return reply;
         }
-        if session.in_subscriber_mode() && !super::allowed_in_subscriber_mode(spec) {
+        if connection.in_subscriber_mode() && !super::allowed_in_subscriber_mode(spec) {
             out.error(super::subscriber_mode_error(spec));
             return reply;
         }

@@ -185,22 +185,22 @@ fn reset_leaves_nothing_of_the_session() {
     node.reply(client, "SUBSCRIBE a");
     node.reply(client, "SELECT 3");
     node.reply(client, "CLIENT SETNAME me");
-    let session = node.session(client);
-    session.begin_transaction();
-    session.watch(std::iter::once(Watch {
+    let connection = node.connection(client);
+    connection.begin_transaction();
+    connection.watch(std::iter::once(Watch {
         db: 0,
         key: bytes::Bytes::new(),
         version: 1,
     }));
-    session.reply_mode.skip_next();
+    connection.reply_mode.skip_next();
     assert_eq!(node.reply(client, "RESET"), "+RESET\\r\\n");
-    let session = node.session(client);
-    assert_eq!(session.protocol, resp::Protocol::Resp2);
-    assert_eq!((session.db(), session.name.bytes().len()), (0, 0));
-    assert!(session.multi().is_none() && session.channels.is_empty());
-    assert!(session.end_transaction().1.is_empty());
-    session.reply_mode.begin();
-    assert!(!session.reply_mode.is_silent());
+    let connection = node.connection(client);
+    assert_eq!(connection.protocol, resp::Protocol::Resp2);
+    assert_eq!((connection.db(), connection.name.bytes().len()), (0, 0));
+    assert!(connection.multi().is_none() && connection.channels.is_empty());
+    assert!(connection.end_transaction().1.is_empty());
+    connection.reply_mode.begin();
+    assert!(!connection.reply_mode.is_silent());
     assert_eq!(
         node.gateway
             .watchers
@@ -246,13 +246,13 @@ fn client_kill_spares_the_caller_unless_told() {
     let mut node = TestNode::alone();
     let (caller, other) = (node.connect(), node.connect());
     assert_eq!(node.reply(caller, "CLIENT KILL TYPE normal"), ":1\\r\\n");
-    assert_eq!(node.gateway.sessions.orders().close, [other]);
+    assert_eq!(node.gateway.connections.orders().close, [other]);
     assert_eq!(node.reply(caller, "CLIENT KILL ID 2"), ":0\\r\\n");
     assert_eq!(
         node.reply(caller, "CLIENT KILL 127.0.0.1:50000"),
         "+OK\\r\\n"
     );
-    assert_eq!(node.gateway.sessions.orders().close, [other, caller]);
+    assert_eq!(node.gateway.connections.orders().close, [other, caller]);
     let third = node.connect();
     assert_eq!(
         node.reply(third, "CLIENT KILL LADDR 10.0.0.1:7000 SKIPME no"),
@@ -269,11 +269,11 @@ fn a_pause_is_neither_shortened_nor_weakened_and_ends() {
     assert!(!node.gateway.pause_in_force().expect("paused").writes_only);
     node.gateway.now.mono_us += 99_999;
     node.gateway.end_overdue_pause();
-    assert!(node.gateway.is_paused() && node.gateway.sessions.runnable().is_empty());
+    assert!(node.gateway.is_paused() && node.gateway.connections.runnable().is_empty());
     node.gateway.now.mono_us += 1;
     node.gateway.end_overdue_pause();
     assert!(!node.gateway.is_paused());
-    assert_eq!(*node.gateway.sessions.runnable(), [client]);
+    assert_eq!(*node.gateway.connections.runnable(), [client]);
 }
 
 #[test]
@@ -283,10 +283,10 @@ fn idle_clients_are_closed_when_the_timeout_says_so() {
     node.reply(subscriber, "SUBSCRIBE a");
     node.gateway.now.mono_us += 11_000_000;
     close_idle(&mut node.view());
-    assert!(node.gateway.sessions.orders().close.is_empty());
+    assert!(node.gateway.connections.orders().close.is_empty());
     node.reply(idle, "CONFIG SET timeout 10");
     close_idle(&mut node.view());
-    assert_eq!(node.gateway.sessions.orders().close, [idle]);
+    assert_eq!(node.gateway.connections.orders().close, [idle]);
 }
 
 #[test]
@@ -294,11 +294,11 @@ fn reply_modes_are_kept_by_the_session() {
     let mut node = TestNode::alone();
     let client = node.connect();
     assert_eq!(node.reply(client, "CLIENT REPLY SKIP"), "");
-    node.session(client).reply_mode.begin();
-    assert!(node.session(client).reply_mode.is_silent());
+    node.connection(client).reply_mode.begin();
+    assert!(node.connection(client).reply_mode.is_silent());
     assert_eq!(node.reply(client, "CLIENT REPLY OFF"), "");
     assert_eq!(node.reply(client, "CLIENT REPLY SKIP"), "");
-    let mode = &mut node.session(client).reply_mode;
+    let mode = &mut node.connection(client).reply_mode;
     mode.begin();
     mode.end();
     assert!(mode.is_silent());
@@ -454,16 +454,16 @@ fn the_slow_log_shows_what_was_recorded() {
         let Gateway {
             command_logs,
             settings,
-            sessions,
+            connections,
             now,
             ..
         } = &mut node.gateway;
-        let session = sessions.find(client).expect("there");
+        let connection = connections.find(client).expect("there");
         let args: &[&[u8]] = &[b"GET", key];
         command_logs.record(
             &COMMANDS,
             settings,
-            session,
+            connection,
             now.wall_ms,
             &crate::stats::slowlog::Call {
                 has_failed: false,
@@ -688,8 +688,8 @@ fn debug_sleep_in_a_transaction_holds_back_what_follows() {
     let client = node.connect();
     assert_eq!(node.reply(client, "DEBUG SLEEP 0.5"), "+OK\\r\\n");
     let until_us = node.gateway.now.mono_us + 500_000;
-    let session = node.session(client);
-    assert!(session.is_asleep(until_us - 1) && !session.is_asleep(until_us));
+    let connection = node.connection(client);
+    assert!(connection.is_asleep(until_us - 1) && !connection.is_asleep(until_us));
     assert!(
         node.reply(client, "DEBUG SLEEP 1e30")
             .starts_with("-ERR DEBUG SLEEP takes")

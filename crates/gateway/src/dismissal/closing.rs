@@ -8,11 +8,11 @@ use group::{Group, Now};
 use super::stalls::listens_to_log;
 use super::{Dismissal, Doubt};
 use crate::client::{ClientId, ClientPort};
+use crate::connection::blocked::Blocked;
+use crate::connection::{Connection, Connections};
 use crate::drain::{is_application, is_between_requests};
-use crate::session::blocked::Blocked;
-use crate::session::{Session, Sessions};
 
-/// The time between two searches of all sessions.
+/// The time between two searches of all connections.
 const SEARCH_INTERVAL_US: u64 = 100_000;
 
 /// Requests have no deadline while a command is paused. So a dismissed connection outlasts
@@ -40,7 +40,7 @@ impl Dismissal {
     }
 
     /// Dismisses the applications if this node cannot serve them.
-    pub(crate) fn tick_clients(&mut self, group: &Group, sessions: &mut Sessions, now: Now) {
+    pub(crate) fn tick_clients(&mut self, group: &Group, connections: &mut Connections, now: Now) {
         if is_only_node(group) {
             self.forget();
         }
@@ -56,34 +56,34 @@ impl Dismissal {
             return;
         };
         self.searched_us = now.mono_us;
-        let must_go = |it: &Session| {
+        let must_go = |it: &Connection| {
             it.dismissed_us.is_some()
                 || (it.connected_us <= cutoff_us && self.is_dismissible(it, now))
         };
-        let clients = sessions.clients();
+        let clients = connections.clients();
         let clients = clients.filter(|(_, it)| !it.is_closing() && must_go(it));
         for client in Vec::from_iter(clients.map(|(client, _)| client)) {
-            sessions
+            connections
                 .connected(client)
                 .dismissed_us
                 .get_or_insert(now.mono_us);
             self.prolong(now.mono_us);
-            close_if_done(group, sessions, client, now);
+            close_if_done(group, connections, client, now);
         }
     }
 
     /// Returns true if a request that changes something must not start, because it may have waited through a freeze.
     #[cold]
-    pub(crate) fn stops_change(&mut self, session: &mut Session, now_us: u64) -> bool {
-        if session.info.port == ClientPort::Relayed || session.is_attached {
+    pub(crate) fn stops_change(&mut self, connection: &mut Connection, now_us: u64) -> bool {
+        if connection.info.port == ClientPort::Relayed || connection.is_attached {
             return false;
         }
-        match self.doubt(session.connected_us) {
+        match self.doubt(connection.connected_us) {
             None => return false,
             // The shell ends a paused connection when its client closes it.
-            Some(Doubt::Hold) => session.wait.is_paused = true,
+            Some(Doubt::Hold) => connection.wait.is_paused = true,
             Some(Doubt::Dismiss) => {
-                session.dismissed_us = Some(now_us);
+                connection.dismissed_us = Some(now_us);
                 self.prolong(now_us);
             }
         }
@@ -92,17 +92,17 @@ impl Dismissal {
 
     /// Closes the dismissed connections whose last reply leaves in this turn.
     #[inline]
-    pub(crate) fn close_answered(&self, group: &Group, sessions: &mut Sessions, now: Now) {
+    pub(crate) fn close_answered(&self, group: &Group, connections: &mut Connections, now: Now) {
         if self.closing.is_some() {
-            for client in sessions.flushing().to_vec() {
-                close_if_done(group, sessions, client, now);
+            for client in connections.flushing().to_vec() {
+                close_if_done(group, connections, client, now);
             }
         }
     }
 
     /// Returns true for a connection that has used data, and for an idle one, as in a pool. Tools
     /// that look at the node or repair it are neither.
-    fn is_dismissible(&self, it: &Session, now: Now) -> bool {
+    fn is_dismissible(&self, it: &Connection, now: Now) -> bool {
         let is_idle = is_between_requests(it)
             && now.since_us(it.heard_us.max(it.active_us)) >= self.timeout_us;
         let is_in_use = it.uses_data || it.is_in_transaction() || waits_for_news(it);
@@ -126,25 +126,25 @@ fn outage_cause(group: &Group) -> Option<&'static str> {
 }
 
 #[cold]
-fn close_if_done(group: &Group, sessions: &mut Sessions, client: ClientId, now: Now) {
-    let session = sessions.find(client).filter(|it| !it.is_closing());
-    let Some((it, since_us)) = session.and_then(|it| Some((it, it.dismissed_us?))) else {
+fn close_if_done(group: &Group, connections: &mut Connections, client: ClientId, now: Now) {
+    let connection = connections.find(client).filter(|it| !it.is_closing());
+    let Some((it, since_us)) = connection.and_then(|it| Some((it, it.dismissed_us?))) else {
         return;
     };
     let timeout_us = group.config().request_timeout_ms * 1_000;
     let is_overdue = now.since_us(since_us) >= timeout_us + LAST_REPLIES_US;
     let is_answered = !it.has_run_in_flight();
     if is_answered && !it.is_listener() {
-        sessions.quit(client);
+        connections.quit(client);
     } else if is_answered || is_overdue || it.waits_anywhere() || waits_for_copies(it) {
-        sessions.close(client);
+        connections.close(client);
     }
 }
 
-fn waits_for_news(session: &Session) -> bool {
-    listens_to_log(session) || session.is_monitor
+fn waits_for_news(connection: &Connection) -> bool {
+    listens_to_log(connection) || connection.is_monitor
 }
 
-fn waits_for_copies(session: &Session) -> bool {
-    matches!(session.wait.blocked, Some(Blocked::Copies(_)))
+fn waits_for_copies(connection: &Connection) -> bool {
+    matches!(connection.wait.blocked, Some(Blocked::Copies(_)))
 }

@@ -5,25 +5,29 @@
 use group::Group;
 
 use crate::blocked::BlockedClients;
-use crate::session::blocked::Blocked;
-use crate::session::{Session, Sessions};
+use crate::connection::blocked::Blocked;
+use crate::connection::{Connection, Connections};
 
 /// The node has then been unready for as long again, so that a load balancer sends these clients elsewhere.
 const PATIENCES: u64 = 2;
 
 /// Closes the connections that wait for news from the log. Libraries answer that by connecting again.
-pub(crate) fn dismiss_listeners(group: &Group, sessions: &mut Sessions, blocked: &BlockedClients) {
+pub(crate) fn dismiss_listeners(
+    group: &Group,
+    connections: &mut Connections,
+    blocked: &BlockedClients,
+) {
     let stall_us = group.stall_us();
     if stall_us < PATIENCES * group.patience_us() {
         return;
     }
     // A frozen file system holds these replies back. Their elements return to their keys.
-    for client in sessions.select(|it| !it.output.is_empty()) {
+    for client in connections.select(|it| !it.output.is_empty()) {
         if blocked.has_unsent_pops(client) {
-            sessions.abort(client);
+            connections.abort(client);
         }
     }
-    let clients = sessions.select(listens_to_log);
+    let clients = connections.select(listens_to_log);
     if !clients.is_empty() {
         tracing::warn!(
             clients = clients.len(),
@@ -32,13 +36,14 @@ pub(crate) fn dismiss_listeners(group: &Group, sessions: &mut Sessions, blocked:
         );
     }
     for client in clients {
-        sessions.close(client);
+        connections.close(client);
     }
 }
 
 /// A wait in another shard does not depend on this log. The relay ends it if that shard fails.
-pub(super) fn listens_to_log(session: &Session) -> bool {
+pub(super) fn listens_to_log(connection: &Connection) -> bool {
     let waits =
-        session.waits_for_data() || matches!(session.wait.blocked, Some(Blocked::Copies(_)));
-    !session.is_closing() && (waits || (session.is_subscribed() && !session.is_sentinel_client()))
+        connection.waits_for_data() || matches!(connection.wait.blocked, Some(Blocked::Copies(_)));
+    !connection.is_closing()
+        && (waits || (connection.is_subscribed() && !connection.is_sentinel_client()))
 }

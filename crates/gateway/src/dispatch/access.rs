@@ -19,8 +19,8 @@ use resp::{Encoder, Protocol};
 use crate::client::ClientId;
 use crate::commands::{self, run_session_command};
 use crate::common_state::owns_common_state;
+use crate::connection::login::Delay;
 use crate::node::Node;
-use crate::session::login::Delay;
 
 use super::{Request, Run, Taken};
 
@@ -70,7 +70,7 @@ impl Node<'_> {
         }
         let outcome = self.examine(client, run, spec, args);
         if !matches!(outcome, Break(Taken::No)) {
-            self.session(client).login.delay = None;
+            self.connection(client).login.delay = None;
         }
         outcome
     }
@@ -82,28 +82,28 @@ impl Node<'_> {
         spec: &'static CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<Change>> {
-        if self.session(client).login.is_certificate_pending {
+        if self.connection(client).login.is_certificate_pending {
             self.settle_certificate(client, run, spec, args)?;
         }
         let store = self.group.store();
-        let session = self.session(client);
+        let connection = self.connection(client);
         let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
-        if (!session.is_authenticated() && !logs_in) || commands::excludes_users(session) {
+        if (!connection.is_authenticated() && !logs_in) || commands::excludes_users(connection) {
             // The caller refuses the request, unless a Sentinel client may make it.
             return Continue(None);
         }
-        let denial = (store.users().by_id(session.login.user())).and_then(|user| {
+        let denial = (store.users().by_id(connection.login.user())).and_then(|user| {
             store
-                .check_user_in(user, spec, session.queued_db(), args)
+                .check_user_in(user, spec, connection.queued_db(), args)
                 .err()
         });
-        let (round, connected_us) = (session.login.round(), session.connected_us);
+        let (round, connected_us) = (connection.login.round(), connection.connected_us);
         let is_local = matches!(spec.handler, Handler::Session);
         // A wait here would add to the deadline of the reads and writes behind it. PING reveals
         // nothing, and a transaction is checked again when it runs.
         let is_harmless = spec.name == "ping"
             || spec.acl.contains(kv::AclCategories::TRANSACTION)
-            || session.multi().is_some();
+            || connection.multi().is_some();
         let is_exposed =
             is_local && !is_harmless && !self.gateway.access.rounds.is_confirmed(round);
         let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
@@ -118,15 +118,15 @@ impl Node<'_> {
             && self.gateway.now.mono_us < connected_us + PATIENCE_US
         {
             // INFO and the like wait only briefly: they show how far the node is.
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Break(Taken::No);
         }
         if let Some(denial) = denial {
-            let context = match self.session(client).multi() {
+            let context = match self.connection(client).multi() {
                 Some(_) => Context::Transaction,
                 None => Context::Request,
             };
-            self.session(client).last_command = Some(spec);
+            self.connection(client).last_command = Some(spec);
             commands::log_denial(self.gateway, client, &denial, context);
             return Break(self.reject(
                 client,
@@ -136,7 +136,7 @@ impl Node<'_> {
                 denial.error(Context::Request).into(),
             ));
         }
-        self.session(client).login.note_lasting(spec, args);
+        self.connection(client).login.note_lasting(spec, args);
         if !is_admin {
             return Continue(None);
         }
@@ -160,13 +160,13 @@ impl Node<'_> {
         if !has_password {
             self.await_users(client, run, spec, args)?;
             if !self.log_in_by_certificate(client) {
-                let delay = self.session(client).login.delay;
+                let delay = self.connection(client).login.delay;
                 let is_certain =
                     delay.is_some_and(|it| self.gateway.access.rounds.is_confirmed(it.round));
                 // A client that goes on as the default user is reported even without a quorum.
-                let session = self.session(client);
-                if (is_certain || session.is_authenticated())
-                    && !std::mem::replace(&mut session.login.is_certificate_logged, true)
+                let connection = self.connection(client);
+                if (is_certain || connection.is_authenticated())
+                    && !std::mem::replace(&mut connection.login.is_certificate_logged, true)
                 {
                     commands::log_certificate(self.gateway, client);
                 }
@@ -176,7 +176,7 @@ impl Node<'_> {
                 }
             }
         }
-        self.session(client).login.is_certificate_pending = false;
+        self.connection(client).login.is_certificate_pending = false;
         Continue(())
     }
 
@@ -190,7 +190,7 @@ impl Node<'_> {
     ) -> ControlFlow<Taken> {
         self.await_own_runs(client, run)?;
         let now_us = self.gateway.now.mono_us;
-        let delay = self.session(client).login.delay.unwrap_or_else(|| {
+        let delay = self.connection(client).login.delay.unwrap_or_else(|| {
             let access = &mut self.gateway.access;
             let loads = (spec.container, spec.name) == ("acl", "load");
             Delay {
@@ -203,7 +203,7 @@ impl Node<'_> {
                 },
             }
         });
-        self.session(client).login.delay = Some(delay);
+        self.connection(client).login.delay = Some(delay);
         let is_confirmed = self.gateway.access.rounds.is_confirmed(delay.round);
         let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
         if is_confirmed && !(logs_in && self.offers_new_password()) {
@@ -221,7 +221,7 @@ impl Node<'_> {
             None => PATIENCE_US,
         };
         if now_us < delay.since_us + patience_us {
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Break(Taken::No);
         }
         refusal.map_or(Continue(()), |text| {
@@ -306,7 +306,7 @@ impl Node<'_> {
             [word] if word.eq_ignore_ascii_case(b"force") => true,
             _ => return Continue(Err(kv::error_text::wrong_number_of_arguments(spec).into())),
         };
-        let delay = self.session(client).login.delay;
+        let delay = self.connection(client).login.delay;
         let (sources, now_us) = (&self.gateway.access.sources, self.gateway.now.mono_us);
         if !sources.has_file() {
             return Continue(Ok(None));
@@ -318,7 +318,7 @@ impl Node<'_> {
             Some(Ok(file)) => file,
             Some(Err(error)) => return unchanged(error),
             None => {
-                self.gateway.sessions.stall(client);
+                self.gateway.connections.stall(client);
                 return Break(Taken::No);
             }
         };
@@ -335,7 +335,7 @@ impl Node<'_> {
                 Ok((level >= levels::LOAD_BARRIER).then(|| words.chain([Vec::new()]).collect()))
             }
             false if delay.is_some_and(|it| now_us < it.since_us + self.gateway.timeout_us()) => {
-                self.gateway.sessions.stall(client);
+                self.gateway.connections.stall(client);
                 return Break(Taken::No);
             }
             false => Err(LOAD_UNCONFIRMED.into()),
@@ -372,7 +372,7 @@ impl Node<'_> {
             return Err(failed("duplicate parameter"));
         };
         if others.len() > 1 {
-            if self.session(client).multi().is_some() {
+            if self.connection(client).multi().is_some() {
                 return Err(failed("in a transaction it needs a CONFIG SET of its own"));
             }
             let command = Command {

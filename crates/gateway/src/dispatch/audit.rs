@@ -51,14 +51,14 @@ impl Node<'_> {
         let is_on = self.gateway.audit.is_on();
         let is_wanted = |it: &AuditKind| is_on || it.is_always_logged();
         let own_kind = spec.audit_kind(args).filter(is_wanted);
-        let session = self.session(client);
-        let is_exec =
-            matches!(kind(spec.id), Kind::Exec) && session.multi().is_some_and(|it| it.has_audited);
-        if (own_kind.is_none() && !is_exec) || session.info.port == ClientPort::Relayed {
+        let connection = self.connection(client);
+        let is_exec = matches!(kind(spec.id), Kind::Exec)
+            && connection.multi().is_some_and(|it| it.has_audited);
+        if (own_kind.is_none() && !is_exec) || connection.info.port == ClientPort::Relayed {
             return Continue(Audited::No);
         }
-        if session.multi().is_some() && !leaves_queue(spec, kind(spec.id)) {
-            session.note_audited_command();
+        if connection.multi().is_some() && !leaves_queue(spec, kind(spec.id)) {
+            connection.note_audited_command();
             return Continue(Audited::No);
         }
         let is_pipelined = !is_on && own_kind == Some(AuditKind::Flush);
@@ -73,7 +73,7 @@ impl Node<'_> {
             self.gateway
                 .auditor()
                 .event(AuditKind::Flush, Some(client), "", Outcome::Unknown);
-        let session = &*self.gateway.sessions.connected(client);
+        let connection = &*self.gateway.connections.connected(client);
         let event =
             |kind, spec: &CommandSpec, database, args: &[&[u8]], context: Context| AuditEvent {
                 args: shown_arguments(spec, database, args),
@@ -83,9 +83,9 @@ impl Node<'_> {
                 ..unknown.clone()
             };
         let mut events = Vec::from_iter(
-            own_kind.map(|it| (0, event(it, spec, session.db(), args, Context::Request))),
+            own_kind.map(|it| (0, event(it, spec, connection.db(), args, Context::Request))),
         );
-        let mut reader = Reader::new(session.multi().map_or(&[], |it| &it.commands));
+        let mut reader = Reader::new(connection.multi().map_or(&[], |it| &it.commands));
         let mut queued = std::iter::from_fn(|| reader.command().ok())
             .enumerate()
             .filter_map(|(place, it)| {
@@ -109,14 +109,14 @@ impl Node<'_> {
                 }),
         );
         let lost_count = queued.count() as u64;
-        let shape = match session.multi() {
-            _ if session.reply_mode.silences_next() => Shape::Obscure,
+        let shape = match connection.multi() {
+            _ if connection.reply_mode.silences_next() => Shape::Obscure,
             Some(multi) if multi.changes_connection => Shape::Obscure,
             Some(multi) => Shape::Transaction(multi.count as usize),
             None => Shape::Single,
         };
         self.gateway.audit.lost_count += lost_count;
-        self.session(client).audited = Some(Box::new(Unanswered { events, shape }));
+        self.connection(client).audited = Some(Box::new(Unanswered { events, shape }));
         Continue(if is_pipelined {
             Audited::First
         } else {
@@ -134,12 +134,12 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return;
         };
         match audited {
             Audited::Behind if taken != Taken::No => {
-                let args = shown_arguments(spec, session.db(), args);
+                let args = shown_arguments(spec, connection.db(), args);
                 let event = self.gateway.auditor().event(
                     AuditKind::Flush,
                     Some(client),
@@ -148,9 +148,9 @@ impl Node<'_> {
                 );
                 self.gateway.audit.record(AuditEvent { args, ..event });
             }
-            Audited::Alone | Audited::First if taken == Taken::No => session.audited = None,
-            Audited::Alone if run.target != Target::Undecided || session.has_run_in_flight() => {
-                session.run_alone()
+            Audited::Alone | Audited::First if taken == Taken::No => connection.audited = None,
+            Audited::Alone if run.target != Target::Undecided || connection.has_run_in_flight() => {
+                connection.run_alone()
             }
             _ => {}
         }
@@ -158,14 +158,14 @@ impl Node<'_> {
 
     /// Returns true if the users that this node has applied allow a request.
     fn seems_allowed(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
-        let session = self
+        let connection = self
             .gateway
-            .sessions
+            .connections
             .find(client)
             .filter(|it| it.is_authenticated());
-        session.is_some_and(|session| {
-            self.user(session.login.name())
-                .is_some_and(|user| user.check_in(spec, session.db(), args).is_ok())
+        connection.is_some_and(|connection| {
+            self.user(connection.login.name())
+                .is_some_and(|user| user.check_in(spec, connection.db(), args).is_ok())
         })
     }
 }

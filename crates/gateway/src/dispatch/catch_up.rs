@@ -9,8 +9,8 @@ use std::ops::ControlFlow;
 use kv::{CommandFlags, CommandSpec};
 
 use crate::client::ClientId;
+use crate::connection::CatchUp;
 use crate::node::Node;
-use crate::session::CatchUp;
 
 use super::{Run, Taken};
 
@@ -79,7 +79,7 @@ impl Node<'_> {
         if self.is_alone(client, run) {
             // An empty run of reads ends when this node has applied its read index.
             self.target_reads(run);
-            self.session(client).wait.catch_up = Some(CatchUp {
+            self.connection(client).wait.catch_up = Some(CatchUp {
                 input_bytes: run.input_bytes,
                 failure: None,
             });
@@ -90,9 +90,9 @@ impl Node<'_> {
     /// Returns the outcome of a client's read index, once.
     #[inline]
     pub(super) fn take_caught_up(&mut self, client: ClientId) -> Option<CatchUp> {
-        let session = self.gateway.sessions.find_mut(client)?;
-        let has_ended = !session.has_run_in_flight();
-        session.wait.catch_up.take_if(|_| has_ended)
+        let connection = self.gateway.connections.find_mut(client)?;
+        let has_ended = !connection.has_run_in_flight();
+        connection.wait.catch_up.take_if(|_| has_ended)
     }
 
     /// Keeps that outcome for the requests that still wait, for example until the users are confirmed.
@@ -103,10 +103,10 @@ impl Node<'_> {
         consumed: usize,
     ) {
         outcome.input_bytes = outcome.input_bytes.saturating_sub(consumed);
-        if let Some(session) = self.gateway.sessions.find_mut(client)
+        if let Some(connection) = self.gateway.connections.find_mut(client)
             && outcome.input_bytes > 0
         {
-            session.wait.catch_up.get_or_insert(outcome);
+            connection.wait.catch_up.get_or_insert(outcome);
         }
     }
 }

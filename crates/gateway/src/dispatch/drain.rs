@@ -7,9 +7,9 @@ use kv::routing::Need;
 
 use crate::client::{ClientId, ClientPort};
 use crate::commands::{current_master, same_port};
+use crate::connection::input::STALLED_BYTES_MAX;
 use crate::drain::{self, Phase};
 use crate::node::Node;
-use crate::session::input::STALLED_BYTES_MAX;
 
 use super::{Run, Taken};
 
@@ -25,27 +25,30 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken> {
-        if self.session(client).info.port == ClientPort::Relayed {
+        if self.connection(client).info.port == ClientPort::Relayed {
             return Continue(());
         }
         let now = self.gateway.now;
         if self.gateway.drain.phase(now) == Some(Phase::ClosingAll) {
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Break(Taken::No);
         }
         let is_alone = self.is_alone(client, run);
         if !(is_alone && run.is_last) {
-            drain::note_pipeline(self.session(client), spec);
+            drain::note_pipeline(self.connection(client), spec);
         }
         // The rest of a pipeline must run, or the client would repeat its start too.
         let is_first = run.is_first && is_alone;
-        let (drain, session) = (&self.gateway.drain, self.gateway.sessions.connected(client));
-        let awaits_quiet = drain.awaits_quiet(session, spec, now);
-        if is_first && drain.closes_at(session, spec, now) {
-            self.gateway.sessions.quit(client);
+        let (drain, connection) = (
+            &self.gateway.drain,
+            self.gateway.connections.connected(client),
+        );
+        let awaits_quiet = drain.awaits_quiet(connection, spec, now);
+        if is_first && drain.closes_at(connection, spec, now) {
+            self.gateway.connections.quit(client);
             return Break(Taken::Yes);
         }
-        if is_first && run.is_last && drain.asks_to_reconnect(session, spec, now) {
+        if is_first && run.is_last && drain.asks_to_reconnect(connection, spec, now) {
             return Break(self.turn_away(client, run, spec, RECONNECT));
         }
         if let Some(error) = self.redirection(client, spec, args) {
@@ -53,7 +56,7 @@ impl Node<'_> {
         }
         // The shell stops reading a client with more input, which would then seem quiet.
         if run.input_bytes < STALLED_BYTES_MAX && awaits_quiet {
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Break(Taken::No);
         }
         Continue(())
@@ -62,16 +65,16 @@ impl Node<'_> {
     /// Returns the error that sends a request to the master, if its client understands one.
     fn redirection(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
         // A transaction runs here. Some clients would fail it, or repeat it at the new node without its WATCH.
-        let session = self.gateway.sessions.find(client);
-        let session = session.filter(|it| !it.is_in_transaction())?;
-        if !session.is_direct() && !session.can_redirect {
+        let connection = self.gateway.connections.find(client);
+        let connection = connection.filter(|it| !it.is_in_transaction())?;
+        if !connection.is_direct() && !connection.can_redirect {
             return None;
         }
         let Ok(Need::Slot(slot)) = self.need(client, spec, args) else {
             return None;
         };
         let shards = self.group.store().shards();
-        if session.is_direct()
+        if connection.is_direct()
             && shards.is_sharded()
             && self.group.store().need_error(Need::Slot(slot)).is_some()
         {
@@ -79,7 +82,7 @@ impl Node<'_> {
             return None;
         }
         let (host, port) = same_port(self, client, current_master(self)?);
-        (!host.is_empty()).then(|| match session.is_direct() {
+        (!host.is_empty()).then(|| match connection.is_direct() {
             true => format!("MOVED {slot} {host}:{port}"),
             false => format!("REDIRECT {host}:{port}"),
         })

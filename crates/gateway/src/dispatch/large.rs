@@ -71,15 +71,15 @@ impl Node<'_> {
         run: &Run,
         size: Size,
     ) -> Option<Option<String>> {
-        let own_bytes = self.session(client).holdings.charged_bytes();
+        let own_bytes = self.connection(client).holdings.charged_bytes();
         match self.admit_large(size, own_bytes) {
             Admission::Fits => None,
             // The end of the client's own run frees memory, and wakes the client.
             Admission::Waits(_) if run.target != Target::Undecided => Some(None),
             Admission::Waits(_) if !self.has_waited_long(client) => {
                 let now_us = self.gateway.now.mono_us;
-                (self.session(client).input.waiting_since_us).get_or_insert(now_us);
-                self.gateway.sessions.stall(client);
+                (self.connection(client).input.waiting_since_us).get_or_insert(now_us);
+                self.gateway.connections.stall(client);
                 Some(None)
             }
             Admission::Waits(error) | Admission::Refused(error) => Some(Some(error)),
@@ -88,7 +88,7 @@ impl Node<'_> {
 
     /// Judges a large request, of which the clients' holdings include `own_bytes`.
     pub(crate) fn admit_large(&self, size: Size, own_bytes: usize) -> Admission {
-        let (holding_bytes, holding_bytes_max) = self.gateway.sessions.account.holdings();
+        let (holding_bytes, holding_bytes_max) = self.gateway.connections.account.holdings();
         let is_configured =
             size.bytes <= self.gateway.config.entry_bytes_max && size.count <= ARGUMENT_COUNT_MAX;
         let share_count = match is_configured {

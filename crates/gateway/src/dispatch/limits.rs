@@ -55,10 +55,10 @@ impl Node<'_> {
         if input.len().saturating_add(parser.bytes_needed()) < JUDGED_BYTES_MIN {
             return Partial::Incomplete;
         }
-        let size = announced_size(parser, self.session(client).queued_bytes());
+        let size = announced_size(parser, self.connection(client).queued_bytes());
         // A smaller request is read whole even if `max-entry-size` is less: reads need no entry.
         // A repeated request may have taken effect, so it must not be refused.
-        let attachment = self.session(client).numbering();
+        let attachment = self.connection(client).numbering();
         if !size.is_large() || attachment.is_some_and(|it| it.repeated_number().is_some()) {
             return Partial::Incomplete;
         }
@@ -66,7 +66,7 @@ impl Node<'_> {
             true => self.too_large(size.bytes),
             false => match self.refuse_large(client, run, size) {
                 None => {
-                    self.session(client).input.waiting_since_us = None;
+                    self.connection(client).input.waiting_since_us = None;
                     return Partial::Incomplete;
                 }
                 Some(None) => return Partial::Stalled,
@@ -77,8 +77,8 @@ impl Node<'_> {
         if self.reply_error(client, run, &text) == Taken::No {
             return Partial::Stalled;
         }
-        self.session(client).drop_transaction();
-        self.session(client).use_number();
+        self.connection(client).drop_transaction();
+        self.connection(client).use_number();
         self.gateway.stats.count_error(&text);
         Partial::Skip(parser.begin_discarding())
     }

@@ -6,8 +6,8 @@
 use kv::{Bound, CommandFlags, CommandSpec, Group, INDEX_BACKLOG_BYTES, command_keys};
 
 use crate::client::ClientId;
+use crate::connection::load::PERIOD_BYTES;
 use crate::node::Node;
-use crate::session::load::PERIOD_BYTES;
 
 /// The work of indexing one document, beyond that for its bytes.
 const DOCUMENT_BYTES: u64 = 256;
@@ -36,8 +36,8 @@ impl Node<'_> {
             return false;
         }
         let (store, now_us) = (self.group.store(), self.gateway.now.mono_us);
-        let session = self.gateway.session(client);
-        let (database, recent_bytes) = (session.queued_db(), session.load.bytes(now_us));
+        let connection = self.gateway.connection(client);
+        let (database, recent_bytes) = (connection.queued_db(), connection.load.bytes(now_us));
         let keys = command_keys(spec, args).unwrap_or_default().into_iter();
         let named = keys.filter_map(|at| store.index_backlog_bytes_of(database, Some(args[at])));
         // A script need not name its keys. It is taken for a load if the client's last ones were.
@@ -54,11 +54,11 @@ impl Node<'_> {
         // At thrice the backlog, each client gets one write at a time.
         let room_bytes = (3 * INDEX_BACKLOG_BYTES).saturating_sub(backlog);
         if recent_bytes > PERIOD_BYTES * room_bytes / (2 * INDEX_BACKLOG_BYTES) {
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return true;
         }
         let bytes = DOCUMENT_BYTES + args.iter().map(|it| it.len() as u64).sum::<u64>();
-        self.session(client).load.add(bytes, now_us);
+        self.connection(client).load.add(bytes, now_us);
         false
     }
 }

@@ -24,15 +24,15 @@ impl Node<'_> {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let db = self.session(client).db();
+        let db = self.connection(client).db();
         let schedule = match schedule {
             // A Sentinel's events are not in the log, so a subscription needs no read index.
-            Schedule::ReadAlone if self.session(client).is_sentinel_client() => Schedule::Alone,
+            Schedule::ReadAlone if self.connection(client).is_sentinel_client() => Schedule::Alone,
             schedule => schedule,
         };
         match (schedule, run.target) {
             (Schedule::AfterElection, Target::Undecided) if commands::awaits_master(self) => {
-                self.gateway.sessions.stall(client);
+                self.gateway.connections.stall(client);
                 Taken::No
             }
             (Schedule::AfterCopies, Target::Undecided)
@@ -42,9 +42,9 @@ impl Node<'_> {
             }
             (Schedule::InPlace, Target::Reads | Target::Log) | (Schedule::ReadAlone, _) => {
                 self.target_reads(run);
-                self.plan(run).session(client, spec.id, db, args);
+                self.plan(run).connection(client, spec.id, db, args);
                 if schedule == Schedule::ReadAlone {
-                    self.session(client).run_alone();
+                    self.connection(client).run_alone();
                     if spec.flags.contains(CommandFlags::PUBSUB)
                         && self.group.store().shards().is_sharded()
                     {
@@ -118,11 +118,11 @@ impl Node<'_> {
         command: Option<(&CommandSpec, &[&[u8]])>,
         run: impl FnOnce(&mut Node, &mut Encoder<'_>),
     ) {
-        let session = self.session(client);
-        session.reply_mode.begin();
-        let mut output = session.output.lend();
+        let connection = self.connection(client);
+        connection.reply_mode.begin();
+        let mut output = connection.output.lend();
         let length = output.len();
-        let protocol = session.protocol;
+        let protocol = connection.protocol;
         let is_timed = needs_exact_times(&self.gateway.settings)
             || command.is_some_and(|(spec, _)| session_steps(spec) > 0);
         let start_us = is_timed.then(|| self.gateway.timing.read_us());
@@ -135,10 +135,10 @@ impl Node<'_> {
         }
         self.gateway
             .watchers
-            .watch_reply(&mut self.gateway.sessions, client, &output[length..]);
+            .watch_reply(&mut self.gateway.connections, client, &output[length..]);
         if self
             .gateway
-            .sessions
+            .connections
             .find(client)
             .is_some_and(|it| it.audited.is_some())
         {
@@ -147,24 +147,24 @@ impl Node<'_> {
                 .record_reply(client, Some(&output[length..]));
         }
         let is_push = command.is_some_and(|(spec, _)| is_push(spec.id));
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return;
         };
-        if session.reply_mode.is_silent() && !is_push {
+        if connection.reply_mode.is_silent() && !is_push {
             output.truncate(length);
         }
-        session.reply_mode.end();
-        session.output.give_back(output);
-        self.gateway.sessions.flush(client);
+        connection.reply_mode.end();
+        connection.output.give_back(output);
+        self.gateway.connections.flush(client);
     }
 
     pub(super) fn refuse_connection(&mut self, client: ClientId, text: &str) {
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
-            Encoder::new(&mut session.output.buffer, session.protocol).error(text);
-            session.input.discard();
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
+            Encoder::new(&mut connection.output.buffer, connection.protocol).error(text);
+            connection.input.discard();
         }
-        self.gateway.sessions.flush(client);
-        self.gateway.sessions.close(client);
+        self.gateway.connections.flush(client);
+        self.gateway.connections.close(client);
     }
 
     /// Answers a malformed request and disconnects. Returns false if earlier requests must finish
@@ -175,26 +175,26 @@ impl Node<'_> {
         run: &mut Run,
         error: &resp::ProtocolError,
     ) -> bool {
-        let session = self.session(client);
-        if run.target == Target::Undecided && session.has_run_in_flight() {
+        let connection = self.connection(client);
+        if run.target == Target::Undecided && connection.has_run_in_flight() {
             return false;
         }
         let mut reply = Vec::new();
         if !error.is_silent() {
-            Encoder::new(&mut reply, session.protocol).protocol_error(error);
+            Encoder::new(&mut reply, connection.protocol).protocol_error(error);
         }
         match run.target {
             Target::Undecided => {
-                session.output.push(&reply);
-                self.gateway.sessions.flush(client);
-                self.gateway.sessions.quit(client);
+                connection.output.push(&reply);
+                self.gateway.connections.flush(client);
+                self.gateway.connections.quit(client);
             }
             Target::Reads | Target::Log => {
                 let plan = self.plan(run);
                 plan.literal(client, &reply);
                 plan.close(client);
                 // The rest of the input is meaningless.
-                self.session(client).run_alone();
+                self.connection(client).run_alone();
             }
         }
         true

@@ -25,25 +25,25 @@ impl Node<'_> {
         name: &[u8],
         refusal: Vec<u8>,
     ) -> Vec<u8> {
-        let session = self.session(client);
+        let connection = self.connection(client);
         if name.eq_ignore_ascii_case(b"exec") {
-            session.end_transaction();
+            connection.end_transaction();
             return refused_exec(&refusal);
         }
         match refusal.starts_with(b"NOPERM") {
-            true => session.deny_transaction(),
-            false => session.abort_transaction(),
+            true => connection.deny_transaction(),
+            false => connection.abort_transaction(),
         }
         refusal
     }
 
     pub(super) fn start_multi(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        if self.session(client).multi().is_some() {
+        if self.connection(client).multi().is_some() {
             return self.reply_error(client, run, transaction::NESTED_MULTI.as_bytes());
         }
         let taken = self.acknowledge(client, run, b"+OK\r\n");
         if taken == Taken::Yes {
-            self.session(client).begin_transaction();
+            self.connection(client).begin_transaction();
         }
         taken
     }
@@ -58,10 +58,10 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> Taken {
         let bytes = encoded_length(args.iter().copied());
-        let queued = self.session(client).queued_bytes();
+        let queued = self.connection(client).queued_bytes();
         let size = Size {
             bytes: queued + bytes,
-            count: args.len() + self.session(client).queued_count(),
+            count: args.len() + self.connection(client).queued_count(),
         };
         let refused = match kind {
             Kind::Watch => Some(transaction::WATCH_INSIDE_MULTI.to_owned()),
@@ -87,7 +87,7 @@ impl Node<'_> {
         if let Some(text) = refused {
             let taken = self.reply_error(client, run, text.as_bytes());
             if taken == Taken::Yes && !matches!(kind, Kind::Watch) {
-                self.session(client).abort_transaction();
+                self.connection(client).abort_transaction();
             }
             return taken;
         }
@@ -95,7 +95,7 @@ impl Node<'_> {
         if taken == Taken::Yes {
             let is_session = matches!(kind, Kind::Session(_));
             let is_solo = matches!(kind, Kind::Session(it) if it.schedule != Schedule::InPlace);
-            self.session(client)
+            self.connection(client)
                 .enqueue(spec, args, is_session, is_solo);
         }
         taken
@@ -106,13 +106,13 @@ impl Node<'_> {
     fn refuse_queue(&mut self, client: ClientId, run: &mut Run, error: &str) -> Taken {
         let taken = self.reply_error(client, run, error.as_bytes());
         if taken == Taken::Yes {
-            self.session(client).drop_transaction();
+            self.connection(client).drop_transaction();
         }
         taken
     }
 
     pub(super) fn start_discard(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        if self.session(client).multi().is_none() {
+        if self.connection(client).multi().is_none() {
             return self.reply_error(client, run, transaction::DISCARD_WITHOUT_MULTI.as_bytes());
         }
         let taken = self.reply_literal(client, run, b"+OK\r\n");
@@ -122,16 +122,17 @@ impl Node<'_> {
     /// Ends a transaction without running it, if the request of `command` was taken.
     pub(super) fn discard_if(&mut self, taken: Taken, client: ClientId, command: &[u8]) -> Taken {
         if taken == Taken::Yes {
-            let (watchers, sessions) = (&mut self.gateway.watchers, &mut self.gateway.sessions);
-            watchers.watch_discard(sessions, self.gateway.now, client, command);
-            self.session(client).end_transaction();
+            let (watchers, connections) =
+                (&mut self.gateway.watchers, &mut self.gateway.connections);
+            watchers.watch_discard(connections, self.gateway.now, client, command);
+            self.connection(client).end_transaction();
         }
         taken
     }
 
     pub(super) fn start_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
         let level = self.group.store().feature_level();
-        let Some(multi) = self.session(client).multi() else {
+        let Some(multi) = self.connection(client).multi() else {
             return self.reply_error(client, run, transaction::EXEC_WITHOUT_MULTI.as_bytes());
         };
         if multi.aborted {
@@ -152,7 +153,7 @@ impl Node<'_> {
             false => self.start_read_exec(client, run),
         };
         if taken == Taken::Yes && solo && run.target != Target::Undecided {
-            self.session(client).run_alone();
+            self.connection(client).run_alone();
         }
         taken
     }
@@ -162,7 +163,7 @@ impl Node<'_> {
         if !self.may_join(client, run) {
             return Taken::No;
         }
-        let (multi, watches) = self.session(client).end_transaction();
+        let (multi, watches) = self.connection(client).end_transaction();
         if multi.has_read && multi.has_session {
             // A read that finds a possibly expired key is repeated in the log, with its whole
             // transaction. Commands that must not run twice therefore go to the log directly.
@@ -179,8 +180,8 @@ impl Node<'_> {
     /// EXEC with a write: one record of the batch, with the versions that WATCH saw.
     fn start_logged_exec(&mut self, client: ClientId, run: &mut Run) -> Taken {
         let size = Size {
-            bytes: self.session(client).transaction_bytes(),
-            count: self.session(client).queued_count(),
+            bytes: self.connection(client).transaction_bytes(),
+            count: self.connection(client).queued_count(),
         };
         let admitted = (self.forecast(client, None)).map(|it| self.admit_pop(client, run, it));
         let (refused, promised_bytes) = match admitted.unwrap_or(Continue(0)) {
@@ -190,7 +191,7 @@ impl Node<'_> {
         if refused == Some(Taken::No) {
             return Taken::No;
         }
-        let (multi, watches) = self.session(client).end_transaction();
+        let (multi, watches) = self.connection(client).end_transaction();
         if refused.is_some() {
             return Taken::Yes;
         }

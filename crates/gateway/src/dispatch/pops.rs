@@ -11,9 +11,9 @@ use super::{Run, Taken};
 use crate::blocked::held::Held;
 use crate::client::ClientId;
 use crate::commands::COMMANDS;
+use crate::connection::account::FREE_BYTES;
 use crate::errors;
 use crate::node::{Gateway, Node};
-use crate::session::account::FREE_BYTES;
 
 impl Gateway {
     /// Returns true if the first of the line may go on. Reads that have waited longer come first.
@@ -21,7 +21,7 @@ impl Gateway {
     pub(crate) fn has_room_for_held(&self) -> bool {
         let (held, now_us) = (&self.blocked.held, self.now.mono_us);
         !held.is_empty()
-            && !self.sessions.account.is_short()
+            && !self.connections.account.is_short()
             && held.starved_us(now_us) >= self.reads.starved_us(now_us)
     }
 
@@ -29,21 +29,21 @@ impl Gateway {
     pub(super) fn has_room_for(&self, client: ClientId) -> bool {
         let held = &self.blocked.held;
         (held.served == Some(client) || (held.is_empty() && !self.reads.has_starved()))
-            && !self.sessions.account.is_short()
+            && !self.connections.account.is_short()
     }
 
     /// Keeps room for the replies to the open batch's newest record.
     #[inline]
     pub(crate) fn promise(&mut self, bytes: usize) {
         self.outbox.gathering().promised_bytes += bytes;
-        self.sessions.account.promised_bytes += bytes;
+        self.connections.account.promised_bytes += bytes;
     }
 
     /// Ends the promises of the batches that are answered. Call it between entries.
     #[inline]
     pub(crate) fn end_promises(&mut self) {
-        if self.sessions.account.promised_bytes > 0 {
-            self.sessions.account.promised_bytes = self.outbox.promised_bytes();
+        if self.connections.account.promised_bytes > 0 {
+            self.connections.account.promised_bytes = self.outbox.promised_bytes();
         }
     }
 }
@@ -76,11 +76,11 @@ impl Node<'_> {
         client: ClientId,
         command: Option<(&CommandSpec, &[&[u8]])>,
     ) -> Option<PopForecast> {
-        let (store, session) = (self.group.store(), self.gateway.sessions.find(client)?);
+        let (store, connection) = (self.group.store(), self.gateway.connections.find(client)?);
         if let Some((spec, args)) = command {
-            return store.forecast_pop(spec, session.db(), args);
+            return store.forecast_pop(spec, connection.db(), args);
         }
-        let mut queue = Reader::new(&session.multi().filter(|it| it.may_pop)?.commands);
+        let mut queue = Reader::new(&connection.multi().filter(|it| it.may_pop)?.commands);
         let forecasts = std::iter::from_fn(|| queue.command().ok())
             .filter_map(|it| store.forecast_pop(COMMANDS.by_id(it.id)?, it.db, &it.args));
         // Pops of one key are all measured at its end, so only the largest is certain.
@@ -97,7 +97,7 @@ impl Node<'_> {
         record: &[u8],
         relay_bytes_max: usize,
     ) -> (usize, Option<Vec<u8>>) {
-        let (store, account) = (self.group.store(), &self.gateway.sessions.account);
+        let (store, account) = (self.group.store(), &self.gateway.connections.account);
         let relayed = Relayed::decode(record);
         let Some(relayed) = relayed.filter(|_| store.feature_level() >= levels::RETURNED_POPS)
         else {
@@ -148,7 +148,7 @@ impl Node<'_> {
         forecast: PopForecast,
     ) -> ControlFlow<Taken, usize> {
         let gateway = &mut *self.gateway;
-        let account = &gateway.sessions.account;
+        let account = &gateway.connections.account;
         let bytes = forecast.room_bytes.min(account.bytes_max);
         run.popped_bytes = run.popped_bytes.saturating_add(bytes);
         if run.popped_bytes <= FREE_BYTES {
@@ -157,7 +157,7 @@ impl Node<'_> {
         }
         let has_room = gateway.has_room_for(client);
         let never_fits = forecast.removed_bytes > gateway.reply_bytes_max().min(account.bytes_max);
-        if never_fits && !self.session(client).reply_mode.silences_next() {
+        if never_fits && !self.connection(client).reply_mode.silences_next() {
             // The client's earlier writes may change the key.
             return Break(match self.is_alone(client, run) {
                 true => self.reply_error(client, run, errors::reply_too_large(false).as_bytes()),
@@ -174,7 +174,7 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         (gateway.blocked.held).push(Held::Request(client), gateway.now.mono_us);
         // Other nodes may empty the key meanwhile.
-        gateway.sessions.stall(client);
+        gateway.connections.stall(client);
         Break(Taken::No)
     }
 }

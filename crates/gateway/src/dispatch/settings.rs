@@ -1,6 +1,6 @@
 //! CONFIG SET of the cluster's settings, which goes into the log as QUORATE SET.
 //!
-//! The request may also name parameters of this node. They wait in the session, and take effect
+//! The request may also name parameters of this node. They wait in the connection, and take effect
 //! when the write is applied.
 
 use kv::following::{STEP, is_login};
@@ -35,7 +35,8 @@ impl Node<'_> {
             .filter(|pair| Setting::named(pair[0]).is_some());
         let mut write = Request::from_slice(&[b"QUORATE", b"SET"]);
         write.extend(shared.flatten().copied());
-        if write.len() == 2 || (write.len() < args.len() && self.session(client).multi().is_some())
+        if write.len() == 2
+            || (write.len() < args.len() && self.connection(client).multi().is_some())
         {
             return None;
         }
@@ -55,14 +56,14 @@ impl Node<'_> {
         run: &Run,
         args: &[&[u8]],
     ) -> bool {
-        let session = self.session(client);
-        if run.target != Target::Undecided || session.has_run_in_flight() {
+        let connection = self.connection(client);
+        if run.target != Target::Undecided || connection.has_run_in_flight() {
             return false;
         }
         let local = args[2..]
             .chunks(2)
             .filter(|pair| Setting::named(pair[0]).is_none());
-        session.local_config = local.flatten().map(|word| word.to_vec()).collect();
+        connection.local_config = local.flatten().map(|word| word.to_vec()).collect();
         true
     }
 }

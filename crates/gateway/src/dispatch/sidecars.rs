@@ -11,11 +11,11 @@ use crate::blocked::held::Held;
 use crate::client::{ClientId, ClientPort};
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::{COMMANDS, NodeState};
+use crate::connection::Multi;
+use crate::connection::account::FREE_BYTES;
 use crate::node::Node;
 use crate::report::written;
 use crate::resumption::{self as words, Attachment, Deadline, Notice, Position, REFUSAL};
-use crate::session::Multi;
-use crate::session::account::FREE_BYTES;
 use crate::sidecars::kept::Fate;
 use crate::sidecars::session_obstacle;
 
@@ -35,9 +35,9 @@ impl Node<'_> {
         run: &mut Run,
         args: &[&[u8]],
     ) -> Taken {
-        let deadline = self.session(client).deadline;
+        let deadline = self.connection(client).deadline;
         if deadline == Some(Deadline::Missed) {
-            self.session(client)
+            self.connection(client)
                 .deadline
                 .take_if(|_| args == [words::AGAIN]);
             return Taken::Yes;
@@ -51,15 +51,15 @@ impl Node<'_> {
             return self.miss_deadline(client, run);
         }
         let era = self.group.raft().term().era();
-        let session = self.session(client);
-        let Some(attachment) = session.numbering() else {
+        let connection = self.connection(client);
+        let Some(attachment) = connection.numbering() else {
             return self.start(client, run, args);
         };
         if attachment.era != era {
-            self.gateway.sessions.close(client);
+            self.gateway.connections.close(client);
             return Taken::Yes;
         }
-        if !session.is_authenticated() || session.login.user() != attachment.user {
+        if !connection.is_authenticated() || connection.login.user() != attachment.user {
             return self.lose_session(client, run);
         }
         let (id, generation) = (attachment.session, attachment.generation);
@@ -76,7 +76,7 @@ impl Node<'_> {
             .and_then(|it| self.answer_again(client, run, args, it))
             .unwrap_or_else(|| self.start(client, run, args));
         if taken == Taken::Yes {
-            self.session(client).use_number();
+            self.connection(client).use_number();
         }
         taken
     }
@@ -84,22 +84,22 @@ impl Node<'_> {
     /// Returns true if the request that starts now must be logged with its number.
     #[inline]
     pub(super) fn is_numbered(&self, client: ClientId) -> bool {
-        let session = self.gateway.sessions.find(client);
-        session.is_some_and(|it| it.numbering().is_some())
+        let connection = self.gateway.connections.find(client);
+        connection.is_some_and(|it| it.numbering().is_some())
             && !self.group.store().shards().is_sharded()
     }
 
     /// Returns true if the request that starts now is settled already, as in a transaction that has run.
     pub(super) fn is_repeated(&self, client: ClientId) -> bool {
-        let attachment = (self.gateway.sessions.find(client)).and_then(|it| it.numbering());
+        let attachment = (self.gateway.connections.find(client)).and_then(|it| it.numbering());
         attachment.is_some_and(|it| it.repeated_number().is_some())
     }
 
     /// Names the request, and then the caller, of the next record of the batch.
     #[inline]
     pub(super) fn name_request(&mut self, client: ClientId, is_kept: bool) {
-        if let Some(session) = self.gateway.sessions.find_mut(client)
-            && let Some(attachment) = &mut session.attachment
+        if let Some(connection) = self.gateway.connections.find_mut(client)
+            && let Some(attachment) = &mut connection.attachment
             && let Some(number) = attachment.number()
             && !self.group.store().shards().is_sharded()
         {
@@ -109,7 +109,7 @@ impl Node<'_> {
                     session: attachment.session,
                     generation: attachment.generation,
                     number,
-                    protocol: session.protocol,
+                    protocol: connection.protocol,
                 },
                 acknowledged: attachment.acknowledged,
                 is_kept,
@@ -143,7 +143,7 @@ impl Node<'_> {
             return Some(taken);
         }
         run.read_count += 1;
-        let db = self.session(client).db();
+        let db = self.connection(client).db();
         self.target_log(run);
         self.name_request(client, true);
         let gathering = self.gateway.outbox.gathering();
@@ -155,11 +155,11 @@ impl Node<'_> {
     /// Returns `None` if the request is no valid control, and so an unknown command.
     fn start_control(&mut self, client: ClientId, run: &mut Run, args: &[&[u8]]) -> Option<Taken> {
         let now_us = self.gateway.now.mono_us;
-        let session = self.session(client);
-        if session.info.port != ClientPort::Data {
+        let connection = self.connection(client);
+        if connection.info.port != ClientPort::Data {
             return None;
         }
-        session.active_us = now_us;
+        connection.active_us = now_us;
         if args == [words::STATE] {
             return Some(self.tell_state(client, run));
         }
@@ -170,12 +170,12 @@ impl Node<'_> {
             && [words::LINK, words::UNTIL].contains(&args[0])
         {
             match args[0] {
-                words::LINK => (session.has_sidecar, session.deadline) = (number > 0, None),
-                _ => session.deadline = Some(Deadline::At(number)),
+                words::LINK => (connection.has_sidecar, connection.deadline) = (number > 0, None),
+                _ => connection.deadline = Some(Deadline::At(number)),
             }
             return Some(Taken::Yes);
         }
-        if let Some(attachment) = &mut session.attachment {
+        if let Some(attachment) = &mut connection.attachment {
             match (args[0], &numbers[..]) {
                 (words::NUMBER, &[first, acknowledged, count]) if acknowledged < first => {
                     attachment.numbers = first..first.checked_add(count)?;
@@ -188,9 +188,9 @@ impl Node<'_> {
                 _ => {}
             }
         }
-        let user = session.login.user().number();
+        let user = connection.login.user().number();
         let note = match (args[0], &numbers[..]) {
-            _ if !session.is_authenticated() => return None,
+            _ if !connection.is_authenticated() => return None,
             (words::OPEN, &[secret]) => SessionNote::Open { user, secret },
             (words::RESUME, &[session, secret, generation]) => SessionNote::Resume {
                 session,
@@ -222,13 +222,13 @@ impl Node<'_> {
         if !self.is_alone(client, run) {
             return Some(Taken::No);
         }
-        let session = self.session(client);
-        let attachment = session.attachment.as_mut()?;
+        let connection = self.connection(client);
+        let attachment = connection.attachment.as_mut()?;
         match (name, numbers) {
             (words::VERSIONS, versions) => attachment.versions = versions.to_vec(),
             (words::HOLD, []) => attachment.is_held = true,
             (words::DETACH, []) if !attachment.is_held => {
-                session.attachment = None;
+                connection.attachment = None;
                 return Some(self.reply_literal(client, run, b"+OK\r\n"));
             }
             (words::REPLAY, &[index, ordinal, skipped]) if attachment.is_held => {
@@ -242,7 +242,7 @@ impl Node<'_> {
     }
 
     fn tell_state(&mut self, client: ClientId, run: &mut Run) -> Taken {
-        self.session(client).is_probe = true;
+        self.connection(client).is_probe = true;
         let fields = written(&NodeState::of(self, client));
         let lines = fields.iter().map(|(name, it)| format!("{name}:{it}\r\n"));
         let mut reply = Vec::new();
@@ -278,7 +278,7 @@ impl Node<'_> {
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.write(client);
         push_command(gathering.records(), WAIT_NOTE, 0, args);
-        self.session(client).run_alone();
+        self.connection(client).run_alone();
         Taken::Yes
     }
 
@@ -291,7 +291,7 @@ impl Node<'_> {
         if !self.is_alone(client, run) {
             return Taken::No;
         }
-        let user = self.session(client).login.user();
+        let user = self.connection(client).login.user();
         let state = self.group.store().session(id).copied().filter(|it| {
             (it.user, it.secret, it.generation.into()) == (user.number(), secret, generation)
         });
@@ -299,7 +299,7 @@ impl Node<'_> {
             return self.lose_session(client, run);
         };
         let era = self.group.raft().term().era();
-        self.session(client).attachment = Some(Box::new(Attachment {
+        self.connection(client).attachment = Some(Box::new(Attachment {
             session: id,
             generation: state.generation,
             user,
@@ -322,9 +322,9 @@ impl Node<'_> {
         if !self.is_alone(client, run) {
             return Taken::No;
         }
-        let session = self.session(client);
-        session.deadline = Some(Deadline::Missed);
-        if let Some(attachment) = &mut session.attachment {
+        let connection = self.connection(client);
+        connection.deadline = Some(Deadline::Missed);
+        if let Some(attachment) = &mut connection.attachment {
             attachment.numbers = 0..0;
         }
         self.reply_literal(client, run, &Notice::Late.to_bytes())
@@ -334,7 +334,7 @@ impl Node<'_> {
         if !self.is_alone(client, run) {
             return Taken::No;
         }
-        self.gateway.sessions.close_with(client, &Notice::Lost);
+        self.gateway.connections.close_with(client, &Notice::Lost);
         Taken::Yes
     }
 
@@ -348,7 +348,10 @@ impl Node<'_> {
         (id, number): (u64, u64),
     ) -> Option<Taken> {
         let spec = find_command(args).ok()?;
-        let (kind, multi) = (kind(spec.id), self.gateway.sessions.find(client)?.multi());
+        let (kind, multi) = (
+            kind(spec.id),
+            self.gateway.connections.find(client)?.multi(),
+        );
         let is_queued = multi.is_some() && !leaves_queue(spec, kind);
         if is_queued || !matches!(kind, Kind::Read | Kind::Write | Kind::Exec) {
             return None;
@@ -375,7 +378,7 @@ impl Node<'_> {
             }
         };
         if is_exec && taken == Taken::Yes {
-            self.session(client).end_transaction();
+            self.connection(client).end_transaction();
         }
         Some(taken)
     }
@@ -385,22 +388,22 @@ impl Node<'_> {
         if !self.is_alone(client, run) {
             return Taken::No;
         }
-        let (multi, _) = self.session(client).end_transaction();
+        let (multi, _) = self.connection(client).end_transaction();
         self.complete_exec(client, &multi, reply);
         Taken::Yes
     }
 
     /// Returns true if the user may not run a request, or a command of its transaction.
     fn lacks_rights(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
-        let (store, session) = (self.group.store(), self.gateway.sessions.find(client));
-        let user = session.and_then(|it| store.users().by_id(it.login.user()));
-        let Some((session, user)) = session.zip(user) else {
+        let (store, connection) = (self.group.store(), self.gateway.connections.find(client));
+        let user = connection.and_then(|it| store.users().by_id(it.login.user()));
+        let Some((connection, user)) = connection.zip(user) else {
             return false;
         };
-        let mut queue = Reader::new(session.multi().map_or(&[], |it| &it.commands));
+        let mut queue = Reader::new(connection.multi().map_or(&[], |it| &it.commands));
         let is_denied =
             |spec, db, args: &[&[u8]]| store.check_user_in(user, spec, db, args).is_err();
-        is_denied(spec, session.db(), args)
+        is_denied(spec, connection.db(), args)
             || std::iter::from_fn(|| queue.command().ok()).any(|it| {
                 (COMMANDS.by_id(it.id)).is_some_and(|spec| is_denied(spec, it.db, &it.args))
             })
@@ -411,8 +414,8 @@ impl Node<'_> {
         let is_sharded = self.group.store().shards().is_sharded();
         let (gateway, place) = (&mut *self.gateway, Held::Request(client));
         let has_room = gateway.has_room_for(client);
-        let session = gateway.sessions.find(client);
-        let Some(session) = session.filter(|_| !gateway.blocked.held.has(place)) else {
+        let connection = gateway.connections.find(client);
+        let Some(connection) = connection.filter(|_| !gateway.blocked.held.has(place)) else {
             return Taken::No;
         };
         let bytes_max = match has_room {
@@ -420,10 +423,10 @@ impl Node<'_> {
             false => FREE_BYTES,
         };
         let mut bytes = Vec::new();
-        let messages = &mut Encoder::limited(&mut bytes, session.protocol, bytes_max);
+        let messages = &mut Encoder::limited(&mut bytes, connection.protocol, bytes_max);
         let pubsub = &gateway.watchers.pubsub;
         let is_known =
-            !is_sharded && from.is_some_and(|it| pubsub.replay(session, it, skipped, messages));
+            !is_sharded && from.is_some_and(|it| pubsub.replay(connection, it, skipped, messages));
         let is_whole = is_known && !messages.is_cut();
         if is_known && !is_whole && !has_room {
             gateway.blocked.held.push(place, gateway.now.mono_us);
@@ -435,7 +438,7 @@ impl Node<'_> {
             }
             out.ok();
             out.raw(&bytes);
-            if let Some(attachment) = &mut node.session(client).attachment {
+            if let Some(attachment) = &mut node.connection(client).attachment {
                 attachment.is_held = false;
             }
         });

@@ -5,8 +5,8 @@ use kv::{CommandSpec, UnblockReply, WAIT_NOTE, WaitNote};
 
 use crate::client::ClientId;
 use crate::commands;
+use crate::connection::blocked::Blocked;
 use crate::node::Node;
-use crate::session::blocked::Blocked;
 use crate::sharded::place;
 
 use super::{Run, Taken};
@@ -25,8 +25,8 @@ impl Node<'_> {
             return None;
         }
         let (blocked, reply) = commands::unblocked_client(self, args)?;
-        let session = self.gateway.sessions.find(blocked)?;
-        let Some(Blocked::Keys(wait)) = session.wait.blocked else {
+        let connection = self.gateway.connections.find(blocked)?;
+        let Some(Blocked::Keys(wait)) = connection.wait.blocked else {
             return self.start_relayed_unblock(client, run, blocked, reply);
         };
         let args = WaitNote::Unblock(wait, reply).to_args();
@@ -57,9 +57,9 @@ impl Node<'_> {
             return Some(Taken::No);
         };
         let place = place(self.group, self.gateway.now);
-        let session = self.session(client);
-        session.begin_relayed(true, false);
-        let asker = (client, context, !session.watches().is_empty());
+        let connection = self.connection(client);
+        connection.begin_relayed(true, false);
+        let asker = (client, context, !connection.watches().is_empty());
         (self.gateway.relay()).start_unblock(&place, asker, blocked, reply);
         Some(Taken::Yes)
     }

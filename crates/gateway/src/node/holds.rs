@@ -36,7 +36,7 @@ impl Gateway {
     pub fn note_busy(&mut self, paused: Option<PausedCommand>) {
         if self.holds.busy.map(|(command, _)| command) != paused {
             if self.holds_requests() {
-                self.sessions.wake_stalled();
+                self.connections.wake_stalled();
             }
             self.holds.busy = paused.map(|command| (command, self.now.mono_us));
             self.holds.script_runs_since_us = Some(self.now.mono_us);
@@ -90,8 +90,8 @@ impl Gateway {
     /// Ends CLIENT PAUSE, and wakes the clients.
     pub(crate) fn unpause_clients(&mut self) {
         if self.holds.pause.take().is_some() {
-            for client in self.sessions.select(|_| true) {
-                self.sessions.wake(client);
+            for client in self.connections.select(|_| true) {
+                self.connections.wake(client);
             }
         }
     }

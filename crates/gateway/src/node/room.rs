@@ -4,7 +4,7 @@ use group::{Config, MemorySample};
 
 use super::{Gateway, Node};
 use crate::client::HostStats;
-use crate::session::output_limits::{OutputLimits, OutputRoom};
+use crate::connection::output_limits::{OutputLimits, OutputRoom};
 
 #[derive(Debug)]
 pub(crate) struct Room {
@@ -35,7 +35,10 @@ impl Node<'_> {
     /// Takes figures about the host, for INFO and for the limit on a reply.
     pub fn set_host_stats(&mut self, host: HostStats) {
         let gateway = &mut *self.gateway;
-        gateway.room.free.set_host(&host, &gateway.sessions.account);
+        gateway
+            .room
+            .free
+            .set_host(&host, &gateway.connections.account);
         gateway.stats.host = host;
         self.limit_output();
     }
@@ -46,7 +49,7 @@ impl Node<'_> {
         gateway
             .room
             .free
-            .set_sample(sample, &gateway.sessions.account);
+            .set_sample(sample, &gateway.connections.account);
     }
 
     /// Sets the limits that follow the free memory, and makes room for the requests that have waited too long.
@@ -58,17 +61,17 @@ impl Node<'_> {
             .settings
             .account_limit
             .bytes(store.setting(&kv::MAXMEMORY));
-        gateway.sessions.account.bytes_max = chosen.unwrap_or(room.account_bytes_max());
+        gateway.connections.account.bytes_max = chosen.unwrap_or(room.account_bytes_max());
         // Kept replies must not keep the account short after its limit has fallen.
-        (gateway.sidecars.kept).trim(gateway.sessions.account.kept_bytes_max());
-        gateway.sessions.account.kept_bytes = gateway.sidecars.kept.bytes();
+        (gateway.sidecars.kept).trim(gateway.connections.account.kept_bytes_max());
+        gateway.connections.account.kept_bytes = gateway.sidecars.kept.bytes();
         let now_us = gateway.now.mono_us;
         let starved_us =
             (gateway.reads.starved_us(now_us)).max(gateway.blocked.held.starved_us(now_us));
         if starved_us > gateway.timeout_us() {
             let reason = "other clients' requests wait for room within maxmemory-clients";
-            let bytes_max = gateway.sessions.account.short_bytes();
-            gateway.sessions.evict(bytes_max, reason);
+            let bytes_max = gateway.connections.account.short_bytes();
+            gateway.connections.evict(bytes_max, reason);
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) enum Step {
     /// An EXEC without writes. Its data holds the watches, encoded as in a batch, and the next
     /// `steps` steps are its commands.
     ///
-    /// The watches are copied from the session, because later pipelined commands may clear them
+    /// The watches are copied from the connection, because later pipelined commands may clear them
     /// while this step waits.
     ReadExec { steps: u32, length: u32 },
     /// The client's run ends here.
@@ -111,9 +111,9 @@ impl Plan {
         self.steps.push(step);
     }
 
-    /// Makes this the plan of a relayed batch. It names the session of its lane, and has no other step.
-    pub(crate) fn name(&mut self, session: ClientId, arrived_us: u64) {
-        self.steps.push(Step::Client(session));
+    /// Makes this the plan of a relayed batch. It names the connection of its lane, and has no other step.
+    pub(crate) fn name(&mut self, connection: ClientId, arrived_us: u64) {
+        self.steps.push(Step::Client(connection));
         self.arrived_us = Some(arrived_us);
     }
 
@@ -161,7 +161,7 @@ impl Plan {
         push_command(&mut self.buffer, id, db, args.iter().copied());
     }
 
-    pub(crate) fn session(&mut self, client: ClientId, id: CommandId, db: u8, args: &[&[u8]]) {
+    pub(crate) fn connection(&mut self, client: ClientId, id: CommandId, db: u8, args: &[&[u8]]) {
         let length = encoded_length(args.iter().copied()) as u32;
         self.push(client, Step::Session { length });
         push_command(&mut self.buffer, id, db, args.iter().copied());

@@ -21,15 +21,17 @@ impl Runner<'_> {
     #[inline]
     pub(super) fn may_run(&mut self, group: &Group, command: &Command<'_>) -> bool {
         let store = group.store();
-        let session = self.session();
-        let (Some(session), Some(spec)) = (session, COMMANDS.by_id(command.id)) else {
+        let connection = self.connection();
+        let (Some(connection), Some(spec)) = (connection, COMMANDS.by_id(command.id)) else {
             return true;
         };
         if store.is_paused() || spec.flags.contains(CommandFlags::NO_AUTH) {
             return true;
         }
-        let user = session.is_authenticated().then_some(session.login.user());
-        if session.inner().is_some_and(|it| it.stamps_read)
+        let user = connection
+            .is_authenticated()
+            .then_some(connection.login.user());
+        if connection.inner().is_some_and(|it| it.stamps_read)
             && matches!(spec.handler, kv::Handler::Read(_))
         {
             self.stamp_read(store);
@@ -42,8 +44,8 @@ impl Runner<'_> {
 
     #[cold]
     fn stamp_read(&mut self, store: &kv::Store) {
-        if let Some(session) = self.session_mut() {
-            let inner = session.inner_mut();
+        if let Some(connection) = self.connection_mut() {
+            let inner = connection.inner_mut();
             (inner.stamps_read, inner.read_stamp) = (false, Some(Box::new(store.stamp_read())));
         }
     }

@@ -13,10 +13,10 @@ impl Runner<'_> {
         if !spec.key_specs.is_empty() || !store.names_lent_keys() {
             return None;
         }
-        Some(self.session()?.inner()?.cover.as_ref()?.wanted.clone())
+        Some(self.connection()?.inner()?.cover.as_ref()?.wanted.clone())
     }
 
-    /// Leaves the note in the session. This turn's part of the reply begins at `start`.
+    /// Leaves the note in the connection. This turn's part of the reply begins at `start`.
     #[cold]
     pub(super) fn note_cover(
         &mut self,
@@ -33,8 +33,8 @@ impl Runner<'_> {
             return;
         }
         let note = store.cover_note(wanted, command, env, reply);
-        if let Some(session) = self.session_mut()
-            && let Some(cover) = &mut session.inner_mut().cover
+        if let Some(connection) = self.connection_mut()
+            && let Some(cover) = &mut connection.inner_mut().cover
         {
             cover.note = Some(note);
         }

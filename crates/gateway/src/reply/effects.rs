@@ -15,9 +15,9 @@ use shards::SlotSet;
 
 use crate::blocked::BlockedClients;
 use crate::client::ClientId;
+use crate::connection::Connections;
 use crate::node::{Gateway, Node};
 use crate::resumption::Position;
-use crate::session::Sessions;
 use crate::sharded::all_shards::FarSubscribers;
 use crate::sidecars::kept::KeptReplies;
 use crate::watch::Watchers;
@@ -29,7 +29,7 @@ struct Delivery<'a> {
     notifications: Notifications,
     watchers: &'a mut Watchers,
     far_subscribers: &'a FarSubscribers,
-    sessions: &'a mut Sessions,
+    connections: &'a mut Connections,
     blocked: &'a mut BlockedClients,
     reports: &'a mut relay::Reports,
     kept: &'a mut KeptReplies,
@@ -48,7 +48,7 @@ impl Observer for Gateway {
             notifications,
             watchers: &mut self.watchers,
             far_subscribers: &self.sharded.all_shards.subscribers,
-            sessions: &mut self.sessions,
+            connections: &mut self.connections,
             blocked: &mut self.blocked,
             reports: &mut self.sharded.reports,
             kept: &mut self.sidecars.kept,
@@ -117,7 +117,7 @@ impl Sink for Gateway {
     fn end_write(&mut self, group: &Group, command: &Command<'_>, outcome: WriteOutcome, _: bool) {
         self.time_write(group, command, outcome, None);
         if outcome != WriteOutcome::Paused {
-            self.blocked.note_began(&mut self.sessions, None, false);
+            self.blocked.note_began(&mut self.connections, None, false);
         }
         if self.audit.is_own_batch() && outcome == WriteOutcome::Done {
             self.auditor()
@@ -152,7 +152,7 @@ impl Delivery<'_> {
         if let Some(published) = &mut pubsub.published[usize::from(sharded)] {
             published.push(message.0, message.1);
         }
-        pubsub.publish_at(self.sessions, sharded, message, at)
+        pubsub.publish_at(self.connections, sharded, message, at)
     }
 
     fn is_relay(&self, gateway: u64) -> bool {
@@ -190,14 +190,14 @@ impl Effects for Delivery<'_> {
         ));
         if self.watchers.tracking.is_in_use() {
             let tracking = &mut self.watchers.tracking;
-            let sessions = &*self.sessions;
+            let connections = &*self.connections;
             let may_learn = |client| {
-                sessions
+                connections
                     .find(client)
                     .is_some_and(|it| it.may_learn_of(database))
             };
             tracking.note_event(event, key, may_learn);
-            tracking.limit_queues(self.sessions.account.short_bytes());
+            tracking.limit_queues(self.connections.account.short_bytes());
         }
         let pubsub = &mut self.watchers.pubsub;
         if (pubsub.needs_events() || pubsub.backlog.next().is_some())
@@ -247,7 +247,7 @@ impl Effects for Delivery<'_> {
         if self.watchers.tracking.is_in_use() {
             let tracking = &mut self.watchers.tracking;
             tracking.note_departure(key);
-            tracking.limit_queues(self.sessions.account.short_bytes());
+            tracking.limit_queues(self.connections.account.short_bytes());
         }
     }
 
@@ -260,7 +260,7 @@ impl Effects for Delivery<'_> {
                 .note_event(KeyEvent::Databases, b"", |_| true);
             self.watchers
                 .pubsub
-                .end_shard_channels(self.sessions, slots);
+                .end_shard_channels(self.connections, slots);
         }
     }
 }

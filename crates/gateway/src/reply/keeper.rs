@@ -11,7 +11,7 @@ impl Keeps for Gateway {
     }
 
     fn kept_bytes_max(&self) -> usize {
-        self.sessions.account.kept_bytes_max()
+        self.connections.account.kept_bytes_max()
     }
 
     fn next_seed(&mut self) -> u64 {

@@ -51,8 +51,8 @@ impl Runner<'_> {
         let is_last = self.plan.steps.get(self.step + 1) == Some(&Step::EndRun);
         // CLIENT REPLY SKIP holds for one request.
         let may_repeat = is_last && self.transaction.is_none() && !self.is_silent;
-        let session = self.session_mut().filter(|_| may_repeat);
-        let is_repeated = session.is_some_and(|it| it.repeat_last_request(&command.args));
+        let connection = self.connection_mut().filter(|_| may_repeat);
+        let is_repeated = connection.is_some_and(|it| it.repeat_last_request(&command.args));
         if !is_repeated {
             self.encoder().error(OVERTAKEN);
         }
@@ -110,7 +110,7 @@ impl Runner<'_> {
     }
 
     fn is_plain_client(&self) -> bool {
-        self.session()
+        self.connection()
             .is_some_and(|it| it.info.port == ClientPort::Data)
     }
 }

@@ -3,7 +3,7 @@
 use crate::client::ClientId;
 use crate::errors;
 
-use crate::session::blocked::Hole;
+use crate::connection::blocked::Hole;
 
 use super::transaction::Transaction;
 use super::{Begun, Point, Runner};

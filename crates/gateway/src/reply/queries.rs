@@ -7,7 +7,7 @@ use group::entry::command::Command;
 use kv::{CommandSpec, Extent, QueryTicket, ShardRule};
 use raft::LogIndex;
 
-use crate::session::blocked::{Hole, OpenReply};
+use crate::connection::blocked::{Hole, OpenReply};
 use crate::stats::slowlog::shortened;
 
 use super::{PartialReply, Point, Runner};
@@ -19,8 +19,8 @@ impl Runner<'_> {
         if let Some(transaction) = &mut self.transaction {
             transaction.has_read_cursor |= spec.shard_rule() == ShardRule::Cursor;
         }
-        let session = self.session().filter(|_| self.transaction.is_none());
-        session?.inner()?.wanted_share.clone()
+        let connection = self.connection().filter(|_| self.transaction.is_none());
+        connection?.inner()?.wanted_share.clone()
     }
 
     /// Returns false if a reply has a cursor's page, which a second attempt would skip.
@@ -59,7 +59,7 @@ impl Runner<'_> {
         });
         let gateway = &mut *self.gateway;
         (gateway.blocked).begin_query_wait(
-            &mut gateway.sessions,
+            &mut gateway.connections,
             gateway.now.mono_us,
             client,
             reply,

@@ -8,11 +8,11 @@ use resp::Encoder;
 
 use crate::commands::kinds::{Kind, is_push, kind};
 use crate::commands::{COMMANDS, Schedule, answers_for_cluster, run_session_command};
+use crate::connection::Connections;
+use crate::connection::account::FREE_BYTES;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::resumption::Notice;
-use crate::session::Sessions;
-use crate::session::account::FREE_BYTES;
 use crate::stats::timing::session_steps;
 
 use super::{PartialReply, PausedPlan, Point, Runner};
@@ -54,7 +54,7 @@ impl Node<'_> {
     pub fn run_early_reads(&mut self, index: LogIndex, time_ms: u64, footprint: &mut Footprint) {
         let gateway = &mut *self.gateway;
         while let Some(plan) = gateway.reads.take_early(index, |steps, bytes| {
-            is_independent(footprint, &gateway.sessions, steps, bytes)
+            is_independent(footprint, &gateway.connections, steps, bytes)
         }) {
             let rest = run_independent(gateway, self.group, &plan, time_ms);
             gateway.reads.resume(rest);
@@ -71,7 +71,7 @@ impl Node<'_> {
     ) {
         let gateway = &mut *self.gateway;
         let mut plan = gateway.reads.take_asked(tokens, |steps, bytes| {
-            is_independent(footprint, &gateway.sessions, steps, bytes)
+            is_independent(footprint, &gateway.connections, steps, bytes)
         });
         if plan.is_empty() {
             return;
@@ -87,9 +87,9 @@ impl Node<'_> {
 impl Gateway {
     /// Takes the runs of this turn whose keys lie outside a footprint.
     pub(crate) fn take_independent_reads(&mut self, footprint: &mut Footprint) -> Plan {
-        let (gathering, sessions) = (self.reads.gathering(), &self.sessions);
-        let plan =
-            gathering.take_runs(|steps, bytes| is_independent(footprint, sessions, steps, bytes));
+        let (gathering, connections) = (self.reads.gathering(), &self.connections);
+        let plan = gathering
+            .take_runs(|steps, bytes| is_independent(footprint, connections, steps, bytes));
         gathering.arrived_us = gathering.arrived_us.filter(|_| !gathering.is_empty());
         plan
     }
@@ -98,7 +98,7 @@ impl Gateway {
 /// Returns true if a run consists of independent reads.
 fn is_independent(
     footprint: &mut Footprint,
-    sessions: &Sessions,
+    connections: &Connections,
     steps: &[Step],
     bytes: &[u8],
 ) -> bool {
@@ -106,9 +106,9 @@ fn is_independent(
         return false;
     };
     // A reply must not overtake the messages and invalidations that earlier entries cause.
-    let is_plain = sessions
+    let is_plain = connections
         .find(*client)
-        .is_some_and(|session| !session.is_listener() && session.tracker.is_none());
+        .is_some_and(|connection| !connection.is_listener() && connection.tracker.is_none());
     let mut reader = Reader::new(bytes);
     let is_independent = |step: &Step| {
         matches!(step, Step::Read { .. })
@@ -171,8 +171,8 @@ impl<'a> Runner<'a> {
         let share = spec.is_query().then(|| self.prepare_query(spec)).flatten();
         let mut read = Read::new(spec, command.db, &command.args, env);
         read.wanted_share = share.as_ref();
-        if let Some(session) = self.session() {
-            (read.is_no_touch, read.is_relayed) = (session.no_touch, session.uses_marks());
+        if let Some(connection) = self.connection() {
+            (read.is_no_touch, read.is_relayed) = (connection.no_touch, connection.uses_marks());
         }
         let wanted = self.wanted_cover(spec, group.store());
         let small_bytes_max = self
@@ -183,7 +183,7 @@ impl<'a> Runner<'a> {
         let store = group.store();
         self.gateway
             .watchers
-            .before_command(&self.gateway.sessions, self.client, store);
+            .before_command(&self.gateway.connections, self.client, store);
         let steps = match &mut self.transaction {
             Some(transaction) => &mut transaction.read_steps,
             None => &mut 0,
@@ -229,7 +229,7 @@ impl<'a> Runner<'a> {
             outcome == ReadOutcome::Done && self.count(group, &command, (length, is_stopped));
         let answered = self.client.filter(|_| is_shown);
         self.gateway.watchers.after_command(
-            &mut self.gateway.sessions,
+            &mut self.gateway.connections,
             self.gateway.now,
             answered,
             &command.args,
@@ -271,7 +271,7 @@ impl<'a> Runner<'a> {
             Sequel::Wait(wait) => self.wait = Some(Box::new(wait)),
             Sequel::Query(ticket) => self.leave_hole(ticket, command, start),
             Sequel::Payload(payload) => {
-                if let Some(capture) = self.session_mut().and_then(|it| it.capture.as_mut()) {
+                if let Some(capture) = self.connection_mut().and_then(|it| it.capture.as_mut()) {
                     capture.payload = Some(payload);
                 }
             }
@@ -280,7 +280,7 @@ impl<'a> Runner<'a> {
 
     /// Returns true if the client is a relay.
     pub(super) fn is_relayed(&self) -> bool {
-        self.session().is_some_and(|it| it.uses_marks())
+        self.connection().is_some_and(|it| it.uses_marks())
     }
 
     /// Ends a read that has failed, or whose client has left.
@@ -307,7 +307,7 @@ impl<'a> Runner<'a> {
     fn small_bytes_max(&self) -> Option<usize> {
         // A plan that has waited for room begins with this read, and must get on.
         let is_forced = self.begun.step > 1 && buggify::point(buggify::Point::ReadStarved);
-        if !(self.gateway.sessions.account.is_short() || is_forced) || !self.may_wait() {
+        if !(self.gateway.connections.account.is_short() || is_forced) || !self.may_wait() {
             return None;
         }
         // A reply that became large in earlier turns has its room.
@@ -405,9 +405,9 @@ impl<'a> Runner<'a> {
             }
         }
         self.count(group, &command, (length, false));
-        if let Some(session) = self.gateway.sessions.find(client) {
-            self.protocol = session.protocol;
-            self.is_silent = session.reply_mode.is_silent();
+        if let Some(connection) = self.gateway.connections.find(client) {
+            self.protocol = connection.protocol;
+            self.is_silent = connection.reply_mode.is_silent();
         }
         is_push(command.id)
     }
@@ -417,14 +417,14 @@ impl<'a> Runner<'a> {
     pub(super) fn begin_read_wait(&mut self, wait: ReadWait) {
         if let Some(client) = self.client {
             self.out.truncate(self.begun.length);
-            if self.session().is_some_and(|it| it.attachment.is_some()) {
+            if self.connection().is_some_and(|it| it.attachment.is_some()) {
                 let ids = wait.args[wait.key_places.end..].iter();
                 let ids = ids.map(|it| String::from_utf8_lossy(it).into_owned());
                 Notice::Ids(ids.collect()).write(&mut self.out);
             }
             let now_us = self.gateway.now.mono_us;
             self.gateway.blocked.begin_read_wait(
-                &mut self.gateway.sessions,
+                &mut self.gateway.connections,
                 now_us,
                 client,
                 wait,
@@ -438,7 +438,7 @@ impl<'a> Runner<'a> {
     pub(super) fn must_wait_for_client(&self) -> bool {
         let made_bytes = self.out.len() - self.out_start;
         let is_enough = self.gateway.room.limits.stops_reads(made_bytes)
-            || (made_bytes >= FREE_BYTES && self.gateway.sessions.account.is_short())
+            || (made_bytes >= FREE_BYTES && self.gateway.connections.account.is_short())
             || (made_bytes > 0 && buggify::point(buggify::Point::ReadsPutAside));
         is_enough && self.may_wait() && self.client.is_some()
     }
@@ -447,11 +447,11 @@ impl<'a> Runner<'a> {
         self.point == Point::Confirmed || self.is_early()
     }
 
-    /// Leaves the rest of the client's run to its session.
+    /// Leaves the rest of the client's run to its connection.
     pub(super) fn put_aside(&mut self) {
         let rest = self.take_rest();
-        if let Some(session) = self.session_mut() {
-            session.put_aside(rest);
+        if let Some(connection) = self.connection_mut() {
+            connection.put_aside(rest);
         }
     }
 

@@ -8,9 +8,9 @@ use resp::Encoder;
 use crate::client::ClientId;
 use crate::commands::kinds::{Kind, is_push, kind};
 use crate::commands::{COMMANDS, run_session_command};
+use crate::connection::Multi;
 use crate::errors::is_elsewhere;
 use crate::node::Node;
-use crate::session::Multi;
 
 use super::Runner;
 
@@ -32,13 +32,13 @@ impl Runner<'_> {
     }
 
     pub(super) fn sends_relay_elsewhere(&self, error: &[u8]) -> bool {
-        is_elsewhere(error) && self.session().is_some_and(|it| it.uses_marks())
+        is_elsewhere(error) && self.connection().is_some_and(|it| it.uses_marks())
     }
 
     /// Uses up CLIENT CACHING, as any refused command does.
     pub(super) fn end_caching(&mut self) {
         if let Some(client) = self.client {
-            (self.gateway.watchers).end_caching(&mut self.gateway.sessions, client);
+            (self.gateway.watchers).end_caching(&mut self.gateway.connections, client);
         }
     }
 
@@ -47,7 +47,7 @@ impl Runner<'_> {
     pub(super) fn mark_script_error(&mut self, store: &Store, command: &Command<'_>, start: usize) {
         // The relay does not look into the reply to EXEC.
         let is_read =
-            self.transaction.is_none() && self.session().is_some_and(|it| it.uses_marks());
+            self.transaction.is_none() && self.connection().is_some_and(|it| it.uses_marks());
         if is_read && is_script_error(store, self.is_relayed(), command) {
             self.out[start] = relay::SCRIPT_ERROR;
         }
@@ -58,14 +58,14 @@ impl Node<'_> {
     /// Answers an EXEC that has session commands, from the reply to its others. Another shard has made that reply, or
     /// this node has kept it for a sidecar. The session commands run now.
     pub(crate) fn complete_exec(&mut self, client: ClientId, multi: &Multi, reply: &[u8]) {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return;
         };
-        session.reply_mode.begin();
-        let (mut output, protocol) = (session.output.lend(), session.protocol);
+        connection.reply_mode.begin();
+        let (mut output, protocol) = (connection.output.lend(), connection.protocol);
         let start = output.len();
         let replies = relay::split_array(reply);
-        if !session.reply_mode.is_silent() {
+        if !connection.reply_mode.is_silent() {
             match replies {
                 Some(_) => Encoder::new(&mut output, protocol).array(multi.count as usize),
                 None => output.extend_from_slice(reply),
@@ -75,14 +75,14 @@ impl Node<'_> {
             self.merge_replies(client, multi, replies, &mut output);
         }
         let gateway = &mut *self.gateway;
-        (gateway.watchers).watch_reply(&mut gateway.sessions, client, &output[start..]);
+        (gateway.watchers).watch_reply(&mut gateway.connections, client, &output[start..]);
         gateway
             .auditor()
             .record_reply(client, Some(&output[start..]));
-        if let Some(session) = gateway.sessions.find_mut(client) {
-            session.reply_mode.end();
-            session.output.give_back(output);
-            gateway.sessions.flush(client);
+        if let Some(connection) = gateway.connections.find_mut(client) {
+            connection.reply_mode.end();
+            connection.output.give_back(output);
+            gateway.connections.flush(client);
         }
     }
 
@@ -96,10 +96,10 @@ impl Node<'_> {
     ) {
         let mut reader = Reader::new(&multi.commands);
         while let Ok(command) = reader.command()
-            && let Some(session) = self.gateway.sessions.find(client)
+            && let Some(connection) = self.gateway.connections.find(client)
         {
             let length = output.len();
-            let out = &mut Encoder::new(output, session.protocol);
+            let out = &mut Encoder::new(output, connection.protocol);
             if matches!(kind(command.id), Kind::Read | Kind::Write) {
                 out.raw(replies.next().unwrap_or_default());
             } else if let Some(error) = self.denial_of(client, &command) {
@@ -108,16 +108,16 @@ impl Node<'_> {
                 run_session_command(self, client, &command, out);
             }
             // CLIENT REPLY takes effect at once.
-            let session = self.gateway.sessions.find(client);
-            if session.is_some_and(|it| it.reply_mode.is_silent()) && !is_push(command.id) {
+            let connection = self.gateway.connections.find(client);
+            if connection.is_some_and(|it| it.reply_mode.is_silent()) && !is_push(command.id) {
                 output.truncate(length);
             }
         }
     }
 
     fn denial_of(&mut self, client: ClientId, command: &Command<'_>) -> Option<String> {
-        let (store, session) = (self.group.store(), self.session(client));
-        let user = store.users().by_id(session.login.user())?;
+        let (store, connection) = (self.group.store(), self.connection(client));
+        let user = store.users().by_id(connection.login.user())?;
         let denial =
             store.check_user_in(user, COMMANDS.by_id(command.id)?, command.db, &command.args);
         Some(denial.err()?.error(Context::Transaction))

@@ -39,15 +39,15 @@ impl Gateway {
     /// Prepares the replies to that batch. It comes with a plan if this node has logged it.
     pub fn begin_relayed_replies(&mut self, plan: Option<&Plan>) {
         let counted = plan.and_then(|plan| plan.first_client().zip(plan.arrived_us));
-        let account = &self.sessions.account;
+        let account = &self.connections.account;
         let room_bytes = match counted {
             Some((client, _)) => {
-                let inner = self.sessions.find(client).and_then(|it| it.inner());
+                let inner = self.connections.find(client).and_then(|it| it.inner());
                 let relay_bytes_max = inner.and_then(|it| it.reply_bytes_max);
                 (account.bytes_max.saturating_sub(account.bytes()))
                     .min(relay_bytes_max.unwrap_or(usize::MAX))
             }
-            None => self.sessions.account.kept_bytes_max(),
+            None => self.connections.account.kept_bytes_max(),
         };
         self.sharded.relayed_replies = RelayedReplies {
             style: self.sharded.reports.current_style().unwrap_or_default(),
@@ -81,7 +81,7 @@ impl<'a> Reporter<'a> {
     fn before_command(&mut self, store: &Store) {
         if let Some(client) = self.client() {
             let gateway = &mut *self.gateway;
-            (gateway.watchers).before_command(&gateway.sessions, Some(client), store);
+            (gateway.watchers).before_command(&gateway.connections, Some(client), store);
         }
         self.note_writer();
     }
@@ -104,9 +104,9 @@ impl<'a> Reporter<'a> {
         if let Some((client, arrived_us)) = replies.counted {
             if ![WAIT_NOTE, SHARD_LOAN.id].contains(&command.id)
                 && !has_missed
-                && let Some(session) = gateway.sessions.find_mut(client)
+                && let Some(connection) = gateway.connections.find_mut(client)
             {
-                session.select(command.db.into());
+                connection.select(command.db.into());
                 let is_in_transaction = replies.transaction.is_some();
                 if !log_late_denials(gateway, client, (store, command.id), is_in_transaction) {
                     let times = (
@@ -116,9 +116,9 @@ impl<'a> Reporter<'a> {
                     gateway.note_call(client, command.id, &command.args, reply, times);
                 }
             }
-            let (sessions, now) = (&mut gateway.sessions, gateway.now);
+            let (connections, now) = (&mut gateway.connections, gateway.now);
             let shown = Some(client).filter(|_| !has_missed && command.id != SHARD_LOAN.id);
-            (gateway.watchers).after_command(sessions, now, shown, &command.args, store);
+            (gateway.watchers).after_command(connections, now, shown, &command.args, store);
         }
         if gateway.audit.is_on() && gateway.audit.is_own_batch() && !has_missed {
             // These remain if the lane's session has ended meanwhile.
@@ -214,7 +214,7 @@ impl Sink for Reporter<'_> {
                 if let Some(client) = self.client() {
                     let gateway = &mut *self.gateway;
                     (gateway.watchers).watch_transaction(
-                        &mut gateway.sessions,
+                        &mut gateway.connections,
                         gateway.now,
                         client,
                     );
@@ -237,7 +237,7 @@ impl Sink for Reporter<'_> {
         }
         if let Some(client) = self.client() {
             let gateway = &mut *self.gateway;
-            (gateway.watchers).watch_transaction_end(&mut gateway.sessions, gateway.now, client);
+            (gateway.watchers).watch_transaction_end(&mut gateway.connections, gateway.now, client);
         }
         self.end_record();
     }

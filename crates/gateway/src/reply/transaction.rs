@@ -76,7 +76,7 @@ impl Runner<'_> {
             !matches!(&start, Start::Refused(it) if self.sends_relay_elsewhere(it.as_bytes()));
         if let Some(client) = self.client.filter(|_| is_shown) {
             self.gateway.watchers.watch_transaction(
-                &mut self.gateway.sessions,
+                &mut self.gateway.connections,
                 self.gateway.now,
                 client,
             );
@@ -106,14 +106,14 @@ impl Runner<'_> {
         if !runs {
             self.skip(steps_left);
         }
-        let session = self.session();
+        let connection = self.connection();
         self.transaction = Some(Transaction {
             steps_left: if runs { steps_left } else { 0 },
             is_logged: is_logged && runs,
             read_steps: 0,
             has_read_cursor: false,
             is_shown,
-            database: session.map_or(0, |session| session.db()),
+            database: connection.map_or(0, |connection| connection.db()),
         });
     }
 
@@ -125,8 +125,8 @@ impl Runner<'_> {
         self.encoder().error(refused_exec(error.as_bytes()));
         self.silence(start);
         self.skip(transaction.steps_left);
-        if let Some(session) = self.session_mut() {
-            session.select(transaction.database.into());
+        if let Some(connection) = self.connection_mut() {
+            connection.select(transaction.database.into());
         }
         self.end_exec(group);
     }
@@ -137,7 +137,7 @@ impl Runner<'_> {
             self.end_caching();
         } else if let Some(client) = self.client {
             self.gateway.watchers.watch_transaction_end(
-                &mut self.gateway.sessions,
+                &mut self.gateway.connections,
                 self.gateway.now,
                 client,
             );

@@ -7,13 +7,13 @@ use kv::{WAIT_NOTE, WriteOutcome};
 use resp::Encoder;
 
 use crate::commands::{COMMANDS, apply_local_config};
+use crate::connection::ReplyEnd;
+use crate::connection::account::FREE_BYTES;
 use crate::duties::QUORATE_SET;
 use crate::errors::Failure;
 use crate::node::{Gateway, Node};
 use crate::outbox::plan::{Plan, Step};
 use crate::resumption::Notice;
-use crate::session::ReplyEnd;
-use crate::session::account::FREE_BYTES;
 
 use super::{PausedPlan, Point, Runner};
 
@@ -50,10 +50,10 @@ impl<'a> Runner<'a> {
     fn follow_pop(&mut self, group: &Group, command: &Command<'_>) {
         let blocked = &mut self.gateway.blocked;
         let is_blocking = std::mem::take(&mut blocked.keys.has_unanswered_pop);
-        let session = self
+        let connection = self
             .client
-            .and_then(|it| self.gateway.sessions.find_mut(it));
-        let Some((client, session)) = self.client.zip(session) else {
+            .and_then(|it| self.gateway.connections.find_mut(it));
+        let Some((client, connection)) = self.client.zip(connection) else {
             return;
         };
         let reply = self.out.get(self.begun.length..).unwrap_or_default();
@@ -62,10 +62,10 @@ impl<'a> Runner<'a> {
                 (group.store()).record_of_reply(it, command.db, &command.args, reply)
             });
             let Some(record) = record else { return };
-            session.may_have_pops = true;
+            connection.may_have_pops = true;
             blocked.keys.unlisted.hold(client, false, record);
         }
-        let end = session.output.position_of(self.out.len());
+        let end = connection.output.position_of(self.out.len());
         blocked.pop_answered(client, ReplyEnd::of(reply, end));
     }
 
@@ -97,7 +97,7 @@ impl Sink for Runner<'_> {
         let client = self.client;
         self.leave();
         if let Some(client) = client {
-            self.gateway.sessions.close_with(client, &Notice::Lost);
+            self.gateway.connections.close_with(client, &Notice::Lost);
         }
         if self.plan.steps[self.step] == Step::Write {
             return self.end_logged_command(group);
@@ -124,7 +124,7 @@ impl Sink for Runner<'_> {
     fn begin_write(&mut self, group: &Group) -> (&mut Gateway, Encoder<'_>) {
         self.gateway
             .watchers
-            .before_command(&self.gateway.sessions, self.client, group.store());
+            .before_command(&self.gateway.connections, self.client, group.store());
         self.write_start = self.out.len();
         let bytes_max = self.out_bytes_max();
         let out = match self.client {
@@ -153,7 +153,7 @@ impl Sink for Runner<'_> {
         }
         if outcome != WriteOutcome::Paused {
             self.gateway.blocked.note_began(
-                &mut self.gateway.sessions,
+                &mut self.gateway.connections,
                 self.client,
                 self.is_silent,
             );
@@ -163,7 +163,7 @@ impl Sink for Runner<'_> {
             }
         }
         self.gateway.watchers.after_command(
-            &mut self.gateway.sessions,
+            &mut self.gateway.connections,
             self.gateway.now,
             // A sidecar's note must not use up its client's CLIENT CACHING.
             self.client.filter(|_| command.id != WAIT_NOTE),

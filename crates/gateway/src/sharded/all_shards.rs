@@ -25,8 +25,8 @@ use raft::{NodeId, Random};
 use shards::ShardId;
 
 use crate::client::ClientId;
-use crate::session::Sessions;
-use crate::session::blocked::Peer;
+use crate::connection::Connections;
+use crate::connection::blocked::Peer;
 use crate::watch::reported::Reported;
 
 pub(crate) use self::census::{Census, Counts};
@@ -145,7 +145,7 @@ impl AllShards {
     pub(crate) fn exchange(
         &mut self,
         group: &Group,
-        (sessions, reported): (&Sessions, &Reported),
+        (connections, reported): (&Connections, &Reported),
         now: Now,
         can_pause: bool,
     ) -> Vec<ForClients> {
@@ -158,7 +158,8 @@ impl AllShards {
         }
         self.sources.poll(group, &mut post);
         self.needs_turn |= !self.sources.requests.is_empty();
-        let is_open = |client: &ClientId| sessions.find(*client).is_some_and(|it| !it.is_closing());
+        let is_open =
+            |client: &ClientId| connections.find(*client).is_some_and(|it| !it.is_closing());
         let state = group.store().shards();
         self.censuses.retain(|client, _| is_open(client));
         for census in self.censuses.values_mut() {

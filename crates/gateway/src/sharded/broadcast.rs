@@ -6,7 +6,7 @@ use raft::Random;
 use shards::{Broadcast, Published};
 
 use super::{GroupHost, Sharded};
-use crate::session::Sessions;
+use crate::connection::Connections;
 use crate::watch::Watchers;
 
 /// The two streams of messages. That of SPUBLISH is `true`.
@@ -17,23 +17,23 @@ impl Sharded {
     pub(crate) fn run_broadcast(
         &mut self,
         group: &Group,
-        (watchers, sessions): (&mut Watchers, &mut Sessions),
+        (watchers, connections): (&mut Watchers, &mut Connections),
         now_us: u64,
     ) {
         let (pubsub, state) = (&mut watchers.pubsub, group.store().shards());
         let oldest_us = now_us.saturating_sub(group.config().request_timeout_ms * 1_000);
-        let held_us = pubsub.subscribing.since_us(sessions, oldest_us);
+        let held_us = pubsub.subscribing.since_us(connections, oldest_us);
         for sharded in STREAMS {
             let broadcast = self.broadcast(sharded);
             broadcast.hold(held_us);
             broadcast.serve(state, group.is_current() && group.keeps_up(), now_us);
             let deliver = |channel: &[u8], message: &[u8]| {
-                pubsub.pass_on(sessions, sharded, channel, message);
+                pubsub.pass_on(connections, sharded, channel, message);
             };
             if !pubsub.has_listeners(sharded) {
                 broadcast.stop_listening();
             } else if !broadcast.listen(state, now_us, deliver) {
-                pubsub.disconnect_listeners(sessions, sharded);
+                pubsub.disconnect_listeners(connections, sharded);
             }
         }
         (self.links).extend(self.agent.take_broadcast(&GroupHost(group)));
@@ -63,10 +63,14 @@ impl Sharded {
     }
 
     /// Follows a snapshot, which has skipped messages.
-    pub(crate) fn skip_published(&mut self, watchers: &mut Watchers, sessions: &mut Sessions) {
+    pub(crate) fn skip_published(
+        &mut self,
+        watchers: &mut Watchers,
+        connections: &mut Connections,
+    ) {
         watchers.pubsub.published = [None, None];
         for sharded in STREAMS {
-            watchers.pubsub.disconnect_listeners(sessions, sharded);
+            watchers.pubsub.disconnect_listeners(connections, sharded);
             self.broadcast(sharded).stop_listening();
         }
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kv::number::parse_integer;
 use kv::{CommandFlags, CommandTable};
 
-use crate::session::Session;
+use crate::connection::Connection;
 use crate::settings::{LogLimits, Settings};
 
 /// The most arguments kept of a command; Redis's SLOWLOG_ENTRY_MAX_ARGC.
@@ -98,7 +98,7 @@ impl CommandLogs {
         &mut self,
         commands: &CommandTable,
         settings: &Settings,
-        session: &Session,
+        connection: &Connection,
         wall_ms: u64,
         call: &Call<'_>,
     ) {
@@ -115,7 +115,7 @@ impl CommandLogs {
             if limits.is_reached_by(amount) && limits.entries_max > 0 {
                 log.push(
                     limits,
-                    client_of(session),
+                    client_of(connection),
                     (wall_ms, amount),
                     shortened(call.args, call.has_failed),
                 );
@@ -185,10 +185,10 @@ impl Log {
 }
 
 /// Returns the address and the name of a client. An entry outlives its client, so a long name is cut.
-pub(crate) fn client_of(session: &Session) -> (String, Bytes) {
-    let name = session.name.bytes();
+pub(crate) fn client_of(connection: &Connection) -> (String, Bytes) {
+    let name = connection.name.bytes();
     let name = Bytes::copy_from_slice(&name[..name.len().min(NAME_BYTES_MAX)]);
-    (session.info.peer_addr.clone(), name)
+    (connection.info.peer_addr.clone(), name)
 }
 
 /// Returns the argument that stands for the last `count` of a long command.

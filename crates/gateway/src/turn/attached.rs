@@ -15,11 +15,11 @@ impl Node<'_> {
         copies: &mut Vec<FullCopy>,
     ) -> Option<Recording> {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
-        let (attached, sessions) = (&mut gateway.attached, &mut gateway.sessions);
-        attached.add_changes(sessions, changes, store);
+        let (attached, connections) = (&mut gateway.attached, &mut gateway.connections);
+        attached.add_changes(connections, changes, store);
         let chosen = (gateway.settings.rdb_target, gateway.now);
         let keys = (store, &mut gateway.sharded.all_shards);
-        attached.begin_copies(sessions, keys, chosen, &mut gateway.random, copies);
+        attached.begin_copies(connections, keys, chosen, &mut gateway.random, copies);
         attached.recording()
     }
 
@@ -28,12 +28,12 @@ impl Node<'_> {
         let is_current =
             self.group.is_current() && self.group.stall_us() < self.group.patience_us();
         let gateway = &mut *self.gateway;
-        let wanted = gateway.blocked.copies.last_awaited(&gateway.sessions);
+        let wanted = gateway.blocked.copies.last_awaited(&gateway.connections);
         gateway
             .attached
             .ask_for_index(wanted.map_or(0, |index| index.0));
         let limits = gateway.settings.class_limits.replica;
-        (gateway.attached).feed(&mut gateway.sessions, limits, gateway.now, is_current);
+        (gateway.attached).feed(&mut gateway.connections, limits, gateway.now, is_current);
         // An entry that changes nothing needs no acknowledgement.
         self.refresh_copies();
     }
@@ -48,19 +48,22 @@ impl Gateway {
 
     /// Disconnects the replicas that follow this node's changes, because a snapshot skips some.
     pub fn drop_attached(&mut self) {
-        (self.attached).end_stream(&mut self.sessions, "this node catches up from a snapshot");
+        (self.attached).end_stream(
+            &mut self.connections,
+            "this node catches up from a snapshot",
+        );
     }
 
     /// Returns the size of the changes at which any replica is dropped.
     pub fn changes_bytes_max(&self) -> usize {
         let bytes_max = self.settings.class_limits.replica.bytes_max();
-        bytes_max.min(self.sessions.account.bytes_max)
+        bytes_max.min(self.connections.account.bytes_max)
     }
 
     /// Returns true if a client has room for a piece of its `FullCopy`. Returns
     /// `None` if it is gone, and the copy must stop.
     pub fn copy_wants_piece(&self, client: ClientId) -> Option<bool> {
-        self.attached.wants_piece(&self.sessions, client)
+        self.attached.wants_piece(&self.connections, client)
     }
 
     /// Returns the next bytes that a [`FullCopy`] of all shards reads, if they have arrived. The error is the
@@ -76,12 +79,12 @@ impl Gateway {
 
     /// Appends a piece of a copy to its client's output.
     pub fn copy_produced(&mut self, client: ClientId, piece: &[u8]) {
-        (self.attached).add_piece(&mut self.sessions, client, piece, self.now);
+        (self.attached).add_piece(&mut self.connections, client, piece, self.now);
     }
 
     /// Ends a [`FullCopy`].
     pub fn copy_ended(&mut self, client: ClientId, is_whole: bool) {
         self.attached
-            .end_copy(&mut self.sessions, client, is_whole, self.now);
+            .end_copy(&mut self.connections, client, is_whole, self.now);
     }
 }

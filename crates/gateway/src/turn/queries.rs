@@ -5,10 +5,10 @@ use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
 use crate::client::{ClientId, Witness};
+use crate::connection::account::Message;
+use crate::connection::blocked::{Blocked, Hole, OpenReply};
 use crate::errors;
 use crate::node::Node;
-use crate::session::account::Message;
-use crate::session::blocked::{Blocked, Hole, OpenReply};
 use crate::stats::slowlog::client_of;
 
 impl Node<'_> {
@@ -18,7 +18,7 @@ impl Node<'_> {
         let store = self.group.store();
         if store.has_indexes() {
             // Queries never get more than the free memory allows, whatever `maxmemory-clients` is.
-            let (account, room) = (&self.gateway.sessions.account, self.gateway.room.free);
+            let (account, room) = (&self.gateway.connections.account, self.gateway.room.free);
             let limit_bytes = account.bytes_max.min(room.account_bytes_max());
             store.limit_queries(limit_bytes as u64, account.bytes() as u64);
             let (waits, mut answers) = (&self.gateway.blocked.queries, Vec::new());
@@ -38,13 +38,14 @@ impl Node<'_> {
     /// Refuses an overdue client's queries whose index is still being built. The others wait on.
     pub(crate) fn check_query_wait(&mut self, client: ClientId) {
         let gateway = &mut *self.gateway;
-        let Some(Blocked::Queries(reply)) = gateway.blocked.release(&mut gateway.sessions, client)
+        let Some(Blocked::Queries(reply)) =
+            gateway.blocked.release(&mut gateway.connections, client)
         else {
             return;
         };
         let tickets = Vec::from_iter(reply.open_tickets());
         (gateway.blocked).begin_query_wait(
-            &mut gateway.sessions,
+            &mut gateway.connections,
             gateway.now.mono_us,
             client,
             reply,
@@ -67,12 +68,13 @@ impl Node<'_> {
         let Some(client) = gateway.blocked.queries.remove(&ticket) else {
             return;
         };
-        let session = gateway.sessions.find_mut(client);
+        let connection = gateway.connections.find_mut(client);
         // A threshold of 0 has logged the query when it began.
         let slow_log = gateway.settings.slow_log;
         let is_slow = slow_log.is_reached_by(execution_us) && !slow_log.is_reached_by(0);
-        let logged_client = session.as_deref().filter(|_| is_slow).map(client_of);
-        let Some(Blocked::Queries(reply)) = session.and_then(|it| it.wait.blocked.as_mut()) else {
+        let logged_client = connection.as_deref().filter(|_| is_slow).map(client_of);
+        let Some(Blocked::Queries(reply)) = connection.and_then(|it| it.wait.blocked.as_mut())
+        else {
             return;
         };
         if reply.filled_bytes + answer.len() > bytes_max {
@@ -107,9 +109,9 @@ impl Node<'_> {
         reply.holes[at].answer = Some(answer);
         if reply.filled_count < reply.holes.len() {
             let bytes = reply.held_bytes();
-            gateway.sessions.set_open_reply_bytes(client, bytes);
+            gateway.connections.set_open_reply_bytes(client, bytes);
         } else if let Some(Blocked::Queries(reply)) =
-            gateway.blocked.release(&mut gateway.sessions, client)
+            gateway.blocked.release(&mut gateway.connections, client)
         {
             self.send_filled(client, *reply);
         }
@@ -117,24 +119,29 @@ impl Node<'_> {
 
     /// Sends a reply whose holes are filled, which ends its run.
     fn send_filled(&mut self, client: ClientId, reply: OpenReply) {
-        let sessions = &mut self.gateway.sessions;
-        let Some(session) = sessions.find_mut(client) else {
+        let connections = &mut self.gateway.connections;
+        let Some(connection) = connections.find_mut(client) else {
             return;
         };
-        session.end_run();
-        session.last_logged = session.last_logged.max(reply.logged.unwrap_or(LogIndex(0)));
-        let (offset, has_input) = (session.output.end(), !session.input.pending().is_empty());
+        connection.end_run();
+        connection.last_logged = connection
+            .last_logged
+            .max(reply.logged.unwrap_or(LogIndex(0)));
+        let (offset, has_input) = (
+            connection.output.end(),
+            !connection.input.pending().is_empty(),
+        );
         if let Some((index, order)) = reply.witness {
-            sessions.add_witness(Witness {
+            connections.add_witness(Witness {
                 client,
                 offset,
                 index,
                 order,
             });
         }
-        sessions.send(client, &mut Message::new(join(reply.bytes, reply.holes)));
+        connections.send(client, &mut Message::new(join(reply.bytes, reply.holes)));
         if has_input {
-            sessions.wake(client);
+            connections.wake(client);
         }
     }
 }

@@ -55,7 +55,7 @@ impl Gateway {
 
     fn exchange_with_all_shards(&mut self, group: &group::Group) {
         let (now, can_pause) = (self.now, !self.holds_requests());
-        let clients = (&self.sessions, &self.watchers.pubsub.reported);
+        let clients = (&self.connections, &self.watchers.pubsub.reported);
         for message in self
             .sharded
             .all_shards
@@ -90,7 +90,7 @@ impl Node<'_> {
     pub fn run_broadcast(&mut self) {
         if self.group.store().shards().is_sharded() {
             let gateway = &mut *self.gateway;
-            let clients = (&mut gateway.watchers, &mut gateway.sessions);
+            let clients = (&mut gateway.watchers, &mut gateway.connections);
             (gateway.sharded).run_broadcast(self.group, clients, gateway.now.mono_us);
         }
     }

@@ -2,24 +2,24 @@
 
 use crate::blocked::held::Held;
 use crate::client::{ClientId, ClientInfo, ClientState};
+use crate::connection::Connection;
+use crate::connection::account::FREE_BYTES;
+use crate::connection::output_limits::OutputLimits;
+use crate::connection::tracker::Mode;
 use crate::drain;
 use crate::node::{Gateway, Node};
 use crate::report::Deferred;
-use crate::session::Session;
-use crate::session::account::FREE_BYTES;
-use crate::session::output_limits::OutputLimits;
-use crate::session::tracker::Mode;
 use crate::stats::{Latencies, Traffic};
 
 impl Node<'_> {
     /// Adds a client. Returns `None` if there are too many.
     pub fn client_connected(&mut self, info: ClientInfo) -> Option<ClientId> {
         let gateway = &mut *self.gateway;
-        if gateway.sessions.count() >= gateway.settings.clients_max {
+        if gateway.connections.count() >= gateway.settings.clients_max {
             gateway.stats.rejected_connections += 1;
             return None;
         }
-        let client = gateway.sessions.insert(info, gateway.now.mono_us, false);
+        let client = gateway.connections.insert(info, gateway.now.mono_us, false);
         self.reset_login(client);
         Some(client)
     }
@@ -29,22 +29,22 @@ impl Gateway {
     /// Removes a client. Its writes in the log still take effect.
     pub fn client_disconnected(&mut self, client: ClientId) {
         if self
-            .sessions
+            .connections
             .find(client)
             .is_some_and(|it| it.has_run_in_flight() || it.audited.is_some())
         {
             self.auditor().record_departure(client);
         }
-        self.watchers.stop_watching(&mut self.sessions, client);
-        self.blocked.abandon(&mut self.sessions, client);
+        self.watchers.stop_watching(&mut self.connections, client);
+        self.blocked.abandon(&mut self.connections, client);
         self.attached.remove(client);
         if let Some(relaying) = &mut self.sharded.relaying {
             relaying.relay.remove(client);
         }
-        if let Some(mut session) = self.sessions.remove(client) {
-            self.outbox.has_abandoned_pop |= session.may_block();
-            self.watchers.pubsub.remove_client(client, &mut session);
-            self.blocked.return_pops(client, &session);
+        if let Some(mut connection) = self.connections.remove(client) {
+            self.outbox.has_abandoned_pop |= connection.may_block();
+            self.watchers.pubsub.remove_client(client, &mut connection);
+            self.blocked.return_pops(client, &connection);
         }
     }
 
@@ -57,23 +57,23 @@ impl Gateway {
     /// their own. If more follows a written piece, the next turn lists the client in `Output::flush` again.
     #[inline]
     pub fn client_output(&self, client: ClientId) -> &[u8] {
-        self.sessions
+        self.connections
             .find(client)
-            .map_or(&[], |session| session.output.released())
+            .map_or(&[], |connection| connection.output.released())
     }
 
     /// Counts the bytes of all pieces of a client's output.
     #[inline]
     pub fn client_output_bytes(&self, client: ClientId) -> usize {
-        let session = self.sessions.find(client);
-        session.map_or(0, |session| session.output.released_bytes())
+        let connection = self.connections.find(client);
+        connection.map_or(0, |connection| connection.output.released_bytes())
     }
 
     /// Returns true if a subscriber exceeds its hard limit only by one large message. A limit that
     /// `client-output-buffer-limit` has set counts every byte, as in Redis.
     pub fn is_client_output_excused(&self, client: ClientId) -> bool {
         let limits = self.settings.class_limits.subscriber;
-        (self.sessions.find(client).map(|it| &it.output)).is_some_and(|it| {
+        (self.connections.find(client).map(|it| &it.output)).is_some_and(|it| {
             limits.excuses(it.released_bytes().saturating_sub(it.excused_bytes()))
         }) && self.client_is_subscriber(client)
     }
@@ -81,22 +81,26 @@ impl Gateway {
     /// Reports that the first `count` bytes of `client_output` were written.
     #[inline]
     pub fn client_written(&mut self, client: ClientId, count: usize) {
-        let Some(session) = self.sessions.mark_written(client, count, self.now.mono_us) else {
+        let Some(connection) = self
+            .connections
+            .mark_written(client, count, self.now.mono_us)
+        else {
             return;
         };
-        if session.may_have_pops {
-            self.blocked.pops_written(client, session.output.written());
+        if connection.may_have_pops {
+            self.blocked
+                .pops_written(client, connection.output.written());
         }
-        if !session.output.is_empty() {
+        if !connection.output.is_empty() {
             return;
         }
         if let Some(relaying) = &mut self.sharded.relaying {
             relaying.relay.client_has_read(client);
         }
-        if let Some(rest) = session.resume_reads() {
+        if let Some(rest) = connection.resume_reads() {
             self.reads.resume(rest);
-        } else if !session.input.pending().is_empty() {
-            self.sessions.wake(client);
+        } else if !connection.input.pending().is_empty() {
+            self.connections.wake(client);
         }
     }
 
@@ -106,44 +110,44 @@ impl Gateway {
     #[inline]
     pub fn client_wants_input(&mut self, client: ClientId) -> bool {
         let is_stopping = self.drain.is_stopping();
-        let Some(session) = self.sessions.find_mut(client) else {
+        let Some(connection) = self.connections.find_mut(client) else {
             return false;
         };
-        if is_stopping || session.is_closing() {
+        if is_stopping || connection.is_closing() {
             return false;
         }
-        let wants_more = session.input.wants_more();
-        if session.input.buffer.len() + session.queued_bytes() > FREE_BYTES {
-            self.sessions.audit(client);
-            return wants_more && self.sessions.may_upload(client);
+        let wants_more = connection.input.wants_more();
+        if connection.input.buffer.len() + connection.queued_bytes() > FREE_BYTES {
+            self.connections.audit(client);
+            return wants_more && self.connections.may_upload(client);
         }
         wants_more
     }
 
     /// Reports the bytes that the shell has read from a client, and not passed on.
     pub fn set_client_read_ahead(&mut self, client: ClientId, bytes: usize) {
-        self.sessions.set_read_ahead(client, bytes);
+        self.connections.set_read_ahead(client, bytes);
     }
 
     /// Describes a client that is held back, or whose connection ends.
     pub fn client_state(&self, client: ClientId) -> ClientState {
-        let Some(session) = self.sessions.find(client) else {
+        let Some(connection) = self.connections.find(client) else {
             return ClientState::default();
         };
-        let account = &self.sessions.account;
+        let account = &self.connections.account;
         // A worker that leaves while its pop waits for room must take no job.
-        let is_held = || self.blocked.held.has(Held::Request(client)) && session.may_block();
+        let is_held = || self.blocked.held.has(Held::Request(client)) && connection.may_block();
         ClientState {
-            read_ahead_room_bytes: match session.is_authenticated() {
-                true => account.read_ahead_room_bytes(session.input.read_ahead_bytes),
+            read_ahead_room_bytes: match connection.is_authenticated() {
+                true => account.read_ahead_room_bytes(connection.input.read_ahead_bytes),
                 false => 0,
             },
-            waits_for_key: session.has_begun_wait(),
-            is_paused: (session.wait.is_paused || is_held()) && !session.has_run_in_flight(),
-            may_block: session.may_block(),
-            waits_for_search: session.waits_for_search(),
+            waits_for_key: connection.has_begun_wait(),
+            is_paused: (connection.wait.is_paused || is_held()) && !connection.has_run_in_flight(),
+            may_block: connection.may_block(),
+            waits_for_search: connection.waits_for_search(),
             has_unsent_pops: self.blocked.has_unsent_pops(client),
-            has_quit: session.has_quit(),
+            has_quit: connection.has_quit(),
         }
     }
 
@@ -151,10 +155,10 @@ impl Gateway {
     /// transaction of many small pieces takes far longer to parse than its size suggests.
     #[inline]
     pub fn client_input_bytes_max(&self, client: ClientId) -> usize {
-        let session = self.sessions.find(client);
-        session.map_or(usize::MAX, |session| {
-            let queued_count = session.multi().map_or(0, |multi| multi.count);
-            session.input.read_bytes_max(queued_count as usize)
+        let connection = self.connections.find(client);
+        connection.map_or(usize::MAX, |connection| {
+            let queued_count = connection.multi().map_or(0, |multi| multi.count);
+            connection.input.read_bytes_max(queued_count as usize)
         })
     }
 
@@ -162,27 +166,30 @@ impl Gateway {
     /// shell may then close a half-closed connection.
     #[inline]
     pub fn client_is_idle(&self, client: ClientId) -> bool {
-        self.sessions.find(client).is_none_or(Session::is_idle) || self.has_slow_migration(client)
+        self.connections
+            .find(client)
+            .is_none_or(Connection::is_idle)
+            || self.has_slow_migration(client)
     }
 
     /// Returns true if the client receives messages that it has not requested.
     #[inline]
     pub fn client_is_subscriber(&self, client: ClientId) -> bool {
-        self.sessions.find(client).is_some_and(is_subscriber)
+        self.connections.find(client).is_some_and(is_subscriber)
     }
 
     /// Returns true if no other thread may write the client's output. A receipt must come right before
     /// its write, and only the time of writing slows the senders of unrequested output.
     #[inline]
     pub fn client_needs_direct_writes(&self, client: ClientId) -> bool {
-        let session = self.sessions.find(client);
-        session.is_some_and(|it| it.may_have_pops || it.is_attached || is_subscriber(it))
+        let connection = self.connections.find(client);
+        connection.is_some_and(|it| it.may_have_pops || it.is_attached || is_subscriber(it))
             || self.is_closing_clients()
     }
 
     /// Returns true if a client has just sent a request or got a reply.
     pub fn client_is_busy(&self, client: ClientId) -> bool {
-        (self.sessions.find(client)).is_some_and(|it| drain::is_busy(it, self.now))
+        (self.connections.find(client)).is_some_and(|it| drain::is_busy(it, self.now))
     }
 
     /// Returns true while the drain closes connections.
@@ -200,8 +207,8 @@ impl Gateway {
     /// may report a write as late as the next tick.
     #[inline]
     pub fn client_awaits_write(&self, client: ClientId) -> bool {
-        let session = self.sessions.find(client);
-        session.is_some_and(Session::awaits_write)
+        let connection = self.connections.find(client);
+        connection.is_some_and(Connection::awaits_write)
     }
 
     /// Returns the limits on the unread output of subscribers, or of other clients.
@@ -254,32 +261,32 @@ impl Gateway {
     #[inline]
     pub fn output_needs_receipt(&self, client: ClientId) -> bool {
         let may_have_pops = || {
-            self.sessions
+            self.connections
                 .find(client)
                 .is_some_and(|it| it.may_have_pops)
         };
         // An inner session counts its pop as sent before the relay gives it to a client of this node.
         let has_pops = self.blocked.has_unsent_pops(client)
             || (self.blocked.keys.pops.has_newly_sent() && may_have_pops());
-        has_pops && !self.sessions.is_output_dropped(client)
+        has_pops && !self.connections.is_output_dropped(client)
     }
 
     /// Counts the popped elements in a client's output as delivered. Call it right before each write of
     /// `client_output`, and first store the receipt that it returns.
     #[inline]
     pub fn receipt_for_output(&mut self, client: ClientId) -> Option<&[u8]> {
-        let is_dropped = || self.sessions.is_output_dropped(client);
+        let is_dropped = || self.connections.is_output_dropped(client);
         let receipt = self.blocked.receipt_for_output(client, is_dropped)?;
         // The receipt may count a pop that stands behind a held confirmation.
-        if let Some(session) = self.sessions.find_mut(client) {
-            session.output.release(None);
+        if let Some(connection) = self.connections.find_mut(client) {
+            connection.output.release(None);
         }
         Some(receipt)
     }
 }
 
 #[inline]
-fn is_subscriber(session: &Session) -> bool {
-    let tracker = session.tracker.as_ref();
-    session.is_listener() || tracker.is_some_and(|it| it.mode == Mode::Broadcast)
+fn is_subscriber(connection: &Connection) -> bool {
+    let tracker = connection.tracker.as_ref();
+    connection.is_listener() || tracker.is_some_and(|it| it.mode == Mode::Broadcast)
 }

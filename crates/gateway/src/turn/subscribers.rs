@@ -27,7 +27,7 @@ impl Node<'_> {
             && !gateway.drain.is_stopping();
         let (reported, now_us) = (&mut gateway.watchers.pubsub.reported, gateway.now.mono_us);
         if !may_write || reported.is_overdue(now_us) {
-            reported.release(&mut gateway.sessions);
+            reported.release(&mut gateway.connections);
         }
         // A paused entry may hold a note that has left the outbox.
         let is_within_entry = group.store().applied() > group.consensus().applied.0;
@@ -37,7 +37,7 @@ impl Node<'_> {
         if !may_write || is_within_entry || is_under_way {
             return false;
         }
-        let notes = reported.next_notes(&mut gateway.sessions, stored_count);
+        let notes = reported.next_notes(&mut gateway.connections, stored_count);
         let has_notes = !notes.is_empty();
         if has_notes && group.store().shards().is_sharded() {
             announcer.note(Some(&notes), &mut gateway.random, now_us);

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use raft::{LogIndex, ReadToken};
 
-use crate::session::login::Round;
+use crate::connection::login::Round;
 
 /// Tokens from here on are rounds; those below belong to reads.
 const FIRST_TOKEN: u64 = 1 << 63;

@@ -3,8 +3,8 @@
 use group::Now;
 
 use crate::client::ClientId;
-use crate::session::Sessions;
-use crate::session::account::Message;
+use crate::connection::Connections;
+use crate::connection::account::Message;
 use crate::stats::slowlog::secret_arguments;
 use crate::watch::Watchers;
 
@@ -20,7 +20,7 @@ impl Watchers {
     /// Sends a command to every monitor but its own client, which would take the line for a reply.
     pub(super) fn show_monitors(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         now: Now,
         client: ClientId,
         source: Source,
@@ -29,18 +29,23 @@ impl Watchers {
         if self.monitors.is_empty() {
             return;
         }
-        let Some(session) = sessions.find(client) else {
+        let Some(connection) = connections.find(client) else {
             return;
         };
         let line = match source {
-            Source::Client => line(now.wall_ms, session.db(), &session.info.peer_addr, args),
+            Source::Client => line(
+                now.wall_ms,
+                connection.db(),
+                &connection.info.peer_addr,
+                args,
+            ),
             Source::Script(database) => line(now.wall_ms, database, "lua", args),
         };
         let line = &mut Message::new(line);
         let monitors = std::mem::take(&mut self.monitors);
         for &monitor in monitors.iter().filter(|monitor| **monitor != client) {
-            if sessions.find(monitor).is_some_and(|it| !it.is_closing()) {
-                sessions.send(monitor, line);
+            if connections.find(monitor).is_some_and(|it| !it.is_closing()) {
+                connections.send(monitor, line);
             }
         }
         self.monitors = monitors;

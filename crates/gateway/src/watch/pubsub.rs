@@ -12,10 +12,10 @@ use resp::{Encoder, Protocol};
 use shards::{Published, SlotSet};
 
 use crate::client::ClientId;
+use crate::connection::account::Message;
+use crate::connection::holdings::name_bytes;
+use crate::connection::{Connection, Connections};
 use crate::resumption::{Notice, Position};
-use crate::session::account::Message;
-use crate::session::holdings::name_bytes;
-use crate::session::{Session, Sessions};
 use crate::watch::backlog::Backlog;
 
 use super::reported::Reported;
@@ -23,7 +23,7 @@ use super::subscribing::Subscribing;
 
 pub(crate) use kv::Topic;
 
-/// Subscribers by channel. Each session holds the reverse index, and these methods update both.
+/// Subscribers by channel. Each connection holds the reverse index, and these methods update both.
 ///
 /// Invariant: no set of listeners is empty.
 #[derive(Debug, Default)]
@@ -53,23 +53,23 @@ impl PubSub {
         &mut self,
         topic: Topic,
         client: ClientId,
-        session: &mut Session,
+        connection: &mut Connection,
         name: &[u8],
     ) -> usize {
         self.subscribing.note_run(client);
         let name = Bytes::copy_from_slice(name);
-        let is_new = names_of(session, topic).insert(name.clone());
-        session.holdings.subscription_bytes += usize::from(is_new) * name_bytes(&name);
+        let is_new = names_of(connection, topic).insert(name.clone());
+        connection.holdings.subscription_bytes += usize::from(is_new) * name_bytes(&name);
         // A Sentinel client gets only the events of `super::sentinel`.
-        if is_new && !session.is_sentinel_client() {
+        if is_new && !connection.is_sentinel_client() {
             let clients = self.listeners_mut(topic).entry(name.clone()).or_default();
             clients.insert(client);
             let count = clients.len();
             self.reported.set(topic, &name, count);
-            self.ordinary_shard_count += usize::from(is_ordinary_shard(topic, session));
+            self.ordinary_shard_count += usize::from(is_ordinary_shard(topic, connection));
             self.event_name_count += usize::from(count == 1 && may_match_events(topic, &name));
         }
-        count_of(session, topic)
+        count_of(connection, topic)
     }
 
     /// Ends a subscription, if there is one. Returns how many are left.
@@ -77,56 +77,57 @@ impl PubSub {
         &mut self,
         topic: Topic,
         client: ClientId,
-        session: &mut Session,
+        connection: &mut Connection,
         name: &[u8],
     ) -> usize {
-        if names_of(session, topic).remove(name) {
-            self.forget(topic, client, session, name);
+        if names_of(connection, topic).remove(name) {
+            self.forget(topic, client, connection, name);
         }
-        count_of(session, topic)
+        count_of(connection, topic)
     }
 
     /// Ends all subscriptions of a client that leaves or resets its connection.
-    pub(crate) fn remove_client(&mut self, client: ClientId, session: &mut Session) {
+    pub(crate) fn remove_client(&mut self, client: ClientId, connection: &mut Connection) {
         for topic in [Topic::Channel, Topic::Pattern, Topic::ShardChannel] {
-            for name in std::mem::take(names_of(session, topic)) {
-                self.forget(topic, client, session, &name);
+            for name in std::mem::take(names_of(connection, topic)) {
+                self.forget(topic, client, connection, &name);
             }
         }
     }
 
     /// Disconnects the clients that [`PubSub::has_listeners`] counts, because they have missed messages.
-    pub(crate) fn disconnect_listeners(&mut self, sessions: &mut Sessions, sharded: bool) {
-        let listens = |session: &Session| match sharded {
-            true => !session.shard_channels.is_empty() && !session.is_direct(),
-            false => session.subscription_count() > 0,
+    pub(crate) fn disconnect_listeners(&mut self, connections: &mut Connections, sharded: bool) {
+        let listens = |connection: &Connection| match sharded {
+            true => !connection.shard_channels.is_empty() && !connection.is_direct(),
+            false => connection.subscription_count() > 0,
         };
-        for client in sessions.select(listens) {
-            if let Some(session) = sessions
+        for client in connections.select(listens) {
+            if let Some(connection) = connections
                 .find_mut(client)
                 .filter(|it| !it.is_sentinel_client())
             {
-                self.remove_client(client, session);
-                sessions.close(client);
+                self.remove_client(client, connection);
+                connections.close(client);
             }
         }
     }
 
     /// Ends the direct port's subscriptions to the shard channels of some slots, and tells their clients.
-    pub(crate) fn end_shard_channels(&mut self, sessions: &mut Sessions, slots: &SlotSet) {
+    pub(crate) fn end_shard_channels(&mut self, connections: &mut Connections, slots: &SlotSet) {
         let channels = self.shard_channels.iter();
         let ended = channels.filter(|(name, _)| slots.contains(kv::key_slot(name)));
         let ended: Vec<_> = ended.map(|(name, it)| (name.clone(), it.clone())).collect();
         for (name, clients) in ended {
             for client in clients {
-                let Some(session) = sessions.find_mut(client).filter(|it| it.is_direct()) else {
+                let Some(connection) = connections.find_mut(client).filter(|it| it.is_direct())
+                else {
                     continue;
                 };
-                let count = self.unsubscribe(Topic::ShardChannel, client, session, &name);
-                if !session.is_closing() {
-                    let out = &mut Encoder::new(&mut session.output.buffer, session.protocol);
+                let count = self.unsubscribe(Topic::ShardChannel, client, connection, &name);
+                if !connection.is_closing() {
+                    let out = &mut Encoder::new(&mut connection.output.buffer, connection.protocol);
                     confirm(out, b"sunsubscribe", Some(&name), count);
-                    sessions.flush(client);
+                    connections.flush(client);
                 }
             }
         }
@@ -136,36 +137,37 @@ impl PubSub {
     /// PUBLISH counts them: a client that matches by its channel and by two patterns counts three times.
     pub(crate) fn publish(
         &self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         sharded: bool,
         channel: &[u8],
         message: &[u8],
     ) -> i64 {
-        self.publish_at(sessions, sharded, (channel, message), None)
+        self.publish_at(connections, sharded, (channel, message), None)
     }
 
     /// Like [`PubSub::publish`], for a message that may have a position in the backlog.
     pub(crate) fn publish_at(
         &self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         sharded: bool,
         message: (&[u8], &[u8]),
         position: Option<Position>,
     ) -> i64 {
-        self.publish_to(sessions, sharded, message, (true, position))
+        self.publish_to(connections, sharded, message, (true, position))
     }
 
     /// Encodes a subscriber's messages from a position on, as [`PubSub::publish`] would have sent
     /// them, without the first `skipped` at that position. Returns false if the backlog lacks any.
     pub(crate) fn replay(
         &self,
-        session: &Session,
+        connection: &Connection,
         from: Position,
         mut skipped: u64,
         out: &mut Encoder<'_>,
     ) -> bool {
-        let hears_events = (session.channels.iter()).any(|it| may_match_events(Topic::Channel, it))
-            || (session.patterns.iter()).any(|it| may_match_events(Topic::Pattern, it));
+        let hears_events = (connection.channels.iter())
+            .any(|it| may_match_events(Topic::Channel, it))
+            || (connection.patterns.iter()).any(|it| may_match_events(Topic::Pattern, it));
         let Some(items) = self.backlog.since(from, hears_events) else {
             return false;
         };
@@ -180,18 +182,19 @@ impl PubSub {
                 parts.iter().for_each(|it| out.bulk(it));
             };
             item.for_each_message(|sharded, channel, message| {
-                let is_hidden = event_database(channel).is_some_and(|it| !session.may_learn_of(it));
+                let is_hidden =
+                    event_database(channel).is_some_and(|it| !connection.may_learn_of(it));
                 if is_hidden || channel == super::sentinel::SWITCH_MASTER.as_bytes() {
                     return;
                 }
                 let (names, kind) = match sharded {
-                    true => (&session.shard_channels, b"smessage".as_slice()),
-                    false => (&session.channels, b"message".as_slice()),
+                    true => (&connection.shard_channels, b"smessage".as_slice()),
+                    false => (&connection.channels, b"message".as_slice()),
                 };
                 if names.contains(channel) {
                     send(&[kind, channel, message]);
                 }
-                let patterns = session.patterns.iter().filter(|_| !sharded);
+                let patterns = connection.patterns.iter().filter(|_| !sharded);
                 for pattern in patterns.filter(|it| glob::matches(it, channel)) {
                     send(&[b"pmessage", pattern, channel, message]);
                 }
@@ -201,8 +204,8 @@ impl PubSub {
     }
 
     /// Tells a sidecar the position at which the subscriptions of its client change.
-    pub(crate) fn mark_change(&self, session: &Session, out: &mut Encoder<'_>) {
-        if session.attachment.as_ref().is_some_and(|it| !it.is_held)
+    pub(crate) fn mark_change(&self, connection: &Connection, out: &mut Encoder<'_>) {
+        if connection.attachment.as_ref().is_some_and(|it| !it.is_held)
             && let Some(position) = self.backlog.next()
         {
             out.raw(&Notice::Reached(position).to_bytes());
@@ -213,7 +216,7 @@ impl PubSub {
     /// at their own shard.
     pub(crate) fn pass_on(
         &self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         sharded: bool,
         channel: &[u8],
         message: &[u8],
@@ -221,7 +224,7 @@ impl PubSub {
         let is_event = after_event_prefix(channel).is_some();
         let reaches_direct = !sharded && !is_event;
         self.publish_to(
-            sessions,
+            connections,
             sharded,
             (channel, message),
             (reaches_direct, None),
@@ -230,7 +233,7 @@ impl PubSub {
 
     fn publish_to(
         &self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         sharded: bool,
         (channel, message): (&[u8], &[u8]),
         (reaches_direct, position): (bool, Option<Position>),
@@ -246,9 +249,9 @@ impl PubSub {
         // The body is the same in both protocols and for all patterns, so all subscribers can share it.
         let mut body = None;
         let database = event_database(channel);
-        let receives = |session: &Session| {
-            (reaches_direct || !session.is_direct())
-                && database.is_none_or(|it| session.may_learn_of(it))
+        let receives = |connection: &Connection| {
+            (reaches_direct || !connection.is_direct())
+                && database.is_none_or(|it| connection.may_learn_of(it))
         };
         let mut deliver = |clients, head: &[&[u8]]| {
             let body = body.get_or_insert_with(|| {
@@ -256,7 +259,7 @@ impl PubSub {
                 Encoder::new(&mut bytes, Protocol::Resp2).bulk(message);
                 Message::new(bytes)
             });
-            deliver(sessions, clients, (position, head), body, receives)
+            deliver(connections, clients, (position, head), body, receives)
         };
         let mut delivered = 0;
         if let Some(clients) = listeners.get(channel) {
@@ -312,9 +315,9 @@ impl PubSub {
         self.listeners(topic).get(name).map_or(0, BTreeSet::len)
     }
 
-    fn forget(&mut self, topic: Topic, client: ClientId, session: &mut Session, name: &[u8]) {
-        session.holdings.subscription_bytes -= name_bytes(name);
-        self.ordinary_shard_count -= usize::from(is_ordinary_shard(topic, session));
+    fn forget(&mut self, topic: Topic, client: ClientId, connection: &mut Connection, name: &[u8]) {
+        connection.holdings.subscription_bytes -= name_bytes(name);
+        self.ordinary_shard_count -= usize::from(is_ordinary_shard(topic, connection));
         let listeners = self.listeners_mut(topic);
         if let Some(clients) = listeners.get_mut(name) {
             clients.remove(&client);
@@ -380,24 +383,24 @@ fn event_database(channel: &[u8]) -> Option<u8> {
     str::from_utf8(number).ok()?.parse().ok()
 }
 
-fn is_ordinary_shard(topic: Topic, session: &Session) -> bool {
-    topic == Topic::ShardChannel && !session.is_direct() && !session.is_sentinel_client()
+fn is_ordinary_shard(topic: Topic, connection: &Connection) -> bool {
+    topic == Topic::ShardChannel && !connection.is_direct() && !connection.is_sentinel_client()
 }
 
-/// The names that a session is subscribed to.
-pub(crate) fn names_of(session: &mut Session, topic: Topic) -> &mut BTreeSet<Bytes> {
+/// The names that a connection is subscribed to.
+pub(crate) fn names_of(connection: &mut Connection, topic: Topic) -> &mut BTreeSet<Bytes> {
     match topic {
-        Topic::Channel => &mut session.channels,
-        Topic::Pattern => &mut session.patterns,
-        Topic::ShardChannel => &mut session.shard_channels,
+        Topic::Channel => &mut connection.channels,
+        Topic::Pattern => &mut connection.patterns,
+        Topic::ShardChannel => &mut connection.shard_channels,
     }
 }
 
 /// The number in a confirmation: Redis counts channels and patterns together, shard channels alone.
-pub(crate) fn count_of(session: &Session, topic: Topic) -> usize {
+pub(crate) fn count_of(connection: &Connection, topic: Topic) -> usize {
     match topic {
-        Topic::Channel | Topic::Pattern => session.subscription_count(),
-        Topic::ShardChannel => session.shard_channels.len(),
+        Topic::Channel | Topic::Pattern => connection.subscription_count(),
+        Topic::ShardChannel => connection.shard_channels.len(),
     }
 }
 
@@ -412,32 +415,32 @@ pub(crate) fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, c
 /// Appends a message to the output of each client: the words of `head`, and then the `body`. The head is
 /// encoded at most once per protocol, however many clients get it.
 fn deliver(
-    sessions: &mut Sessions,
+    connections: &mut Connections,
     clients: &BTreeSet<ClientId>,
     (position, head): (Option<Position>, &[&[u8]]),
     body: &mut Message,
-    receives: impl Fn(&Session) -> bool,
+    receives: impl Fn(&Connection) -> bool,
 ) -> i64 {
     let (mut resp2, mut resp3, mut notice) = (None, None, None);
     let mut delivered = 0;
     for &client in clients {
-        let Some(session) = sessions.find_mut(client) else {
+        let Some(connection) = connections.find_mut(client) else {
             continue;
         };
-        if !session.takes_messages() || !receives(session) {
+        if !connection.takes_messages() || !receives(connection) {
             continue;
         }
-        if let Some(position) = position.filter(|_| session.attachment.is_some()) {
+        if let Some(position) = position.filter(|_| connection.attachment.is_some()) {
             let notice = notice.get_or_insert_with(|| Notice::Message(position).to_bytes());
-            session.output.push(notice);
+            connection.output.push(notice);
         }
-        let encoded = match session.protocol {
+        let encoded = match connection.protocol {
             Protocol::Resp2 => &mut resp2,
             Protocol::Resp3 => &mut resp3,
         };
-        let head = encoded.get_or_insert_with(|| encode(head.len() + 1, head, session.protocol));
-        session.output.push(head);
-        sessions.send(client, body);
+        let head = encoded.get_or_insert_with(|| encode(head.len() + 1, head, connection.protocol));
+        connection.output.push(head);
+        connections.send(client, body);
         delivered += 1;
     }
     delivered
@@ -461,20 +464,20 @@ mod tests {
 
     struct World {
         pubsub: PubSub,
-        sessions: Sessions,
+        connections: Connections,
     }
 
     impl World {
         fn new() -> Self {
             World {
                 pubsub: PubSub::default(),
-                sessions: Sessions::default(),
+                connections: Connections::default(),
             }
         }
 
         fn client(&mut self, protocol: Protocol) -> ClientId {
-            let client = self.sessions.insert(ClientInfo::default(), 0, true);
-            self.sessions
+            let client = self.connections.insert(ClientInfo::default(), 0, true);
+            self.connections
                 .find_mut(client)
                 .expect("just inserted")
                 .protocol = protocol;
@@ -482,14 +485,14 @@ mod tests {
         }
 
         fn subscribe(&mut self, client: ClientId, topic: Topic, name: &str) -> usize {
-            let session = self.sessions.find_mut(client).expect("there");
+            let connection = self.connections.find_mut(client).expect("there");
             self.pubsub
-                .subscribe(topic, client, session, name.as_bytes())
+                .subscribe(topic, client, connection, name.as_bytes())
         }
 
         fn publish(&mut self, sharded: bool, channel: &str, message: &str) -> i64 {
             self.pubsub.publish(
-                &mut self.sessions,
+                &mut self.connections,
                 sharded,
                 channel.as_bytes(),
                 message.as_bytes(),
@@ -497,9 +500,9 @@ mod tests {
         }
 
         fn output(&mut self, client: ClientId) -> String {
-            let session = self.sessions.find_mut(client).expect("there");
+            let connection = self.connections.find_mut(client).expect("there");
 
-            String::from_utf8(std::mem::take(&mut session.output.buffer)).expect("text")
+            String::from_utf8(std::mem::take(&mut connection.output.buffer)).expect("text")
         }
     }
 
@@ -510,7 +513,7 @@ mod tests {
         world.subscribe(old, Topic::Channel, "news");
         world.subscribe(new, Topic::Pattern, "n*");
         assert_eq!(world.publish(false, "news", "hi"), 2);
-        assert_eq!(world.sessions.orders().flush, [old, new]);
+        assert_eq!(world.connections.orders().flush, [old, new]);
         assert_eq!(
             world.output(old),
             "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$2\r\nhi\r\n"
@@ -527,7 +530,7 @@ mod tests {
         world.subscribe(client, Topic::Channel, "a");
         assert_eq!(world.subscribe(client, Topic::Channel, "a"), 2);
         assert_eq!(world.publish(false, "a", "x"), 2);
-        assert_eq!(world.sessions.orders().flush, [client]);
+        assert_eq!(world.connections.orders().flush, [client]);
         let output = world.output(client);
         assert!(output.starts_with("*3\r\n$7\r\nmessage"), "{output}");
         assert!(output.contains("*4\r\n$8\r\npmessage"), "{output}");
@@ -555,8 +558,8 @@ mod tests {
         world.subscribe(client, Topic::Pattern, "*");
         world.subscribe(client, Topic::Channel, "a");
         world.subscribe(client, Topic::ShardChannel, "s");
-        let mut session = world.sessions.remove(client).expect("there");
-        world.pubsub.remove_client(client, &mut session);
+        let mut connection = world.connections.remove(client).expect("there");
+        world.pubsub.remove_client(client, &mut connection);
         for topic in [Topic::Channel, Topic::Pattern, Topic::ShardChannel] {
             assert_eq!(world.pubsub.name_count(topic), 0);
         }
@@ -568,8 +571,8 @@ mod tests {
         let mut world = World::new();
         let client = world.client(Protocol::Resp2);
         world.subscribe(client, Topic::Channel, "a");
-        world.sessions.close(client);
+        world.connections.close(client);
         assert_eq!(world.publish(false, "a", "x"), 0);
-        assert!(world.sessions.orders().flush.is_empty());
+        assert!(world.connections.orders().flush.is_empty());
     }
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv::{COUNTED_NAME_BYTES_MAX, SubscriberCount, Topic, WaitNote};
 
 use crate::client::ClientId;
-use crate::session::{Session, Sessions};
+use crate::connection::{Connection, Connections};
 
 /// The longest time for which a confirmation waits for the log.
 const HELD_US_MAX: u64 = 1_000_000;
@@ -68,9 +68,9 @@ impl Reported {
     }
 
     /// Holds a client's output until the changes so far are applied.
-    pub(crate) fn hold(&mut self, client: ClientId, session: &mut Session, now_us: u64) {
-        if !session.is_closing() && !session.is_sentinel_client() {
-            session.output.hold();
+    pub(crate) fn hold(&mut self, client: ClientId, connection: &mut Connection, now_us: u64) {
+        if !connection.is_closing() && !connection.is_sentinel_client() {
+            connection.output.hold();
             self.waiting.insert(client);
             self.waiting_since_us.get_or_insert(now_us);
         }
@@ -80,11 +80,11 @@ impl Reported {
     /// records in the state.
     pub(crate) fn next_notes(
         &mut self,
-        sessions: &mut Sessions,
+        connections: &mut Connections,
         stored_count: usize,
     ) -> Vec<WaitNote> {
         for (client, end) in std::mem::take(&mut self.covered) {
-            sessions.release_output(client, self.waiting.contains(&client).then_some(end));
+            connections.release_output(client, self.waiting.contains(&client).then_some(end));
         }
         self.covered_since_us = None;
         if stored_count != self.counts.len() {
@@ -96,9 +96,9 @@ impl Reported {
         }
         let notes = Vec::from_iter(std::iter::from_fn(|| self.next_note()).take(NOTES_MAX));
         if notes.is_empty() {
-            self.release(sessions);
+            self.release(connections);
         } else if self.changed.is_empty() {
-            let end = |client| Some((client, sessions.find(client)?.output.end()));
+            let end = |client| Some((client, connections.find(client)?.output.end()));
             let waiting = std::mem::take(&mut self.waiting);
             self.covered = waiting.into_iter().filter_map(end).collect();
             self.covered_since_us = self.waiting_since_us.take();
@@ -107,10 +107,10 @@ impl Reported {
     }
 
     /// Lets all held clients have their output.
-    pub(crate) fn release(&mut self, sessions: &mut Sessions) {
+    pub(crate) fn release(&mut self, connections: &mut Connections) {
         let covered = self.covered.drain(..).map(|(client, _)| client);
         for client in covered.chain(std::mem::take(&mut self.waiting)) {
-            sessions.release_output(client, None);
+            connections.release_output(client, None);
         }
         (self.waiting_since_us, self.covered_since_us) = (None, None);
     }

@@ -1,7 +1,7 @@
 //! The masters that this node has named as a Sentinel, and the delivery of its events.
 //!
 //! Events do not pass through [`PubSub`](super::pubsub::PubSub). A Sentinel client's subscriptions
-//! are only in its session, so no message of an application and no keyspace event can reach it.
+//! are only in its connection, so no message of an application and no keyspace event can reach it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use kv::glob;
 use raft::NodeId;
 
 use crate::client::ClientId;
-use crate::session::Sessions;
+use crate::connection::Connections;
 
 /// The channel that names a new master. Clients connect to that address and send their password.
 pub(crate) const SWITCH_MASTER: &str = "+switch-master";
@@ -59,25 +59,35 @@ impl Masters {
 
 /// Writes an event to a client, once for each subscription that matches. An application's pattern
 /// that begins with `*` does not match: that subscriber expects only the application's messages.
-pub(crate) fn send_event(sessions: &mut Sessions, client: ClientId, channel: &str, message: &str) {
-    let Some(session) = sessions.find_mut(client).filter(|it| !it.is_closing()) else {
+pub(crate) fn send_event(
+    connections: &mut Connections,
+    client: ClientId,
+    channel: &str,
+    message: &str,
+) {
+    let Some(connection) = connections.find_mut(client).filter(|it| !it.is_closing()) else {
         return;
     };
     let (channel, message) = (channel.as_bytes(), message.as_bytes());
     let mut bytes = Vec::new();
-    let mut add =
-        |parts: &[&[u8]]| bytes.extend(super::pubsub::encode(parts.len(), parts, session.protocol));
-    if session.channels.contains(channel) {
+    let mut add = |parts: &[&[u8]]| {
+        bytes.extend(super::pubsub::encode(
+            parts.len(),
+            parts,
+            connection.protocol,
+        ))
+    };
+    if connection.channels.contains(channel) {
         add(&[b"message", channel, message]);
     }
-    for pattern in &session.patterns {
-        let may_match = session.is_sentinel_client() || !pattern.starts_with(b"*");
+    for pattern in &connection.patterns {
+        let may_match = connection.is_sentinel_client() || !pattern.starts_with(b"*");
         if may_match && glob::matches(pattern, channel) {
             add(&[b"pmessage", pattern, channel, message]);
         }
     }
     if !bytes.is_empty() {
-        session.output.push(&bytes);
-        sessions.flush(client);
+        connection.output.push(&bytes);
+        connections.flush(client);
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::client::ClientId;
-use crate::session::Sessions;
+use crate::connection::Connections;
 
 #[derive(Debug, Default)]
 pub(crate) struct Subscribing(BTreeMap<ClientId, (u64, Stage)>);
@@ -32,14 +32,14 @@ impl Subscribing {
     }
 
     /// Returns the arrival of the oldest waiting subscription. One from before `oldest_us` holds no messages.
-    pub(crate) fn since_us(&mut self, sessions: &Sessions, oldest_us: u64) -> Option<u64> {
+    pub(crate) fn since_us(&mut self, connections: &Connections, oldest_us: u64) -> Option<u64> {
         self.0.retain(|client, (since_us, stage)| {
-            let session = sessions.find(*client).filter(|_| *since_us >= oldest_us);
-            session.is_some_and(|session| match stage {
-                Stage::Waits => session.has_run_in_flight(),
+            let connection = connections.find(*client).filter(|_| *since_us >= oldest_us);
+            connection.is_some_and(|connection| match stage {
+                Stage::Waits => connection.has_run_in_flight(),
                 Stage::HasRun => {
                     *stage = Stage::Ends;
-                    !session.input.pending().is_empty()
+                    !connection.input.pending().is_empty()
                 }
                 Stage::Ends => false,
             })

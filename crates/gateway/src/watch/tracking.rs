@@ -13,8 +13,8 @@ use resp::{Encoder, Protocol};
 use smallvec::SmallVec;
 
 use crate::client::{ClientId, ClientPort};
-use crate::session::Sessions;
-use crate::session::tracker::{Mode, Tracker};
+use crate::connection::Connections;
+use crate::connection::tracker::{Mode, Tracker};
 
 /// The channel on which RESP2 clients receive invalidations.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
@@ -35,7 +35,7 @@ const DROPPED_FOR_BYTES_MAX: usize = 1_000;
 /// that name in all databases.
 #[derive(Debug, Default)]
 pub(crate) struct Tracking {
-    /// The clients whose session has a [`Tracker`].
+    /// The clients whose connection has a [`Tracker`].
     clients: BTreeSet<ClientId>,
     /// The readers of each key, sorted. Clients that stop tracking are removed lazily.
     readers: BTreeMap<Bytes, SmallVec<[ClientId; 2]>>,
@@ -232,17 +232,24 @@ impl Tracking {
     }
 
     /// Writes a client's queued invalidations. Returns the connection that received them.
-    pub(crate) fn send(&mut self, client: ClientId, sessions: &mut Sessions) -> Option<ClientId> {
-        let session = sessions.find_mut(client);
-        if session.as_ref().is_some_and(|it| it.awaits_relayed_reads()) {
+    pub(crate) fn send(
+        &mut self,
+        client: ClientId,
+        connections: &mut Connections,
+    ) -> Option<ClientId> {
+        let connection = connections.find_mut(client);
+        if connection
+            .as_ref()
+            .is_some_and(|it| it.awaits_relayed_reads())
+        {
             return None;
         }
-        let (mut queued, session) = (self.take_queued(client)?, session?);
-        let tracker = session.tracker.as_mut()?;
+        let (mut queued, connection) = (self.take_queued(client)?, connection?);
+        let tracker = connection.tracker.as_mut()?;
         if tracker.mode == Mode::Broadcast {
             queued.keys.clear();
         }
-        if session.info.port == ClientPort::Relayed {
+        if connection.info.port == ClientPort::Relayed {
             let keys = queued
                 .keys
                 .iter()
@@ -253,19 +260,19 @@ impl Tracking {
         }
         let redirect = tracker.redirect;
         let receiver = redirect.map_or(client, |(receiver, _)| receiver);
-        if let Some(session) = sessions.find_mut(receiver).filter(|it| !it.is_closing()) {
+        if let Some(connection) = connections.find_mut(receiver).filter(|it| !it.is_closing()) {
             // A RESP2 client that has not subscribed would take the message for a reply.
-            if session.protocol == Protocol::Resp3
-                || (redirect.is_some() && session.in_subscriber_mode())
+            if connection.protocol == Protocol::Resp3
+                || (redirect.is_some() && connection.in_subscriber_mode())
             {
-                queued.encode(&mut session.output.buffer, session.protocol);
+                queued.encode(&mut connection.output.buffer, connection.protocol);
             }
             return Some(receiver);
         }
-        let ((_, id), session) = (redirect?, sessions.find_mut(client)?);
-        session.tracker.as_mut()?.is_redirect_broken = true;
-        if session.protocol == Protocol::Resp3 {
-            let mut out = Encoder::new(&mut session.output.buffer, Protocol::Resp3);
+        let ((_, id), connection) = (redirect?, connections.find_mut(client)?);
+        connection.tracker.as_mut()?.is_redirect_broken = true;
+        if connection.protocol == Protocol::Resp3 {
+            let mut out = Encoder::new(&mut connection.output.buffer, Protocol::Resp3);
             out.push(2);
             out.bulk(b"tracking-redir-broken");
             out.integer(id as i64);
@@ -303,7 +310,7 @@ impl Tracking {
         ]
     }
 
-    /// Returns the size of the tracked and the queued keys. The sessions count their prefixes.
+    /// Returns the size of the tracked and the queued keys. The connections count their prefixes.
     pub(crate) fn memory(&self) -> usize {
         self.table_bytes() + self.queued_bytes
     }

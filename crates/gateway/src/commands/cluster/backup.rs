@@ -13,8 +13,8 @@ use resp::Encoder;
 use crate::client::{BACKUP_PIECE_BYTES_MAX, BackupAnswer, BackupRequest, BackupStep, ClientId};
 use crate::commands::node::persistence;
 use crate::commands::reply::{NOT_AN_INTEGER, SYNTAX};
+use crate::connection::blocked::{Awaited, Deferred};
 use crate::node::{Gateway, GroupRequest, Node};
-use crate::session::blocked::{Awaited, Deferred};
 
 const VOID: &str = "TRYAGAIN the mark is void: its time is over, this node does not lead, or another \
     backup is under way";

@@ -4,8 +4,8 @@ use group::{Answer, Begun, Goal, Group};
 use raft::EntryId;
 use resp::Encoder;
 
+use crate::connection::blocked::{Awaited, Blocked, Deferred};
 use crate::node::Node;
-use crate::session::blocked::{Awaited, Blocked, Deferred};
 
 /// The entry of a change is not in the log, and never will be.
 const LOST: &str =
@@ -63,7 +63,7 @@ impl Node<'_> {
         for client in self.gateway.blocked.polled().clone() {
             if let Some(Blocked::Deferred(deferred, Awaited::Change(goal, _))) = &self
                 .gateway
-                .sessions
+                .connections
                 .find(client)
                 .and_then(|it| it.wait.blocked.as_ref())
             {

@@ -18,10 +18,10 @@ use kv::row::{access, keys, keys_after};
 use kv::{MIGRATE_DELETE, MIGRATE_READ};
 
 use crate::commands::prelude::*;
+use crate::connection::blocked::{Awaited, Blocked, MigratedKey, Migration, MigrationStep};
 use crate::errors;
 use crate::migration::{MigrateAnswer, MigrateError, MigrateRequest};
 use crate::node::Gateway;
-use crate::session::blocked::{Awaited, Blocked, MigratedKey, Migration, MigrationStep};
 
 use self::arguments::Arguments;
 
@@ -94,7 +94,7 @@ fn deletion_refusal(node: &Node) -> Option<&'static str> {
 pub(crate) fn poll(node: &mut Node, client: ClientId) {
     let (gateway, group) = (&mut *node.gateway, node.group);
     let holds_writes = gateway.pause_in_force().is_some() || gateway.holds_requests();
-    let replies = gateway.session(client).take_captured();
+    let replies = gateway.connection(client).take_captured();
     let Some(Awaited::Migration(migration)) = gateway.awaited(client) else {
         return;
     };
@@ -105,7 +105,7 @@ pub(crate) fn poll(node: &mut Node, client: ClientId) {
     };
     if has_ended
         && let Some(Blocked::Deferred(request, Awaited::Migration(mut migration))) =
-            gateway.blocked.release(&mut gateway.sessions, client)
+            gateway.blocked.release(&mut gateway.connections, client)
     {
         let (replies, payloads) = replies.unwrap_or_default();
         let outcome = {
@@ -124,10 +124,10 @@ pub(crate) fn poll(node: &mut Node, client: ClientId) {
         };
         proceed(gateway, *request, migration, outcome);
     }
-    let captured = gateway.session(client).capture.as_ref();
+    let captured = gateway.connection(client).capture.as_ref();
     let bytes =
         captured.map_or(0, |it| it.byte_count()) + gateway.errands.migrations.bytes_of(client);
-    gateway.sessions.set_bytes_elsewhere(client, bytes);
+    gateway.connections.set_bytes_elsewhere(client, bytes);
 }
 
 fn proceed(gateway: &mut Gateway, request: Deferred, migration: Migration, outcome: Outcome) {
@@ -141,16 +141,16 @@ fn proceed(gateway: &mut Gateway, request: Deferred, migration: Migration, outco
     }
 }
 
-/// Starts a run of reads, whose replies the session keeps.
+/// Starts a run of reads, whose replies the connection keeps.
 fn read_keys(gateway: &mut Gateway, client: ClientId, keys: &[MigratedKey]) -> Outcome {
     if keys.is_empty() {
         return Break(Ok("NOKEY"));
     }
     let bytes_max = gateway.reply_bytes_max();
-    let session = gateway.session(client);
-    session.begin_capture(keys.len(), bytes_max);
-    session.begin_run(false);
-    let db = session.db();
+    let connection = gateway.connection(client);
+    connection.begin_capture(keys.len(), bytes_max);
+    connection.begin_run(false);
+    let db = connection.db();
     let plan = gateway.reads.gathering();
     for key in keys {
         let args: [&[u8]; 3] = [b"MIGRATE", b"READ", &key.name[..]];
@@ -235,7 +235,7 @@ impl Gateway {
     /// Returns false if the client of a `MigrateRequest` has left. The shell then
     /// ends the transfer, and still answers the request.
     pub fn wants_migration(&self, client: ClientId) -> bool {
-        self.sessions
+        self.connections
             .find(client)
             .is_some_and(|it| !it.is_closing())
     }
@@ -243,7 +243,7 @@ impl Gateway {
     /// Returns true if a client has waited so long for its target that it counts as idle.
     pub(crate) fn has_slow_migration(&self, client: ClientId) -> bool {
         match self
-            .sessions
+            .connections
             .find(client)
             .and_then(|it| it.wait.blocked.as_ref())
         {
@@ -256,12 +256,12 @@ impl Gateway {
     }
 }
 
-/// Starts a run of writes, whose replies the session keeps.
+/// Starts a run of writes, whose replies the connection keeps.
 fn delete_keys(gateway: &mut Gateway, client: ClientId, keys: &[MigratedKey]) -> Outcome {
-    let session = gateway.session(client);
-    session.begin_capture(keys.len(), usize::MAX);
-    session.begin_run(true);
-    let (db, now_us, timeout_us) = (session.db(), gateway.now.mono_us, gateway.timeout_us());
+    let connection = gateway.connection(client);
+    connection.begin_capture(keys.len(), usize::MAX);
+    connection.begin_run(true);
+    let (db, now_us, timeout_us) = (connection.db(), gateway.now.mono_us, gateway.timeout_us());
     for key in keys {
         let numbers = [key.version, key.hash, key.expiry_ms].map(|number| number.to_string());
         let [version, hash, expiry] = numbers.each_ref().map(String::as_bytes);

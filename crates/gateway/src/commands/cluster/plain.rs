@@ -17,18 +17,21 @@ const DETECTING_LIBRARIES: [(&str, &str); 3] = [
 
 /// Returns the refusal of CLUSTER or ASKING, if its client must not see a cluster. READONLY passes, as in Valkey.
 pub(crate) fn check_cluster_command(node: &mut Node, client: ClientId) -> Option<&'static str> {
-    let session = node.gateway.sessions.find(client);
-    let session = session.filter(|it| it.info.port == ClientPort::Data)?;
+    let connection = node.gateway.connections.find(client);
+    let connection = connection.filter(|it| it.info.port == ClientPort::Data)?;
     if is_plain(node, false) {
         return Some(DISABLED);
     }
     // A framework adds its own name in brackets.
-    let mut parts = session.client_library_name.bytes().split(|it| *it == b'(');
+    let mut parts = connection
+        .client_library_name
+        .bytes()
+        .split(|it| *it == b'(');
     let name = parts.next()?;
     let (_, library) = (DETECTING_LIBRARIES.iter()).find(|(it, _)| it.as_bytes() == name)?;
     if node.gateway.stats.misled_library.is_none() {
         tracing::warn!(
-            client = session.info.peer_addr,
+            client = connection.info.peer_addr,
             "{library} takes this node for a Redis Cluster, and may refuse commands on several keys; \
              unless you use cluster clients on this port, run: quorate cli config set redis-mode plain"
         );

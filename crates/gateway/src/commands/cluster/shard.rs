@@ -5,8 +5,8 @@ use shards::loans::Entry;
 use shards::{Known, Overview, Request, Shard, ShardId, SlotRange};
 
 use crate::commands::prelude::*;
+use crate::connection::blocked::Awaited;
 use crate::node::Gateway;
-use crate::session::blocked::Awaited;
 
 pub(super) const SHARD: CommandSpec = subcommand(787, "quorate", "shard", -3)
     .in_group(Group::Cluster, "7.0.0")
@@ -49,7 +49,7 @@ fn begin(node: &mut Node, deferred: Deferred) {
             node.gateway.wait_for(deferred, Awaited::Agent, None);
         }
         Ok(None) => {
-            let (mut reply, protocol) = (Vec::new(), node.session(deferred.client).protocol);
+            let (mut reply, protocol) = (Vec::new(), node.connection(deferred.client).protocol);
             status(node, &mut Encoder::new(&mut reply, protocol));
             node.gateway.answer(deferred, |out| out.raw(&reply));
         }

@@ -232,13 +232,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
 /// `READONLY`: affects only PUBSUB. The node's role counts as of now, because only a node that
 /// stops redirects within its shard. So a cluster client keeps its map when the leader changes.
 fn readonly(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    node.session(client).is_replica_connection = slot_owner(node) != node.gateway.config.node;
+    node.connection(client).is_replica_connection = slot_owner(node) != node.gateway.config.node;
     out.ok();
 }
 
 /// `READWRITE`
 fn readwrite(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    node.session(client).is_replica_connection = false;
+    node.connection(client).is_replica_connection = false;
     out.ok();
 }
 

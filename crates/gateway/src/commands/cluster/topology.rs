@@ -65,7 +65,7 @@ pub(crate) fn unsharded_error(node: &Node, client: ClientId) -> Option<String> {
     if node.gateway.config.shard_of.is_some() && is_empty() {
         return Some(store.down_error());
     }
-    let is_direct = node.gateway.sessions.find(client)?.is_direct();
+    let is_direct = node.gateway.connections.find(client)?.is_direct();
     let is_wanted =
         node.gateway.duties.configured.value(&kv::REDIS_MODE) == Some(kv::REDIS_MODE.default);
     (is_direct && !is_wanted).then(|| NOT_SHARDED.to_owned())

@@ -125,7 +125,7 @@ const LOG_ENTRIES_SHOWN: usize = 10;
 
 /// `ACL WHOAMI`
 fn whoami(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.bulk(node.session(client).login.name());
+    out.bulk(node.connection(client).login.name());
 }
 
 /// `ACL USERS`
@@ -220,7 +220,7 @@ fn genpass(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
 
 /// `ACL DRYRUN username command [arg ...]`
 fn dryrun(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let database = node.session(client).db();
+    let database = node.connection(client).db();
     let Some(user) = node.user(args[2]) else {
         return error_about(out, "ERR User '", args[2], "' not found");
     };

@@ -6,7 +6,7 @@ use group::{AskSubscribers, PeerMessage, Subscribers};
 use raft::NodeId;
 
 use crate::commands::prelude::*;
-use crate::session::blocked::{Awaited, Blocked, Peer};
+use crate::connection::blocked::{Awaited, Blocked, Peer};
 
 use super::{client_kill, client_list, client_pause, other_nodes, subscriber_counts};
 
@@ -14,7 +14,7 @@ use super::{client_kill, client_list, client_pause, other_nodes, subscriber_coun
 pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
     let (gateway, members) = (&mut *node.gateway, node.group.members());
     // A slow standby delays no report. But its clients must be ended or paused like all others.
-    let blocked = (gateway.sessions.find(client)).and_then(|it| it.wait.blocked.as_ref());
+    let blocked = (gateway.connections.find(client)).and_then(|it| it.wait.blocked.as_ref());
     let awaits_standbys = matches!(blocked, Some(Blocked::Deferred(it, _))
         if matches!(it.spec.name, "kill" | "pause" | "unpause"));
     let may_answer = |peer: &Peer| match peer {
@@ -42,7 +42,7 @@ pub(crate) fn poll(node: &mut Node, client: ClientId, is_overdue: bool) {
 fn finish(node: &mut Node, client: ClientId) {
     let gateway = &mut *node.gateway;
     if let Some(Blocked::Deferred(request, Awaited::Nodes(inquiry))) =
-        gateway.blocked.release(&mut gateway.sessions, client)
+        gateway.blocked.release(&mut gateway.connections, client)
     {
         match request.spec.name {
             "list" => client_list::finish(node, *request, &inquiry),

@@ -6,7 +6,7 @@ use crate::commands::facts::{is_leader, is_plain, is_standalone, mode, redis_ver
 use crate::commands::modules;
 use crate::commands::prelude::*;
 use crate::commands::replication::sentinel::{self, access::excludes_users};
-use crate::session::Label;
+use crate::connection::Label;
 
 use super::client::BAD_NAME;
 use super::password::{WRONGPASS, authenticate};
@@ -78,7 +78,7 @@ fn ping(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     if args.len() > 2 {
         return out.error("ERR wrong number of arguments for 'ping' command");
     }
-    if node.session(client).in_subscriber_mode() {
+    if node.connection(client).in_subscriber_mode() {
         out.array(2);
         out.bulk(b"pong");
         return out.bulk(args.get(1).copied().unwrap_or_default());
@@ -97,27 +97,30 @@ fn echo(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'
 /// `QUIT`
 fn quit(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.ok();
-    node.gateway.sessions.quit(client);
+    node.gateway.connections.quit(client);
 }
 
 /// `RESET`: restores the connection's initial state, except for its id and CLIENT SETINFO.
 fn reset(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.reset_login(client);
 
-    let Some(session) = node.gateway.sessions.find_mut(client) else {
+    let Some(connection) = node.gateway.connections.find_mut(client) else {
         return;
     };
-    node.gateway.watchers.pubsub.remove_client(client, session);
-    session.reset();
     node.gateway
         .watchers
-        .stop_watching(&mut node.gateway.sessions, client);
+        .pubsub
+        .remove_client(client, connection);
+    connection.reset();
+    node.gateway
+        .watchers
+        .stop_watching(&mut node.gateway.connections, client);
     out.simple("RESET");
 }
 
 /// `AUTH [username] password`
 fn auth(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let has_users = !excludes_users(node.session(client));
+    let has_users = !excludes_users(node.connection(client));
     let (username, password) = match *args {
         [_, password] if has_users && node.default_user().takes_any_password() => {
             if sentinel::access::log_in(node, client, password) {
@@ -150,11 +153,11 @@ fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'
     // A shard without a number may still become the first. The ordinary port relays.
     let store = node.group.store();
     let is_other_shard = store.shards().number().is_some() && !store.shards().is_first();
-    let is_direct = node.session(client).is_direct();
+    let is_direct = node.connection(client).is_direct();
     if is_other_shard && is_direct && (1..kv::DATABASE_COUNT.into()).contains(&index) {
         return out.error(store.first_shard_error());
     }
-    match node.session(client).select(index) {
+    match node.connection(client).select(index) {
         true => out.ok(),
         false => out.error("ERR DB index is out of range"),
     }
@@ -181,20 +184,20 @@ fn hello(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_
         return out.error(WRONGPASS);
     }
     let requires_authentication = !node.default_user().accepts(None);
-    let session = node.session(client);
-    let is_sentinel = session.is_sentinel_client();
-    let is_logged_in = session.is_authenticated() || is_sentinel;
-    if !is_logged_in && (requires_authentication || excludes_users(session)) {
+    let connection = node.connection(client);
+    let is_sentinel = connection.is_sentinel_client();
+    let is_logged_in = connection.is_authenticated() || is_sentinel;
+    if !is_logged_in && (requires_authentication || excludes_users(connection)) {
         return out.error(HELLO_NOAUTH);
     }
     if let Some(name) = hello.name {
-        session.name = name;
-        session.holdings.outdate();
+        connection.name = name;
+        connection.holdings.outdate();
     }
     if let Some(protocol) = hello.protocol {
-        session.protocol = protocol;
+        connection.protocol = protocol;
     }
-    let (protocol, id, is_direct) = (session.protocol, session.id, session.is_direct());
+    let (protocol, id, is_direct) = (connection.protocol, connection.id, connection.is_direct());
     let mut reply = Vec::with_capacity(160);
     greet(
         node,

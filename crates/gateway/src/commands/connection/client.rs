@@ -3,8 +3,8 @@
 use kv::UnblockReply;
 
 use crate::commands::prelude::*;
-use crate::session::Label;
-use crate::session::blocked::{Blocked, WaitEnd};
+use crate::connection::Label;
+use crate::connection::blocked::{Blocked, WaitEnd};
 
 use super::{client_kill, client_list, client_pause, tracking};
 
@@ -158,7 +158,7 @@ pub(super) const BAD_NAME: &str =
 
 /// `CLIENT ID`
 fn id(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    out.integer(node.session(client).id as i64);
+    out.integer(node.connection(client).id as i64);
 }
 
 /// `CLIENT SETNAME connection-name`; an empty name is none.
@@ -166,15 +166,15 @@ fn setname(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<
     let Some(name) = Label::parse(args[2]) else {
         return out.error(BAD_NAME);
     };
-    let session = node.session(client);
-    session.name = name;
-    session.holdings.outdate();
+    let connection = node.connection(client);
+    connection.name = name;
+    connection.holdings.outdate();
     out.ok();
 }
 
 /// `CLIENT GETNAME`
 fn getname(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    match &node.session(client).name.bytes()[..] {
+    match &node.connection(client).name.bytes()[..] {
         b"" => out.null(),
         name => out.bulk(name),
     }
@@ -182,10 +182,10 @@ fn getname(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder
 
 /// `CLIENT SETINFO <LIB-NAME libname | LIB-VER libver>`
 fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let session = node.session(client);
+    let connection = node.connection(client);
     let field = match args[2] {
-        attribute if is(attribute, "lib-name") => &mut session.client_library_name,
-        attribute if is(attribute, "lib-ver") => &mut session.client_library_version,
+        attribute if is(attribute, "lib-name") => &mut connection.client_library_name,
+        attribute if is(attribute, "lib-ver") => &mut connection.client_library_version,
         unknown => return error_about(out, "ERR Unrecognized option '", unknown, "'"),
     };
     let Some(label) = Label::parse(args[3]) else {
@@ -193,13 +193,13 @@ fn setinfo(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<
         return error_about(out, "ERR ", args[2], after);
     };
     *field = label;
-    session.holdings.outdate();
+    connection.holdings.outdate();
     out.ok();
 }
 
 /// `CLIENT CAPA capability [capability ...]`. Unknown capabilities are ignored, as in Valkey.
 fn capa(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    node.session(client).can_redirect |= args[2..].iter().any(|name| is(name, "redirect"));
+    node.connection(client).can_redirect |= args[2..].iter().any(|name| is(name, "redirect"));
     out.ok();
 }
 
@@ -226,7 +226,7 @@ fn maintenance_notifications(
             "ERR maintenance notifications need RESP3 and moving-endpoint-type none, nothing was changed",
         );
     }
-    node.session(client).awaits_moving = on;
+    node.connection(client).awaits_moving = on;
     out.ok();
 }
 
@@ -235,30 +235,30 @@ fn no_evict(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder
     let Some(on) = switch(args[2], "on", "off") else {
         return out.error(SYNTAX);
     };
-    node.session(client).no_evict = on;
+    node.connection(client).no_evict = on;
     out.ok();
 }
 
 /// `CLIENT NO-TOUCH <ON | OFF>`. It covers only reads, because other replicas know nothing of a
-/// write's session.
+/// write's connection.
 fn no_touch(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let Some(on) = switch(args[2], "on", "off") else {
         return out.error(SYNTAX);
     };
-    node.session(client).no_touch = on;
+    node.connection(client).no_touch = on;
     out.ok();
 }
 
 /// `CLIENT REPLY <ON | OFF | SKIP>`. Only ON is answered; SKIP while replies are off changes nothing.
 fn reply(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let session = node.session(client);
+    let connection = node.connection(client);
     match args[2] {
         mode if is(mode, "on") => {
-            session.reply_mode.switch(true);
+            connection.reply_mode.switch(true);
             out.ok();
         }
-        mode if is(mode, "off") => session.reply_mode.switch(false),
-        mode if is(mode, "skip") => session.reply_mode.skip_next(),
+        mode if is(mode, "off") => connection.reply_mode.switch(false),
+        mode if is(mode, "skip") => connection.reply_mode.skip_next(),
         _ => out.error(SYNTAX),
     }
 }
@@ -271,12 +271,12 @@ pub(crate) fn close_idle(node: &mut Node) {
         return;
     }
     let now_us = node.gateway.now.mono_us;
-    node.gateway.sessions.close_where(|session| {
-        let is_subscriber = session.is_listener() || session.is_attached;
-        let is_waiting = session.has_run_in_flight()
-            || session.is_blocked()
-            || session.input.has_stalled_request();
-        !is_subscriber && !is_waiting && now_us.saturating_sub(session.active_us) > idle_us_max
+    node.gateway.connections.close_where(|connection| {
+        let is_subscriber = connection.is_listener() || connection.is_attached;
+        let is_waiting = connection.has_run_in_flight()
+            || connection.is_blocked()
+            || connection.input.has_stalled_request();
+        !is_subscriber && !is_waiting && now_us.saturating_sub(connection.active_us) > idle_us_max
     });
 }
 
@@ -298,7 +298,7 @@ fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
         Some((client, None))
             if node
                 .gateway
-                .sessions
+                .connections
                 .find(client)
                 .is_some_and(|it| it.waits_at_relay()) =>
         {
@@ -323,7 +323,7 @@ fn unblock(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder
 /// Ends a blocking command at the relay. Returns false if it does not wait.
 fn unblock_relayed(node: &mut Node, client: ClientId, end: WaitEnd) -> bool {
     let mut reply = Vec::new();
-    let out = &mut Encoder::new(&mut reply, node.session(client).protocol);
+    let out = &mut Encoder::new(&mut reply, node.connection(client).protocol);
     match end {
         WaitEnd::Timeout => out.null_array(),
         WaitEnd::Error => out.error(crate::errors::UNBLOCKED),
@@ -359,6 +359,6 @@ fn unblock_reply(end: WaitEnd) -> UnblockReply {
 
 /// Finds a client by its CLIENT ID, and returns its wait too.
 fn find_by_id<'a>(node: &'a Node, id: i64) -> Option<(ClientId, Option<&'a Blocked>)> {
-    let found = node.gateway.sessions.find_by_id(id.cast_unsigned())?;
+    let found = node.gateway.connections.find_by_id(id.cast_unsigned())?;
     Some((found.0, found.1.wait.blocked.as_ref()))
 }

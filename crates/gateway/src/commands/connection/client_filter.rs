@@ -6,9 +6,9 @@ use group::Now;
 use kv::users::UserId;
 
 use crate::commands::prelude::*;
-use crate::session::ids::IdRange;
-use crate::session::tracker::Mode;
-use crate::session::{Label, Session};
+use crate::connection::ids::IdRange;
+use crate::connection::tracker::Mode;
+use crate::connection::{Connection, Label};
 
 /// The flags that a filter may name. No client of Quorate has some of them.
 const FLAG_LETTERS: &[u8] = b"OSMPxbtRBdcuAUreTIiEN";
@@ -101,13 +101,18 @@ impl<'a> Filter<'a> {
         &self,
         node: &'n Node,
         caller: ClientId,
-    ) -> Vec<(ClientId, &'n Session)> {
-        let fitting = node.gateway.sessions.clients().filter(|(client, session)| {
-            let mut tests = self.tests.values();
-            (self.with_self || *client != caller)
-                && !self.excluded_ids.contains(&session.id)
-                && tests.all(|(test, wanted)| test.holds(session, node.gateway.now) == *wanted)
-        });
+    ) -> Vec<(ClientId, &'n Connection)> {
+        let fitting = node
+            .gateway
+            .connections
+            .clients()
+            .filter(|(client, connection)| {
+                let mut tests = self.tests.values();
+                (self.with_self || *client != caller)
+                    && !self.excluded_ids.contains(&connection.id)
+                    && tests
+                        .all(|(test, wanted)| test.holds(connection, node.gateway.now) == *wanted)
+            });
         let by_id = BTreeMap::from_iter(fitting.map(|(client, it)| (it.id, (client, it))));
         match &self.ids[..] {
             [] => by_id.into_values().collect(),
@@ -202,24 +207,24 @@ impl<'a> Test<'a> {
         })
     }
 
-    fn holds(&self, session: &Session, now: Now) -> bool {
+    fn holds(&self, connection: &Connection, now: Now) -> bool {
         let seconds_since = |us: u64| now.mono_us.saturating_sub(us) / 1_000_000;
         // A client without a label matches no text.
         let is_label = |label: &Label, text: &[u8]| !text.is_empty() && label.bytes() == text;
         match *self {
-            Test::Type(wanted) => ClientType::of(session) == wanted,
-            Test::User(user) => session.login.user() == user,
-            Test::Addr(addr) => session.info.peer_addr.as_bytes() == addr,
-            Test::LocalAddr(addr) => session.info.local_addr.as_bytes() == addr,
-            Test::Ip(ip) => host_and_port(&session.info.peer_addr).0.as_bytes() == ip,
-            Test::Name(name) => is_label(&session.name, name),
-            Test::LibraryName(name) => is_label(&session.client_library_name, name),
-            Test::LibraryVersion(version) => is_label(&session.client_library_version, version),
-            Test::Database(number) => session.db() == number,
-            Test::Flags(ref wanted) => wanted.is_subset(&flags(session).bytes().collect()),
-            Test::Capabilities(wanted) => wanted.is_empty() || session.can_redirect,
-            Test::Age(seconds) => seconds_since(session.connected_us) >= seconds,
-            Test::Idle(seconds) => seconds_since(session.active_us) >= seconds,
+            Test::Type(wanted) => ClientType::of(connection) == wanted,
+            Test::User(user) => connection.login.user() == user,
+            Test::Addr(addr) => connection.info.peer_addr.as_bytes() == addr,
+            Test::LocalAddr(addr) => connection.info.local_addr.as_bytes() == addr,
+            Test::Ip(ip) => host_and_port(&connection.info.peer_addr).0.as_bytes() == ip,
+            Test::Name(name) => is_label(&connection.name, name),
+            Test::LibraryName(name) => is_label(&connection.client_library_name, name),
+            Test::LibraryVersion(version) => is_label(&connection.client_library_version, version),
+            Test::Database(number) => connection.db() == number,
+            Test::Flags(ref wanted) => wanted.is_subset(&flags(connection).bytes().collect()),
+            Test::Capabilities(wanted) => wanted.is_empty() || connection.can_redirect,
+            Test::Age(seconds) => seconds_since(connection.connected_us) >= seconds,
+            Test::Idle(seconds) => seconds_since(connection.active_us) >= seconds,
         }
     }
 }
@@ -265,9 +270,9 @@ impl ClientType {
         })
     }
 
-    fn of(session: &Session) -> Self {
-        match session.subscription_count() + session.shard_channels.len() {
-            _ if session.is_attached => ClientType::Replica,
+    fn of(connection: &Connection) -> Self {
+        match connection.subscription_count() + connection.shard_channels.len() {
+            _ if connection.is_attached => ClientType::Replica,
             0 => ClientType::Normal,
             _ => ClientType::PubSub,
         }
@@ -275,20 +280,20 @@ impl ClientType {
 }
 
 /// One letter per fact, in the order of Redis; N for none.
-pub(super) fn flags(session: &Session) -> String {
-    let tracker = session.tracker.as_deref();
+pub(super) fn flags(connection: &Connection) -> String {
+    let tracker = connection.tracker.as_deref();
     let facts = [
-        (session.is_monitor, 'O'),
-        (session.is_attached, 'S'),
-        (ClientType::of(session) == ClientType::PubSub, 'P'),
-        (session.multi().is_some(), 'x'),
-        (session.is_blocked(), 'b'),
+        (connection.is_monitor, 'O'),
+        (connection.is_attached, 'S'),
+        (ClientType::of(connection) == ClientType::PubSub, 'P'),
+        (connection.multi().is_some(), 'x'),
+        (connection.is_blocked(), 'b'),
         (tracker.is_some(), 't'),
         (tracker.is_some_and(|it| it.is_redirect_broken), 'R'),
         (tracker.is_some_and(|it| it.mode == Mode::Broadcast), 'B'),
-        (session.is_closing(), 'c'),
-        (session.no_evict, 'e'),
-        (session.no_touch, 'T'),
+        (connection.is_closing(), 'c'),
+        (connection.no_evict, 'e'),
+        (connection.no_touch, 'T'),
     ];
     let letters: String = facts
         .iter()

@@ -9,9 +9,9 @@ use group::entry::command::Reader;
 
 use crate::client::NOBODY;
 use crate::commands::prelude::*;
+use crate::connection::blocked::{Inquiry, Peer};
+use crate::connection::ids::IdRange;
 use crate::resumption::Notice;
-use crate::session::blocked::{Inquiry, Peer};
-use crate::session::ids::IdRange;
 
 use super::client_filter::{Filter, Purpose};
 use super::other_nodes;
@@ -35,12 +35,12 @@ fn select(node: &Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(ClientId, 
 fn disconnect(node: &mut Node, filter: &Filter<'_>, caller: ClientId) -> Vec<(ClientId, u64)> {
     let fitting = select(node, filter, caller);
     for &(client, _) in &fitting {
-        let session = node.session(client);
-        let has_sidecar = session.has_sidecar || session.attachment.is_some();
+        let connection = node.connection(client);
+        let has_sidecar = connection.has_sidecar || connection.attachment.is_some();
         match client == caller {
-            true => node.gateway.sessions.quit(client),
-            false if has_sidecar => node.gateway.sessions.close_with(client, &Notice::Killed),
-            false => node.gateway.sessions.close(client),
+            true => node.gateway.connections.quit(client),
+            false if has_sidecar => node.gateway.connections.close_with(client, &Notice::Killed),
+            false => node.gateway.connections.close(client),
         }
     }
     fitting

@@ -7,9 +7,9 @@ use resp::Protocol;
 
 use crate::client::NOBODY;
 use crate::commands::prelude::*;
-use crate::session::Session;
-use crate::session::blocked::Inquiry;
-use crate::session::tracker::Tracker;
+use crate::connection::Connection;
+use crate::connection::blocked::Inquiry;
+use crate::connection::tracker::Tracker;
 
 use super::client_filter::{Filter, Purpose, flags};
 use super::other_nodes;
@@ -20,7 +20,7 @@ const SHARED_FROM: usize = 4;
 /// `CLIENT INFO`
 pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     let now = node.gateway.now;
-    let line = line(node.session(client), now);
+    let line = line(node.connection(client), now);
     text(out, format!("{line}\n").as_bytes());
 }
 
@@ -36,8 +36,8 @@ fn parse<'a>(node: &Node, args: &[&'a [u8]]) -> Result<Filter<'a>, Vec<u8>> {
 /// Returns the lines of this node's selected clients.
 fn lines(node: &Node, filter: &Filter<'_>, caller: ClientId) -> Vec<u8> {
     let mut lines = Vec::new();
-    for (_, session) in filter.select(node, caller) {
-        lines.extend(line(session, node.gateway.now).bytes());
+    for (_, connection) in filter.select(node, caller) {
+        lines.extend(line(connection, node.gateway.now).bytes());
         lines.push(b'\n');
     }
     lines
@@ -64,7 +64,7 @@ pub(super) fn begin(node: &mut Node, request: Deferred) {
         Err(error) => return node.gateway.answer(request, |out| out.error(error)),
     };
     let own = lines(node, &filter, request.client);
-    if is_local(&args) || node.session(request.client).is_replica_connection {
+    if is_local(&args) || node.connection(request.client).is_replica_connection {
         return node.gateway.answer(request, |out| text(out, &own));
     }
     if !other_nodes::fits(node, &args) {
@@ -112,17 +112,20 @@ pub(super) fn finish(node: &mut Node, request: Deferred, inquiry: &Inquiry) {
 }
 
 /// A connection in the format of Redis 7.2. `fd` is the shell's and not known here.
-pub(super) fn line(session: &Session, now: Now) -> String {
+pub(super) fn line(connection: &Connection, now: Now) -> String {
     let seconds_since = |us: u64| now.mono_us.saturating_sub(us) / 1_000_000;
-    let multi_bytes = session.queued_bytes();
-    let queued = session.multi().map_or(-1, |multi| i64::from(multi.count));
-    let input =
-        session.input.taken_bytes + session.input.pending().len() + session.input.read_ahead_bytes;
-    let output = session.output.unwritten_bytes();
-    let total_bytes = session.total_bytes();
-    let user = String::from_utf8_lossy(session.login.name());
-    let redirect = Tracker::redirect_id(session.tracker.as_deref());
-    let last_command = session
+    let multi_bytes = connection.queued_bytes();
+    let queued = connection
+        .multi()
+        .map_or(-1, |multi| i64::from(multi.count));
+    let input = connection.input.taken_bytes
+        + connection.input.pending().len()
+        + connection.input.read_ahead_bytes;
+    let output = connection.output.unwritten_bytes();
+    let total_bytes = connection.total_bytes();
+    let user = String::from_utf8_lossy(connection.login.name());
+    let redirect = Tracker::redirect_id(connection.tracker.as_deref());
+    let last_command = connection
         .last_command
         .map_or("NULL".into(), CommandSpec::full_name);
     format!(
@@ -130,25 +133,25 @@ pub(super) fn line(session: &Session, now: Now) -> String {
          multi={queued} qbuf={input} qbuf-free={} argv-mem=0 multi-mem={multi_bytes} rbs={} rbp=0 \
          obl={output} oll=0 omem={output} tot-mem={total_bytes} events=r cmd={} user={user} \
          redir={redirect} resp={} lib-name={} lib-ver={}",
-        session.id,
-        session.info.peer_addr,
-        session.info.local_addr,
-        String::from_utf8_lossy(session.name.bytes()),
-        seconds_since(session.connected_us),
-        seconds_since(session.active_us),
-        flags(session),
-        session.db(),
-        session.channels.len(),
-        session.patterns.len(),
-        session.shard_channels.len(),
-        session.input.buffer.capacity() - session.input.buffer.len(),
-        session.output.buffer.capacity(),
+        connection.id,
+        connection.info.peer_addr,
+        connection.info.local_addr,
+        String::from_utf8_lossy(connection.name.bytes()),
+        seconds_since(connection.connected_us),
+        seconds_since(connection.active_us),
+        flags(connection),
+        connection.db(),
+        connection.channels.len(),
+        connection.patterns.len(),
+        connection.shard_channels.len(),
+        connection.input.buffer.capacity() - connection.input.buffer.len(),
+        connection.output.buffer.capacity(),
         last_command,
-        match session.protocol {
+        match connection.protocol {
             Protocol::Resp2 => 2,
             Protocol::Resp3 => 3,
         },
-        String::from_utf8_lossy(session.client_library_name.bytes()),
-        String::from_utf8_lossy(session.client_library_version.bytes()),
+        String::from_utf8_lossy(connection.client_library_name.bytes()),
+        String::from_utf8_lossy(connection.client_library_version.bytes()),
     )
 }

@@ -4,7 +4,7 @@
 //! same answer.
 
 use crate::commands::prelude::*;
-use crate::session::blocked::Inquiry;
+use crate::connection::blocked::Inquiry;
 
 use super::other_nodes;
 
@@ -14,7 +14,7 @@ const BAD_TIMEOUT: &str = "ERR timeout is not an integer or out of range";
 pub(super) fn begin(node: &mut Node, request: Deferred) {
     let args = request.args();
     let mut error = Vec::new();
-    let out = &mut Encoder::new(&mut error, node.session(request.client).protocol);
+    let out = &mut Encoder::new(&mut error, node.connection(request.client).protocol);
     if !apply(node, &args, out) {
         return node.gateway.answer(request, |out| out.raw(&error));
     }

@@ -4,7 +4,7 @@
 //! command's own module makes the reply from the answers. The messages are named after PUBSUB.
 //!
 //! The CLIENT commands also go to the nodes of [other shards](crate::sharded::all_shards). The relay cannot take
-//! them, because they depend on the calling session, and one address must be unique among all shards.
+//! them, because they depend on the calling connection, and one address must be unique among all shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ use raft::NodeId;
 
 use crate::commands::answers_for_cluster;
 use crate::commands::prelude::*;
+use crate::connection::blocked::{Awaited, Blocked, Inquiry, Peer};
+use crate::connection::ids::IdRange;
 use crate::round::Round;
-use crate::session::blocked::{Awaited, Blocked, Inquiry, Peer};
-use crate::session::ids::IdRange;
 use crate::sharded::all_shards;
 
 /// The largest request or answer. They share a connection with Raft's heartbeats.
@@ -65,7 +65,7 @@ pub(super) fn ask(
     // A random id cannot match a late answer to an earlier incarnation of this node.
     let id = node.gateway.random.next_u64();
     let (command, spans_shards) = (encode(spec, args), spans_shards(node, request));
-    let own_shard = node.gateway.sessions.shard();
+    let own_shard = node.gateway.connections.shard();
     let may_be_old = node.group.machine().feature_level() < levels::CENSUS;
     let (mut asked, ask) = (Vec::new(), AskSubscribers { id, command });
     let mut unreached = BTreeSet::new();
@@ -123,7 +123,7 @@ pub(super) fn find_shared(node: &Node, request: &Deferred, count_min: usize) -> 
     let clients = node.gateway.blocked.polled().iter();
     let same =
         clients.filter_map(
-            |client| match &node.gateway.sessions.find(*client)?.wait.blocked {
+            |client| match &node.gateway.connections.find(*client)?.wait.blocked {
                 Some(Blocked::Deferred(_, Awaited::Nodes(it))) if is_same(it) => Some(it),
                 _ => None,
             },

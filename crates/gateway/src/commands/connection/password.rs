@@ -28,7 +28,7 @@ pub(super) fn authenticate(
     command: &'static str,
 ) -> bool {
     let digest = Some(Sha256::of(password));
-    if !excludes_users(node.session(client))
+    if !excludes_users(node.connection(client))
         && let Some(user) = user_of_login(node, username, digest)
     {
         node.log_in(client, &user, digest);
@@ -64,7 +64,7 @@ fn user_of_login(node: &Node, name: &[u8], password: Option<Sha256>) -> Option<A
 /// Puts a certificate that names no usable user into ACL LOG.
 pub(crate) fn log_certificate(gateway: &mut Gateway, client: ClientId) {
     let name = gateway
-        .session(client)
+        .connection(client)
         .login
         .certified_names
         .first()
@@ -140,7 +140,7 @@ fn log_entry(
     gateway
         .auditor()
         .record_denial(client, denial, context, username);
-    let Some(session) = gateway.sessions.find(client) else {
+    let Some(connection) = gateway.connections.find(client) else {
         return;
     };
     let cut = |text: &[u8]| Bytes::copy_from_slice(&text[..text.len().min(LOGGED_BYTES_MAX)]);
@@ -151,9 +151,9 @@ fn log_entry(
         reason: denial.reason_name(),
         context: context.name(),
         object: cut(&denial.object),
-        username: cut(username.unwrap_or(session.login.name())),
+        username: cut(username.unwrap_or(connection.login.name())),
         wall_ms: gateway.now.wall_ms,
-        client: client_list::line(session, gateway.now),
+        client: client_list::line(connection, gateway.now),
     };
     gateway
         .stats

@@ -156,15 +156,15 @@ fn confirmations(topic: Topic) -> (&'static [u8], &'static [u8]) {
 
 fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
     let pubsub = &mut node.gateway.watchers.pubsub;
-    let Some(session) = node.gateway.sessions.find_mut(client) else {
+    let Some(connection) = node.gateway.connections.find_mut(client) else {
         return;
     };
     pubsub
         .reported
-        .hold(client, session, node.gateway.now.mono_us);
-    pubsub.mark_change(session, out);
+        .hold(client, connection, node.gateway.now.mono_us);
+    pubsub.mark_change(connection, out);
     for name in &args[1..] {
-        let count = pubsub.subscribe(topic, client, session, name);
+        let count = pubsub.subscribe(topic, client, connection, name);
         confirm(out, confirmations(topic).0, Some(name), count);
     }
 }
@@ -173,27 +173,27 @@ fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mu
 /// confirmation has no name.
 fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mut Encoder<'_>) {
     let pubsub = &mut node.gateway.watchers.pubsub;
-    let Some(session) = node.gateway.sessions.find_mut(client) else {
+    let Some(connection) = node.gateway.connections.find_mut(client) else {
         return;
     };
     pubsub
         .reported
-        .hold(client, session, node.gateway.now.mono_us);
-    pubsub.mark_change(session, out);
+        .hold(client, connection, node.gateway.now.mono_us);
+    pubsub.mark_change(connection, out);
     let word = confirmations(topic).1;
     if args.len() > 1 {
         for name in &args[1..] {
-            let count = pubsub.unsubscribe(topic, client, session, name);
+            let count = pubsub.unsubscribe(topic, client, connection, name);
             confirm(out, word, Some(name), count);
         }
         return;
     }
-    let names = names_of(session, topic).clone();
+    let names = names_of(connection, topic).clone();
     if names.is_empty() {
-        return confirm(out, word, None, count_of(session, topic));
+        return confirm(out, word, None, count_of(connection, topic));
     }
     for name in names {
-        let count = pubsub.unsubscribe(topic, client, session, &name);
+        let count = pubsub.unsubscribe(topic, client, connection, &name);
         confirm(out, word, Some(&name), count);
     }
 }
@@ -202,7 +202,7 @@ fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: 
 /// also asks the primary, which answers for all nodes. So its replica connections see nobody.
 fn count_everywhere(node: &mut Node, request: Deferred) {
     let is_valid = Query::parse(&request.args()).is_some();
-    if is_valid && !node.session(request.client).is_replica_connection {
+    if is_valid && !node.connection(request.client).is_replica_connection {
         return subscriber_counts::begin(node, request);
     }
     node.gateway

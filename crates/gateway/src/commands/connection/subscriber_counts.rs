@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use resp::Encoder;
 
 use crate::commands::reply::bulks;
+use crate::connection::blocked::{Deferred, Inquiry};
 use crate::node::Node;
-use crate::session::blocked::{Deferred, Inquiry};
 use crate::watch::pubsub::{PubSub, Topic};
 
 use super::other_nodes;

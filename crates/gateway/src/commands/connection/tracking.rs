@@ -6,8 +6,8 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use crate::commands::prelude::*;
-use crate::session::Sessions;
-use crate::session::tracker::{Mode, Tracker};
+use crate::connection::Connections;
+use crate::connection::tracker::{Mode, Tracker};
 
 /// The options of a CLIENT TRACKING request.
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct Options<'a> {
 
 /// `CLIENT TRACKING <ON | OFF> [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
 pub(super) fn tracking(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let options = match Options::parse(&args[3..], &node.gateway.sessions) {
+    let options = match Options::parse(&args[3..], &node.gateway.connections) {
         Ok(options) => options,
         Err(error) => return out.error(error),
     };
@@ -31,13 +31,14 @@ pub(super) fn tracking(node: &mut Node, client: ClientId, args: &[&[u8]], out: &
         None => return out.error(SYNTAX),
         Some(false) => gateway
             .watchers
-            .stop_tracking(&mut gateway.sessions, client),
-        Some(true) => match options.into_tracker(gateway.session(client).tracker.as_deref()) {
-            Ok(tracker) => {
-                gateway
-                    .watchers
-                    .start_tracking(&mut gateway.sessions, gateway.now, client, tracker)
-            }
+            .stop_tracking(&mut gateway.connections, client),
+        Some(true) => match options.into_tracker(gateway.connection(client).tracker.as_deref()) {
+            Ok(tracker) => gateway.watchers.start_tracking(
+                &mut gateway.connections,
+                gateway.now,
+                client,
+                tracker,
+            ),
             Err(error) => return out.error(error),
         },
     }
@@ -45,7 +46,7 @@ pub(super) fn tracking(node: &mut Node, client: ClientId, args: &[&[u8]], out: &
 }
 
 impl<'a> Options<'a> {
-    fn parse(words: &[&'a [u8]], sessions: &Sessions) -> Result<Self, &'static str> {
+    fn parse(words: &[&'a [u8]], connections: &Connections) -> Result<Self, &'static str> {
         let mut options = Options::default();
         let mut words = words.iter().copied();
         while let Some(word) = words.next() {
@@ -61,7 +62,7 @@ impl<'a> Options<'a> {
                         return Err("ERR A client can only redirect to a single other client");
                     }
                     let id = integer(id).ok_or(NOT_AN_INTEGER)?.cast_unsigned();
-                    let found = sessions.find_by_id(id);
+                    let found = connections.find_by_id(id);
                     let (receiver, _) =
                         found.ok_or("ERR The client ID you want redirect to does not exist")?;
                     options.redirect = Some((receiver, id));
@@ -146,7 +147,7 @@ fn overlap_error(prefix: &[u8], kind: &str, other: &[u8]) -> String {
 
 /// `CLIENT CACHING <YES | NO>`
 pub(super) fn caching(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    let Some(tracker) = &mut node.gateway.session(client).tracker else {
+    let Some(tracker) = &mut node.gateway.connection(client).tracker else {
         return out.error(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
              OPTOUT mode enabled",
@@ -168,7 +169,7 @@ pub(super) fn caching(node: &mut Node, client: ClientId, args: &[&[u8]], out: &m
 
 /// `CLIENT TRACKINGINFO`
 pub(super) fn info(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    let tracker = node.gateway.session(client).tracker.as_deref();
+    let tracker = node.gateway.connection(client).tracker.as_deref();
     let flags = tracker.map_or(vec!["off"], flags);
     out.map(3);
     key(out, "flags");
@@ -196,6 +197,6 @@ fn flags(tracker: &Tracker) -> Vec<&'static str> {
 /// `CLIENT GETREDIR`
 pub(super) fn getredir(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     out.integer(Tracker::redirect_id(
-        node.gateway.session(client).tracker.as_deref(),
+        node.gateway.connection(client).tracker.as_deref(),
     ));
 }

@@ -8,9 +8,9 @@ use kv::row::{access, keys};
 
 use crate::commands::kinds::{Kind, kind};
 use crate::commands::prelude::*;
+use crate::connection::Multi;
 use crate::outbox::plan::{Plan, Step};
 use crate::resumption::Notice;
-use crate::session::Multi;
 
 /// Begins the row of a command of this file.
 const fn row(id: u16, name: &'static str, arity: i32, since: &'static str) -> CommandSpec {
@@ -81,19 +81,19 @@ pub(crate) fn watch(
     out: &mut Encoder<'_>,
 ) {
     let store = node.group.store();
-    let (session, keys) = (node.session(client), &command.args[1..]);
+    let (connection, keys) = (node.connection(client), &command.args[1..]);
     // A sidecar brings the versions that the keys had when its client watched them at another node.
-    let brought = (session.attachment.as_mut()).map(|it| std::mem::take(&mut it.versions));
+    let brought = (connection.attachment.as_mut()).map(|it| std::mem::take(&mut it.versions));
     let versions = match brought.filter(|it| it.len() == keys.len()) {
         Some(versions) => versions,
         None => Vec::from_iter(keys.iter().map(|it| store.watched_version(command.db, it))),
     };
-    session.watch(keys.iter().zip(&versions).map(|(key, version)| Watch {
+    connection.watch(keys.iter().zip(&versions).map(|(key, version)| Watch {
         db: command.db,
         key: Bytes::copy_from_slice(key),
         version: *version,
     }));
-    if session.attachment.is_some() {
+    if connection.attachment.is_some() {
         out.raw(&Notice::Versions(versions).to_bytes());
     }
     out.ok();

@@ -1,8 +1,8 @@
 //! WAIT and WAITAOF. A write is on the disks of a majority before it is acknowledged; they wait for more.
 
 use crate::commands::prelude::*;
+use crate::connection::blocked::{Blocked, CopyWait, Deadline, WaitEnd};
 use crate::errors::UNBLOCKED;
-use crate::session::blocked::{Blocked, CopyWait, Deadline, WaitEnd};
 
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(227, "wait", 3)
@@ -54,14 +54,14 @@ pub(crate) fn waits_for_copies(node: &mut Node, client: ClientId, args: &[&[u8]]
     let Ok((wanted, deadline)) = parse(node.gateway.now.mono_us, args) else {
         return false;
     };
-    let is_new = node.session(client).copy_wait().is_none();
+    let is_new = node.connection(client).copy_wait().is_none();
     let node = node.blocking();
     if is_new {
         node.blocked
-            .block(node.sessions, client, Blocked::Copies(wanted), deadline);
+            .block(node.connections, client, Blocked::Copies(wanted), deadline);
     }
-    let session = node.sessions.find(client);
-    let is_over = session.is_none_or(|session| node.wait_is_over(session));
+    let connection = node.connections.find(client);
+    let is_over = connection.is_none_or(|connection| node.wait_is_over(connection));
     if !is_over {
         node.blocked.copies.insert(client);
     }
@@ -78,14 +78,14 @@ fn finish(
 ) -> Option<(i64, i64)> {
     let parsed = parse(node.gateway.now.mono_us, args);
     let (wanted, _) = parsed.inspect_err(|text| out.error(*text)).ok()?;
-    let wait = node.session(client).copy_wait().copied();
+    let wait = node.connection(client).copy_wait().copied();
     let node = node.blocking();
     let copies = node
-        .sessions
+        .connections
         .find(client)
-        .map(|session| node.copies_of(session, wanted.needs_disks));
+        .map(|connection| node.copies_of(connection, wanted.needs_disks));
     if wait.is_some() {
-        node.blocked.release(node.sessions, client);
+        node.blocked.release(node.connections, client);
     }
     if wait.is_some_and(|wait| wait.end == Some(WaitEnd::Error)) {
         out.error(UNBLOCKED);

@@ -26,11 +26,11 @@ record! {
     #[derive(Copy, Default)]
     pub struct ClientsReport;
     fn of(gateway: &Gateway);
-    "blocked" pub blocked_count: u64 = gateway.sessions.iter().filter(|(_, it)| it.counts_as_blocked()).count() as u64;
+    "blocked" pub blocked_count: u64 = gateway.connections.iter().filter(|(_, it)| it.counts_as_blocked()).count() as u64;
     "subscribed" pub subscribed_count: u64 =
-        gateway.sessions.iter().filter(|(_, it)| it.is_subscribed()).count() as u64;
+        gateway.connections.iter().filter(|(_, it)| it.is_subscribed()).count() as u64;
     /// Bytes of replies that wait for their clients.
-    "unread_bytes" pub unread_bytes: u64 = gateway.sessions.account.bytes() as u64;
+    "unread_bytes" pub unread_bytes: u64 = gateway.connections.account.bytes() as u64;
     /// Connections that were refused for lack of room.
     "rejected" pub rejected_count: u64 = gateway.stats.rejected_connections;
     /// The setting `maxclients`.

@@ -4,8 +4,8 @@ use kv::users::UserId;
 use kv::{Setting, glob};
 
 use crate::commands::prelude::*;
+use crate::connection::output_limits::{ClassLimits, OutputLimits};
 use crate::node::Gateway;
-use crate::session::output_limits::{ClassLimits, OutputLimits};
 use crate::settings::Settings;
 use crate::stats::Base;
 
@@ -93,11 +93,11 @@ fn get(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>)
 /// default user, and for a user who may replace that password.
 fn may_read_secrets(node: &Node, client: ClientId) -> bool {
     // A connection that has lost its login has the default user's id.
-    let session = node.gateway.sessions.find(client);
-    let Some(session) = session.filter(|it| it.is_authenticated()) else {
+    let connection = node.gateway.connections.find(client);
+    let Some(connection) = connection.filter(|it| it.is_authenticated()) else {
         return false;
     };
-    let (id, store) = (session.login.user(), node.group.store());
+    let (id, store) = (connection.login.user(), node.group.store());
     let may_run = |name: &[u8]| {
         let found = store.users().by_id(id).zip(COMMANDS.lookup_full_name(name));
         found.is_some_and(|(user, spec)| user.check(spec, &[]).is_ok())
@@ -182,7 +182,7 @@ pub(crate) fn check_config(node: &Node, pairs: &[&[u8]]) -> Result<ConfigChange,
 
 /// Applies the node's own part of a CONFIG SET, after the cluster's part has been applied.
 pub(crate) fn apply_local_config(node: &mut Node, client: ClientId) {
-    let words = std::mem::take(&mut node.session(client).local_config);
+    let words = std::mem::take(&mut node.connection(client).local_config);
     let pairs: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     if let Ok(change) = check_config(node, &pairs) {
         activate_settings(node.gateway, change.settings);
@@ -242,8 +242,8 @@ fn refusal(name: &str, reason: &str) -> Vec<u8> {
 /// `CONFIG RESETSTAT`
 fn resetstat(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.gateway.stats.reset(Base {
-        connections: node.gateway.sessions.total(),
-        evicted_clients: node.gateway.sessions.account.evicted_count,
+        connections: node.gateway.connections.total(),
+        evicted_clients: node.gateway.connections.account.evicted_count,
         input_bytes: node.gateway.stats.host.net_input_bytes,
         output_bytes: node.gateway.stats.host.net_output_bytes,
         threaded_reads: node.gateway.stats.host.threaded_reads,

@@ -1,7 +1,7 @@
 //! The supported DEBUG subcommands. Those that read keys are in `kv`.
 
 use crate::commands::prelude::*;
-use crate::session::blocked::Awaited;
+use crate::connection::blocked::Awaited;
 
 pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "debug").subcommands(&[
     data_row("debug", "digest"),
@@ -54,7 +54,7 @@ fn sleep_in_transaction(node: &mut Node, client: ClientId, args: &[&[u8]], out: 
         return out.error(TOO_LONG);
     };
     let until_us = node.gateway.now.mono_us + sleep_us;
-    node.session(client).sleep_until(until_us);
+    node.connection(client).sleep_until(until_us);
     out.ok();
 }
 

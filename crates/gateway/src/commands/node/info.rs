@@ -9,8 +9,8 @@ use crate::commands::facts::{answers_for_cluster, is_standalone, peers};
 use crate::commands::modules;
 use crate::commands::prelude::*;
 use crate::commands::replication::{role, sentinel::reports};
+use crate::connection::blocked::{Awaited, Blocked};
 use crate::report::written;
-use crate::session::blocked::{Awaited, Blocked};
 use crate::sharded::all_shards::{Census, Counts};
 use crate::watch::pubsub::Topic;
 
@@ -108,7 +108,7 @@ pub(crate) fn poll_counts(node: &mut Node, client: ClientId, out: &mut Encoder<'
         None => Some(Err("the connection is closing".to_owned())),
     };
     if total.is_some()
-        && let Some(Blocked::Deferred(request, _)) = &gateway.session(client).wait.blocked
+        && let Some(Blocked::Deferred(request, _)) = &gateway.connection(client).wait.blocked
     {
         let args = request.args.clone();
         let args = Vec::from_iter(args.iter().map(Vec::as_slice));
@@ -136,12 +136,12 @@ fn report(
     }
     let mut fields = Fields {
         lines: String::new(),
-        is_direct: node.session(client).is_direct(),
+        is_direct: node.connection(client).is_direct(),
         is_all: matches!(args, [_, section] if is(section, "all")),
         shows_keys: shows(args, "status", false) && may_scan(node, client),
         of_cluster,
     };
-    let sections = match node.session(client).is_sentinel_client() {
+    let sections = match node.connection(client).is_sentinel_client() {
         true => SENTINEL_SECTIONS,
         false => SECTIONS,
     };
@@ -156,8 +156,8 @@ fn report(
 
 /// Returns true if a client may run SCAN, which shows the names of all keys.
 fn may_scan(node: &Node, client: ClientId) -> bool {
-    let (store, session) = (node.group.store(), node.gateway.sessions.find(client));
-    let user = session.and_then(|it| match it.login.user() {
+    let (store, connection) = (node.group.store(), node.gateway.connections.find(client));
+    let user = connection.and_then(|it| match it.login.user() {
         UserId::DEFAULT => Some(node.default_user()),
         id => store.users().by_id(id).cloned(),
     });
@@ -179,15 +179,17 @@ fn kilobytes(bytes: u64) -> String {
 
 fn clients(node: &Node, fields: &mut Fields) {
     let gateway = &node.gateway;
-    let sessions = || gateway.sessions.iter().map(|(_, session)| session);
-    let input_max = sessions()
-        .map(|session| session.input.pending().len())
+    let connections = || gateway.connections.iter().map(|(_, connection)| connection);
+    let input_max = connections()
+        .map(|connection| connection.input.pending().len())
         .max();
-    let output_max = sessions()
-        .map(|session| session.output.unwritten_bytes())
+    let output_max = connections()
+        .map(|connection| connection.output.unwritten_bytes())
         .max();
-    let subscribers = sessions().filter(|session| session.is_subscribed()).count();
-    fields.add("connected_clients", gateway.sessions.count());
+    let subscribers = connections()
+        .filter(|connection| connection.is_subscribed())
+        .count();
+    fields.add("connected_clients", gateway.connections.count());
     fields.add(
         "cluster_connections",
         peers(node).filter(|(_, peer)| peer.connected).count(),
@@ -195,12 +197,13 @@ fn clients(node: &Node, fields: &mut Fields) {
     fields.add("maxclients", gateway.settings.clients_max);
     fields.add("client_recent_max_input_buffer", input_max.unwrap_or(0));
     fields.add("client_recent_max_output_buffer", output_max.unwrap_or(0));
-    let blocked = sessions().filter(|session| session.counts_as_blocked());
+    let blocked = connections().filter(|connection| connection.counts_as_blocked());
     fields.add("blocked_clients", blocked.count());
     fields.add("tracking_clients", gateway.watchers.tracking.client_count());
     fields.add("pubsub_clients", subscribers);
-    let timed = sessions().filter(|session| {
-        matches!(session.wait.blocked, Some(Blocked::Copies(_))) && session.wait.deadline.is_some()
+    let timed = connections().filter(|connection| {
+        matches!(connection.wait.blocked, Some(Blocked::Copies(_)))
+            && connection.wait.deadline.is_some()
     });
     fields.add("clients_in_timeout_table", timed.count());
     fields.add("sessions", node.group.store().session_count());
@@ -283,7 +286,10 @@ fn memory(node: &Node, fields: &mut Fields) {
     fields.add("mem_replication_backlog", 0);
     fields.add("mem_clients_normal", figures.normal_bytes);
     fields.add("mem_clients_slaves", figures.replica_bytes);
-    fields.add("mem_clients_output", node.gateway.sessions.account.bytes());
+    fields.add(
+        "mem_clients_output",
+        node.gateway.connections.account.bytes(),
+    );
     fields.add("mem_aof_buffer", node.entry_bytes());
     fields.add(
         "active_defrag_running",
@@ -298,7 +304,7 @@ fn memory(node: &Node, fields: &mut Fields) {
 fn stats(node: &Node, fields: &mut Fields) {
     let (gateway, stats) = (&node.gateway, &node.gateway.stats);
     let (host, base, pubsub) = (&gateway.stats.host, &stats.base, &gateway.watchers.pubsub);
-    let connections = gateway.sessions.total().saturating_sub(base.connections);
+    let connections = gateway.connections.total().saturating_sub(base.connections);
     let store = node.group.store().stats();
     let rates = &stats.rates;
     fields.add("total_connections_received", connections);
@@ -339,7 +345,7 @@ fn stats(node: &Node, fields: &mut Fields) {
     );
     fields.add("active_defrag_key_hits", 0);
     fields.add("active_defrag_key_misses", 0);
-    let evicted_count = gateway.sessions.account.evicted_count;
+    let evicted_count = gateway.connections.account.evicted_count;
     fields.add("evicted_clients", evicted_count - base.evicted_clients);
     fields.add("reads_leased", stats.reads_leased);
     fields.add("reads_unleased", stats.reads_unleased);

@@ -56,7 +56,7 @@ impl Figures {
             .defrag
             .live_bytes()
             .unwrap_or(report.allocated_bytes());
-        let replicas = gateway.sessions.iter().filter(|(_, it)| it.is_attached);
+        let replicas = gateway.connections.iter().filter(|(_, it)| it.is_attached);
         let replica_bytes = replicas.map(|(_, it)| it.total_bytes() as u64).sum();
         Figures {
             allocations,

@@ -14,8 +14,8 @@ use kv::{SCRIPT_STEPS_MAX, Setting};
 
 use crate::commands::facts::is_standalone;
 use crate::commands::reply::{host_and_port, integer};
+use crate::connection::account::READ_AHEAD_BYTES_MAX;
 use crate::node::Node;
-use crate::session::account::READ_AHEAD_BYTES_MAX;
 use crate::settings::{AccountLimit, Settings, password};
 
 pub(super) struct Parameter {

@@ -5,8 +5,8 @@
 
 use crate::commands::prelude::*;
 use crate::commands::replication::role;
+use crate::connection::blocked::Awaited;
 use crate::node::{Gateway, GroupRequest};
-use crate::session::blocked::Awaited;
 
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(420, "lastsave", 1)

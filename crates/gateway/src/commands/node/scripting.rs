@@ -3,8 +3,8 @@
 use kv::Kill;
 
 use crate::commands::prelude::*;
+use crate::connection::blocked::Awaited;
 use crate::errors::{BUSY_FUNCTION, BUSY_SCRIPT};
-use crate::session::blocked::Awaited;
 
 pub(crate) static ROWS: &[CommandSpec] = &[
     data_row("", "function").subcommands(&[

@@ -168,6 +168,6 @@ fn drawing(node: &Node) -> String {
 /// `MONITOR`
 fn monitor(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
     node.gateway.watchers.monitors.insert(client);
-    node.session(client).is_monitor = true;
+    node.connection(client).is_monitor = true;
     out.ok();
 }

@@ -44,8 +44,8 @@ record! {
 }
 
 fn members(node: &Node, client: ClientId) -> BTreeMap<u64, String> {
-    let session = node.gateway.sessions.find(client);
-    let is_shown = session.is_some_and(|it| it.is_authenticated());
+    let connection = node.gateway.connections.find(client);
+    let is_shown = connection.is_some_and(|it| it.is_authenticated());
     let ids = node.group.members().keys().filter(|_| is_shown);
     let addresses = ids.filter_map(|id| match endpoint(node, client, *id) {
         ("", _) | (_, 0) => None,

@@ -2,7 +2,7 @@
 //! waits until such a replica lacks nothing.
 
 use crate::commands::prelude::*;
-use crate::session::blocked::{Awaited, Drain};
+use crate::connection::blocked::{Awaited, Drain};
 
 pub(crate) static ROWS: &[CommandSpec] = &[
     command(468, "sync", 1)
@@ -55,15 +55,15 @@ fn sync(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     }
     let gateway = &mut *node.gateway;
     let is_psync = args.len() > 1;
-    let session = gateway.session(client);
-    if session.is_attached {
+    let connection = gateway.connection(client);
+    if connection.is_attached {
         return;
     } else if args.get(3).is_some_and(|option| is(option, "failover")) {
         return out.error("ERR PSYNC FAILOVER can't be sent to a master.");
-    } else if session.is_listener() || session.tracker.is_some() {
+    } else if connection.is_listener() || connection.tracker.is_some() {
         return out.error("ERR a connection that receives messages cannot become a replica");
     }
-    let address = session.info.peer_addr.clone();
+    let address = connection.info.peer_addr.clone();
     // Redis falls back to SYNC after any error, such as NOQUORUM. It would then never report an offset.
     if !is_psync && gateway.attached.handshake(client).has_psync {
         return out.error("ERR this replica supports PSYNC; connect again and send that");
@@ -71,10 +71,10 @@ fn sync(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
     (gateway.attached).attach(client, &address, is_psync, gateway.now);
     gateway.stats.full_syncs += 1;
     gateway.stats.refused_resumptions += u64::from(is_psync && args[1] != b"?");
-    let session = gateway.session(client);
-    session.is_attached = true;
+    let connection = gateway.connection(client);
+    connection.is_attached = true;
     // A reply would become part of the stream.
-    session.reply_mode.switch(false);
+    connection.reply_mode.switch(false);
 }
 
 /// `REPLCONF [option value …]`. ACK and GETACK have no reply.

@@ -20,10 +20,10 @@ use super::sentinel::reports;
 
 /// `ROLE`
 pub(crate) fn role(node: &mut Node, client: ClientId, _args: &[&[u8]], out: &mut Encoder<'_>) {
-    if node.session(client).is_sentinel_client() {
+    if node.connection(client).is_sentinel_client() {
         return reports::role(node, out);
     }
-    let is_direct = node.session(client).is_direct();
+    let is_direct = node.connection(client).is_direct();
     let consensus = node.group.consensus();
     let ((host, port), (state, offset)) = match node.group.store().sources().first() {
         Some(source) => ((source.host.as_str(), source.port), link_state(source)),

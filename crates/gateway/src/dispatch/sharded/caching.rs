@@ -10,9 +10,9 @@ use resp::{Encoder, Protocol};
 
 use crate::client::ClientId;
 use crate::commands::{COMMANDS, run_session_command};
+use crate::connection::tracker::{Mode, Tracker};
 use crate::dispatch::{Run, Taken};
 use crate::node::Node;
-use crate::session::tracker::{Mode, Tracker};
 use crate::sharded::place;
 
 impl Node<'_> {
@@ -23,14 +23,14 @@ impl Node<'_> {
         client: ClientId,
         run: &Run,
     ) -> ControlFlow<Taken> {
-        let session = self.session(client);
-        if !session.is_tracked_by_relay() || session.multi().is_some() {
+        let connection = self.connection(client);
+        if !connection.is_tracked_by_relay() || connection.multi().is_some() {
             return Continue(());
         }
         if !self.is_alone(client, run) {
             return Break(Taken::No);
         }
-        if self.session(client).tracker.is_none() {
+        if self.connection(client).tracker.is_none() {
             self.pass_tracking(client);
         }
         Continue(())
@@ -45,7 +45,7 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken> {
         let has = |word: &[u8]| args[2..].iter().any(|it| it.eq_ignore_ascii_case(word));
-        if !(has(b"on") && has(b"bcast")) || self.session(client).multi().is_some() {
+        if !(has(b"on") && has(b"bcast")) || self.connection(client).multi().is_some() {
             return Continue(());
         }
         let Some(context) = self.context(client).filter(|_| self.is_alone(client, run)) else {
@@ -65,9 +65,9 @@ impl Node<'_> {
         }
         self.pass_tracking(client);
         let place = place(self.group, self.gateway.now);
-        let session = self.session(client);
-        session.begin_relayed(true, false);
-        let has_watches = !session.watches().is_empty();
+        let connection = self.connection(client);
+        connection.begin_relayed(true, false);
+        let has_watches = !connection.watches().is_empty();
         (self.gateway.relay()).start_listening(&place, client, context, has_watches);
         Break(Taken::Yes)
     }
@@ -79,7 +79,7 @@ impl Node<'_> {
                 && let Some(context) = self.context(client)
             {
                 self.pass_tracking(client);
-                let has_watches = !self.session(client).watches().is_empty();
+                let has_watches = !self.connection(client).watches().is_empty();
                 self.gateway.relay().listen(client, context, has_watches);
             }
         }
@@ -88,25 +88,25 @@ impl Node<'_> {
     /// Gives the relay the options of a client that has no request in flight.
     pub(super) fn pass_tracking(&mut self, client: ClientId) {
         let gateway = &mut *self.gateway;
-        (gateway.watchers).send_invalidations_to(&mut gateway.sessions, client);
-        let session = gateway.session(client);
-        let tracker = session.tracker.as_deref();
+        (gateway.watchers).send_invalidations_to(&mut gateway.connections, client);
+        let connection = gateway.connection(client);
+        let tracker = connection.tracker.as_deref();
         let (tracking, is_reversed) = (
-            tracker.map(|it| options(it, session.id)),
+            tracker.map(|it| options(it, connection.id)),
             tracker.is_some_and(|it| it.is_reversed),
         );
-        session.relayed_mut().is_tracked = tracking.is_some();
+        connection.relayed_mut().is_tracked = tracking.is_some();
         // No inner session tracks the prefixes of the client's own shard.
         let own = (tracking.as_ref()).filter(|it| matches!(it.keys, TrackedKeys::Broadcast(_)));
         let quiet_id = own.and_then(|it| it.quiet_id);
-        (gateway.watchers).set_quiet_id(&mut gateway.sessions, client, quiet_id);
-        gateway.sessions.schedule_audit(client);
+        (gateway.watchers).set_quiet_id(&mut gateway.connections, client, quiet_id);
+        gateway.connections.schedule_audit(client);
         gateway.relay().set_tracking(client, tracking, is_reversed);
     }
 
     /// Follows a request of a tracking client that the relay has taken.
     ///
-    /// A script or transaction that writes runs in the log, where no session tracks its reads. So its keys are
+    /// A script or transaction that writes runs in the log, where no connection tracks its reads. So its keys are
     /// invalidated right after its reply.
     pub(super) fn note_tracked_request(
         &mut self,
@@ -114,7 +114,7 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) {
-        let session = self.session(client);
+        let connection = self.connection(client);
         let mut changes = Changes::default();
         let mut add = |spec: &CommandSpec, args: &[&[u8]]| {
             let places = kv::command_keys(spec, args).unwrap_or_default();
@@ -124,9 +124,9 @@ impl Node<'_> {
                     .extend(places.into_iter().map(|at| args[at].to_vec()));
             }
         };
-        match session.multi() {
-            _ if !session.tracker.as_ref().is_some_and(|it| it.remembers()) => {}
-            Some(multi) if multi.write_count > 0 || !session.watches().is_empty() => {
+        match connection.multi() {
+            _ if !connection.tracker.as_ref().is_some_and(|it| it.remembers()) => {}
+            Some(multi) if multi.write_count > 0 || !connection.watches().is_empty() => {
                 let mut reader = Reader::new(&multi.commands);
                 while let Ok(command) = reader.command() {
                     COMMANDS
@@ -138,7 +138,7 @@ impl Node<'_> {
             None if spec.is_write() => add(spec, args),
             _ => {}
         }
-        session
+        connection
             .tracker
             .iter_mut()
             .for_each(|it| it.is_reversed = false);

@@ -10,9 +10,9 @@ use shards::{ShardId, Standing, State};
 use crate::client::ClientId;
 use crate::commands::COMMANDS;
 use crate::common_state::{is_shard, lacks_users};
+use crate::connection::blocked::Awaited;
 use crate::dispatch::{Run, Taken};
 use crate::node::Node;
-use crate::session::blocked::Awaited;
 
 /// The most changes that one node has on their way. Later ones wait in their clients' input.
 const OPEN_MAX: usize = 32;
@@ -74,7 +74,7 @@ impl Node<'_> {
         }
         let refusal = match () {
             () if is_refused => Some(LACKS_USERS.to_owned()),
-            () if self.session(client).multi().is_some() => Some(IN_TRANSACTION.to_owned()),
+            () if self.connection(client).multi().is_some() => Some(IN_TRANSACTION.to_owned()),
             () if state.standing() != Standing::Open => Some(NOT_OPEN.to_owned()),
             () => self.size_error(encoded_length(args.iter().copied()) + WRAPPING_BYTES),
         };
@@ -136,7 +136,7 @@ impl Node<'_> {
         is_feed: bool,
     ) -> Taken {
         if self.gateway.sharded.askers.len() >= OPEN_MAX {
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Taken::No;
         }
         let mut change = Change {
@@ -148,7 +148,7 @@ impl Node<'_> {
             spec.shard_rule(),
             ShardRule::IndexChange | ShardRule::IndexRemoval
         ) {
-            let database = self.session(client).db();
+            let database = self.connection(client).db();
             change.args.push(database.to_string().into_bytes());
         }
         let times_us = (self.gateway.now.mono_us, self.gateway.timeout_us());

@@ -29,8 +29,8 @@ impl Node<'_> {
             return false;
         };
         let (is_merged, is_own) = (store.has_merged_feed(name), store.has_own_feed(name));
-        let session = self.gateway.sessions.find(client);
-        match session.is_some_and(|it| it.info.port == ClientPort::Data) {
+        let connection = self.gateway.connections.find(client);
+        match connection.is_some_and(|it| it.info.port == ClientPort::Data) {
             false => is_merged && !is_own,
             true if is_merged => true,
             // Below the level, only a new feed is refused.
@@ -56,7 +56,7 @@ impl Node<'_> {
 
     /// Passes such a request to the agent. The change has the selected database as a further argument.
     pub(super) fn start_feed_change(&mut self, client: ClientId, mut change: Change) {
-        let database = self.session(client).db();
+        let database = self.connection(client).db();
         change.args.push(database.to_string().into_bytes());
         let creation = change.args[2].eq_ignore_ascii_case(b"create").then(|| {
             let (name, mut undo) = (change.args[3].clone(), change.clone());

@@ -44,13 +44,13 @@ impl Log for Node<'_> {
 
     fn log(
         &mut self,
-        session: ClientId,
+        connection: ClientId,
         record: &[u8],
         deadline_us: Option<u64>,
         reply_bytes_max: usize,
     ) -> u64 {
-        if let Some(session) = self.gateway.sessions.find_mut(session) {
-            session.inner_mut().reply_bytes_max = Some(reply_bytes_max);
+        if let Some(connection) = self.gateway.connections.find_mut(connection) {
+            connection.inner_mut().reply_bytes_max = Some(reply_bytes_max);
         }
         let (promised_bytes, changed) = self.admit_relayed_pops(record, reply_bytes_max);
         let (now_us, timeout_us) = (self.gateway.now.mono_us, self.gateway.timeout_us());
@@ -62,8 +62,8 @@ impl Log for Node<'_> {
             .records()
             .extend_from_slice(changed.as_deref().unwrap_or(record));
         gathering.promised_bytes = promised_bytes;
-        self.gateway.sessions.account.promised_bytes += promised_bytes;
-        gathering.plan.name(session, now_us);
+        self.gateway.connections.account.promised_bytes += promised_bytes;
+        gathering.plan.name(connection, now_us);
         outbox.close_batch(now_us, timeout_us);
         outbox.end()
     }
@@ -73,7 +73,7 @@ impl Log for Node<'_> {
     }
 
     fn kept_bytes_max(&self) -> usize {
-        self.gateway.sessions.account.kept_bytes_max()
+        self.gateway.connections.account.kept_bytes_max()
     }
 }
 

@@ -9,9 +9,9 @@ use shards::loans::Stored as _;
 use shards::{ShardId, Status};
 
 use crate::client::{ClientId, ClientPort};
+use crate::connection::Connection;
 use crate::dispatch::{Run, Taken};
 use crate::node::Node;
-use crate::session::Session;
 
 /// The least interval between two looks at all shards.
 const SURVEY_US: u64 = 20_000;
@@ -78,14 +78,15 @@ impl Node<'_> {
 
     /// Returns true if a PUBLISH should reach this node's shard through the relay, behind the client's requests there.
     pub(super) fn relays_message(&self, client: ClientId, run: &Run, args: &[&[u8]]) -> bool {
-        let session = self.gateway.sessions.find(client);
-        let Some((session, relaying)) = session.zip(self.gateway.sharded.relaying.as_ref()) else {
+        let connection = self.gateway.connections.find(client);
+        let Some((connection, relaying)) = connection.zip(self.gateway.sharded.relaying.as_ref())
+        else {
             return false;
         };
         let is_long = run.input_bytes >= encoded_length(args.iter().copied()) + LONG_INPUT_BYTES;
-        session.awaits_relayed_reads()
-            && session.multi().is_none()
-            && is_plain(session)
+        connection.awaits_relayed_reads()
+            && connection.multi().is_none()
+            && is_plain(connection)
             && (relaying.relay).wants_message(client, is_long, self.gateway.now.mono_us)
     }
 
@@ -97,9 +98,9 @@ impl Node<'_> {
         reply: &[u8],
     ) -> Taken {
         if let Some(relaying) = &mut self.gateway.sharded.relaying
-            && let Some(session) = self.gateway.sessions.find(client)
-            && session.awaits_relayed_reads()
-            && is_plain(session)
+            && let Some(connection) = self.gateway.connections.find(client)
+            && connection.awaits_relayed_reads()
+            && is_plain(connection)
             && relaying.relay.append_reply(client, reply)
         {
             return Taken::Yes;
@@ -108,15 +109,15 @@ impl Node<'_> {
     }
 }
 
-/// Returns the place of a request among the others of its session.
+/// Returns the place of a request among the others of its connection.
 #[inline]
 pub(super) fn pipelining(
-    session: &Session,
+    connection: &Connection,
     request: &Request<'_>,
     store: &Store,
     (chains_transactions, is_followed): (bool, bool),
 ) -> Pipelining {
-    let is_plain = is_plain(session);
+    let is_plain = is_plain(connection);
     // No loan covers a channel, or the keys that the patterns of SORT name.
     let is_bound = |it: &CommandSpec| it.shard_rule() == ShardRule::Sort || names_channels(it);
     // From this level, the borrower undoes a write that adds too much.
@@ -135,8 +136,8 @@ pub(super) fn pipelining(
             let is_simple = chains_transactions
                 && request.need.is_some()
                 && request.operation.is_write()
-                && session.watches().is_empty()
-                && (session.multi())
+                && connection.watches().is_empty()
+                && (connection.multi())
                     .is_some_and(|it| !(it.has_session || it.has_script || it.solo))
                 && commands
                     .iter()
@@ -146,7 +147,7 @@ pub(super) fn pipelining(
         }
     };
     Pipelining {
-        order: match (session.info.port, store.setting(&PIPELINE_ORDER)) {
+        order: match (connection.info.port, store.setting(&PIPELINE_ORDER)) {
             // A node of a Redis Cluster runs a connection's commands in order.
             (ClientPort::Direct, _) | (_, 2) => PipelineOrder::Full,
             (_, 0) => PipelineOrder::Slots,
@@ -171,12 +172,12 @@ fn is_tagged_script(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     matches!(spec.bound, Bound::Script) && args.get(3).is_some_and(|key| key.contains(&b'{'))
 }
 
-/// Returns true if a session uses database 0 on the ordinary port, and gets exactly its replies.
+/// Returns true if a connection uses database 0 on the ordinary port, and gets exactly its replies.
 #[inline]
-pub(super) fn is_plain(session: &Session) -> bool {
-    session.info.port == ClientPort::Data
-        && session.db() == 0
-        && session.tracker.is_none()
-        && !session.reply_mode.silences_next()
-        && !session.is_listener()
+pub(super) fn is_plain(connection: &Connection) -> bool {
+    connection.info.port == ClientPort::Data
+        && connection.db() == 0
+        && connection.tracker.is_none()
+        && !connection.reply_mode.silences_next()
+        && !connection.is_listener()
 }

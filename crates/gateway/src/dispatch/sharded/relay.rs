@@ -18,8 +18,8 @@ use shards::{Route, Standing};
 use crate::client::{ClientId, ClientPort};
 use crate::commands::COMMANDS;
 use crate::commands::kinds::{Kind, kind};
+use crate::connection::{Connection, ContextFacts, Multi};
 use crate::node::Node;
-use crate::session::{ContextFacts, Multi, Session};
 use crate::sharded::place;
 
 use super::feeds::lists_feeds;
@@ -31,7 +31,7 @@ use crate::dispatch::{Run, Taken, Target};
 const CHANGES_SESSION: &str = "ERR a relayed transaction cannot subscribe or change the protocol, nothing was \
     written; send that command before MULTI";
 
-/// The version that a session keeps for a watch whose real one the relay has.
+/// The version that a connection keeps for a watch whose real one the relay has.
 const AT_RELAY: u64 = 0;
 
 /// The names of the databases, for the SELECT that a relayed transaction gets.
@@ -53,10 +53,10 @@ enum Form {
 impl Node<'_> {
     /// Returns true if this node relays for a client, instead of redirecting it.
     pub(in crate::dispatch) fn relays_for(&self, client: ClientId) -> bool {
-        let session = self.gateway.sessions.find(client);
+        let connection = self.gateway.connections.find(client);
         let standing = self.group.store().shards().standing();
         matches!(standing, Standing::Open | Standing::Retired)
-            && session.is_some_and(|session| session.info.port == ClientPort::Data)
+            && connection.is_some_and(|connection| connection.info.port == ClientPort::Data)
     }
 
     /// Returns true if a request of the direct port needs the relay, because its key may be lent. A WAIT needs
@@ -68,17 +68,17 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> bool {
         let store = self.group.store();
-        let session = self.gateway.sessions.find(client);
-        let Some(session) = session.filter(|it| it.info.port == ClientPort::Direct) else {
+        let connection = self.gateway.connections.find(client);
+        let Some(connection) = connection.filter(|it| it.info.port == ClientPort::Direct) else {
             return false;
         };
         if self.counts_relayed_writes(client, spec) {
             return store.shards().standing() != Standing::Closed;
         }
         let is_exec = matches!(kind(spec.id), Kind::Exec);
-        let has_watches = is_exec && session.watches().iter().any(|it| it.version == AT_RELAY);
+        let has_watches = is_exec && connection.watches().iter().any(|it| it.version == AT_RELAY);
         (has_watches || store.has_loans())
-            && (is_exec || session.multi().is_none())
+            && (is_exec || connection.multi().is_none())
             && matches!(self.need(client, spec, args), Ok(Need::Slot(slot))
                 if store.shards().route(slot) == Route::Here && (has_watches || store.has_loans_in(slot)))
             && !names_channels(spec)
@@ -94,10 +94,11 @@ impl Node<'_> {
     ) -> ControlFlow<Taken, Option<String>> {
         let state = self.group.store().shards();
         let holds_databases = state.is_first() && state.standing() == Standing::Open;
-        let session = self.gateway.session(client);
-        let (in_transaction, is_tracking) = (session.multi().is_some(), session.tracker.is_some());
+        let connection = self.gateway.connection(client);
+        let (in_transaction, is_tracking) =
+            (connection.multi().is_some(), connection.tracker.is_some());
         // A command stays behind the scripts of its pipeline at the relay, instead of waiting for their replies.
-        let follows_relayed = session.awaits_relayed_reads()
+        let follows_relayed = connection.awaits_relayed_reads()
             && !in_transaction
             && is_on_data(spec.id)
             && !spec.key_specs.is_empty();
@@ -130,23 +131,23 @@ impl Node<'_> {
         };
         // Invalidations wait for the requests in flight, so those must end.
         let holds_invalidations = is_tracking
-            && self.session(client).awaits_relayed_reads()
+            && self.connection(client).awaits_relayed_reads()
             && self.gateway.watchers.tracking.has_queued(client);
         if holds_invalidations || self.is_paused(client, spec, args) {
             return Break(Taken::No);
         }
         let is_common = rule == ShardRule::FlushScripts && self.counts_script_flushes();
-        let (kind, session) = (kind(spec.id), self.gateway.session(client));
-        session.last_command = COMMANDS.by_id(spec.id);
-        match session.multi() {
+        let (kind, connection) = (kind(spec.id), self.gateway.connection(client));
+        connection.last_command = COMMANDS.by_id(spec.id);
+        match connection.multi() {
             Some(_) if !leaves_queue(spec, kind) => {
                 Break(self.queue(client, run, spec, kind, args))
             }
             Some(multi) if multi.changes_connection => Continue(Some(CHANGES_SESSION.to_owned())),
-            Some(_) if is_unrelayable(session, matches!(form, Form::Crossing)) => {
+            Some(_) if is_unrelayable(connection, matches!(form, Form::Crossing)) => {
                 Continue(Some(UNRELAYABLE.to_owned()))
             }
-            _ if run.target != Target::Undecided || !session.may_relay() => Break(Taken::No),
+            _ if run.target != Target::Undecided || !connection.may_relay() => Break(Taken::No),
             _ if is_common => Break(self.start_script_flush(client, run, spec, args)),
             _ if matches!(form, Form::Whole(Need::Flush)) => {
                 self.start_deletion(client, run, spec, args)
@@ -177,8 +178,8 @@ impl Node<'_> {
         let bytes = self.admit_pop(client, run, forecast)?;
         let taken = self.start_relayed((client, run), spec, args, form);
         if taken == Taken::Yes {
-            self.session(client).relayed_mut().has_pops = true;
-            (self.gateway.sessions).promise_relayed(client, |it| it + bytes);
+            self.connection(client).relayed_mut().has_pops = true;
+            (self.gateway.connections).promise_relayed(client, |it| it + bytes);
         }
         Break(taken)
     }
@@ -191,7 +192,7 @@ impl Node<'_> {
     fn reads_here(&self, client: ClientId, run: &Run, spec: &CommandSpec, slot: u16) -> bool {
         let store = self.group.store();
         let is_free =
-            |it: &Session| !it.has_run_in_flight() && it.multi().is_none() && is_plain(it);
+            |it: &Connection| !it.has_run_in_flight() && it.multi().is_none() && is_plain(it);
         run.is_last
             && run.target == Target::Undecided
             && matches!(kind(spec.id), Kind::Read)
@@ -199,7 +200,7 @@ impl Node<'_> {
             && !store.has_loans_in(slot)
             && !spec.flags.contains(CommandFlags::BLOCKING)
             && !matches!(spec.bound, Bound::Script)
-            && self.gateway.sessions.find(client).is_some_and(is_free)
+            && self.gateway.connections.find(client).is_some_and(is_free)
             && self.gateway.busy_script().is_none()
             && relay::Sessions::is_fit(self)
     }
@@ -233,23 +234,24 @@ impl Node<'_> {
         (spec, args): (&CommandSpec, &[&[u8]]),
         need: Result<Need, Refusal>,
     ) -> bool {
-        let session = || self.gateway.sessions.find(client);
+        let connection = || self.gateway.connections.find(client);
         let is_exec = || matches!(kind(spec.id), Kind::Exec);
         let crosses = match need {
             // A script without keys may use any. So may one of another database, which can select database 0.
-            Ok(Need::Nothing | Need::FirstShard) => session().is_some_and(|it| match it.multi() {
-                Some(multi) => is_exec() && multi.has_script && !multi.aborted,
-                None => matches!(spec.bound, Bound::Script),
-            }),
+            Ok(Need::Nothing | Need::FirstShard) => {
+                connection().is_some_and(|it| match it.multi() {
+                    Some(multi) => is_exec() && multi.has_script && !multi.aborted,
+                    None => matches!(spec.bound, Bound::Script),
+                })
+            }
             Ok(_) => false,
             // Each of its commands was checked when it was queued.
             Err(_) if is_exec() => true,
             Err(Refusal::CrossSlot) if relay::is_split(spec, args) => true,
             // A misplaced password of MIGRATE looks like a key, and a loan would write it to the log.
             Err(_) if names_channels(spec) || spec.shard_rule() == ShardRule::Migrate => false,
-            Err(_) => {
-                session().is_some_and(|it| Reach::default().add(spec, it.queued_db(), args).is_ok())
-            }
+            Err(_) => connection()
+                .is_some_and(|it| Reach::default().add(spec, it.queued_db(), args).is_ok()),
         };
         crosses && self.group.store().may_borrow() && self.gateway.old_shard().is_none()
     }
@@ -266,7 +268,7 @@ impl Node<'_> {
     pub(super) fn counts_relayed_writes(&self, client: ClientId, spec: &CommandSpec) -> bool {
         let gateway = &*self.gateway;
         spec.shard_rule() == ShardRule::EachWritten
-            && (gateway.sessions.find(client)).is_some_and(|it| it.multi().is_none())
+            && (gateway.connections.find(client)).is_some_and(|it| it.multi().is_none())
             && (gateway.sharded.relaying.as_ref()).is_some_and(|it| it.relay.is_connected(client))
     }
 
@@ -287,35 +289,37 @@ impl Node<'_> {
             // The list is the same in all databases, and later shards have only this one.
             facts.database = 0;
         }
-        let session = self.session(client);
-        let new_facts = facts.filter(|it| session.relayed_mut().context != Some(*it));
-        let context = new_facts.map(|it| context_of(session, it));
-        let has_script =
-            matches!(spec.bound, Bound::Script) || session.multi().is_some_and(|it| it.has_script);
+        let connection = self.connection(client);
+        let new_facts = facts.filter(|it| connection.relayed_mut().context != Some(*it));
+        let context = new_facts.map(|it| context_of(connection, it));
+        let has_script = matches!(spec.bound, Bound::Script)
+            || connection.multi().is_some_and(|it| it.has_script);
         // Only the shard that runs a script sees its flushes and refusals.
         if has_script {
             let origin = self.gateway.auditor().actor(client).origin();
             self.gateway.relay().name_client(client, origin);
         }
-        let session = self.session(client);
-        let is_tracking = session.tracker.is_some();
-        if (is_tracking || session.is_tracked_by_relay()) && facts.is_some() {
+        let connection = self.connection(client);
+        let is_tracking = connection.tracker.is_some();
+        if (is_tracking || connection.is_tracked_by_relay()) && facts.is_some() {
             self.pass_tracking(client);
         }
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let place = place(self.group, gateway.now);
-        let Some(session) = gateway.sessions.find_mut(client) else {
+        let Some(connection) = gateway.connections.find_mut(client) else {
             return Taken::No;
         };
         if spec.shard_rule() == ShardRule::EachWritten
             && let Some(relaying) = &mut gateway.sharded.relaying
-            && let index @ 1.. = std::mem::take(&mut session.last_logged).0
+            && let index @ 1.. = std::mem::take(&mut connection.last_logged).0
         {
             relaying.relay.note_local_write(&place, client, index);
         }
-        let queued = session.multi().map(|it| data_commands(it, session.db()));
+        let queued = connection
+            .multi()
+            .map(|it| data_commands(it, connection.db()));
         let own_watches = queued.is_some().then(|| {
-            let watches = session.watches().iter();
+            let watches = connection.watches().iter();
             Vec::from_iter(watches.filter(|it| it.version != AT_RELAY).cloned())
         });
         let operation = match &queued {
@@ -323,7 +327,8 @@ impl Node<'_> {
             None => Operation::Command(spec, args),
         };
         // Only database 0 has slots, and watches concern a whole transaction.
-        let stays_whole = session.db() != 0 || (queued.is_some() && !session.watches().is_empty());
+        let stays_whole =
+            connection.db() != 0 || (queued.is_some() && !connection.watches().is_empty());
         let (form, is_joint_read) = refine(form, (&operation, stays_whole), store);
         let request = Request {
             operation,
@@ -334,7 +339,7 @@ impl Node<'_> {
                 Form::Crossing => Some(Need::FirstShard),
             },
             crosses: matches!(form, Form::Crossing),
-            has_watches: session.watches().iter().any(|it| it.version == AT_RELAY),
+            has_watches: connection.watches().iter().any(|it| it.version == AT_RELAY),
             own_watches: own_watches.as_deref().unwrap_or_default(),
             context,
             source_of: &|digest| store.script_source(digest),
@@ -348,7 +353,7 @@ impl Node<'_> {
                 .follow_script_flushes(store.script_flush_count());
         }
         let company = (relaying.chains_transactions, !run.is_last);
-        let pipelining = pipelining(session, &request, store, company);
+        let pipelining = pipelining(connection, &request, store, company);
         let (runs_alone, need) = (pipelining.runs_alone, request.need);
         if !(relaying.relay).start(&place, client, request, pipelining) {
             return Taken::No;
@@ -356,67 +361,67 @@ impl Node<'_> {
         // An XREAD that runs in parts has no BLOCK.
         let may_wait =
             spec.flags.contains(CommandFlags::BLOCKING) && !is_joint_read && need.is_some();
-        session.begin_relayed(runs_alone, may_wait);
+        connection.begin_relayed(runs_alone, may_wait);
         if new_facts.is_some() {
-            session.relayed_mut().context = new_facts;
+            connection.relayed_mut().context = new_facts;
         }
         if !may_wait {
-            session.relayed_mut().note_start(place.now_us);
+            connection.relayed_mut().note_start(place.now_us);
         }
-        session.may_have_pops |= may_wait && matches!(kind(spec.id), Kind::Write);
+        connection.may_have_pops |= may_wait && matches!(kind(spec.id), Kind::Write);
         if is_tracking {
             self.note_tracked_request(client, spec, args);
         }
         let sequel = self.sequel_of((spec, need), args);
-        let session = self.session(client);
-        session.relayed_mut().sequel = sequel;
+        let connection = self.connection(client);
+        connection.relayed_mut().sequel = sequel;
         match kind(spec.id) {
             Kind::Exec => {
-                let (multi, _) = session.end_transaction();
+                let (multi, _) = connection.end_transaction();
                 let mut reader = Reader::new(&multi.commands);
                 let has_others =
                     std::iter::from_fn(|| reader.command().ok()).any(|it| !is_on_data(it.id));
-                session.relayed_mut().exec = has_others.then(|| Box::new(multi));
+                connection.relayed_mut().exec = has_others.then(|| Box::new(multi));
             }
-            // The relay has the versions. This session needs the keys to find the transaction's slot.
+            // The relay has the versions. This connection needs the keys to find the transaction's slot.
             Kind::Watch => {
-                let (db, version) = (session.db(), AT_RELAY);
+                let (db, version) = (connection.db(), AT_RELAY);
                 let keys = args[1..].iter().map(|key| Bytes::copy_from_slice(key));
-                session.watch(keys.map(|key| Watch { db, key, version }));
+                connection.watch(keys.map(|key| Watch { db, key, version }));
             }
             _ => {}
         }
         Taken::Yes
     }
 
-    /// Returns a session's context, unless its requests in flight have it already.
+    /// Returns a connection's context, unless its requests in flight have it already.
     pub(in crate::dispatch) fn context(&mut self, client: ClientId) -> Option<Context> {
-        let (facts, session) = (self.context_facts(client)?, self.session(client));
+        let (facts, connection) = (self.context_facts(client)?, self.connection(client));
         // The caller may not pass it on.
-        session.relayed_mut().context = None;
-        Some(context_of(session, facts))
+        connection.relayed_mut().context = None;
+        Some(context_of(connection, facts))
     }
 
     #[inline]
     fn context_facts(&self, client: ClientId) -> Option<ContextFacts> {
-        let session = self.gateway.sessions.find(client);
-        let session = session.filter(|it| !it.has_run_in_flight())?;
+        let connection = self.gateway.connections.find(client);
+        let connection = connection.filter(|it| !it.has_run_in_flight())?;
         Some(ContextFacts {
-            caller: self.gateway.caller_of(session),
-            protocol: session.protocol,
-            database: session.db(),
-            no_touch: session.no_touch,
+            caller: self.gateway.caller_of(connection),
+            protocol: connection.protocol,
+            database: connection.db(),
+            no_touch: connection.no_touch,
         })
     }
 }
 
-fn context_of(session: &Session, facts: ContextFacts) -> Context {
+fn context_of(connection: &Connection, facts: ContextFacts) -> Context {
     Context {
         caller: facts.caller.encode().to_vec(),
         is_resp3: facts.protocol == Protocol::Resp3,
         database: facts.database,
         no_touch: facts.no_touch,
-        address: session.info.peer_addr.clone(),
+        address: connection.info.peer_addr.clone(),
     }
 }
 

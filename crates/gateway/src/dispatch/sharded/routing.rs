@@ -85,11 +85,11 @@ impl Node<'_> {
     ) -> Taken {
         let taken = self.reply_error(client, run, error.as_bytes());
         if taken == Taken::Yes {
-            if !(self.session(client).uses_marks() && is_elsewhere(error.as_bytes())) {
+            if !(self.connection(client).uses_marks() && is_elsewhere(error.as_bytes())) {
                 let stats = &mut self.gateway.stats;
                 stats.count_rejection(spec.id, error.as_bytes());
             }
-            self.session(client).abort_transaction();
+            self.connection(client).abort_transaction();
         }
         // As in Redis Cluster, a refused EXEC gets the plain error, and ends its transaction.
         match kind(spec.id) {
@@ -106,10 +106,10 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
-        let (is_relayed, store) = (self.session(client).uses_marks(), self.group.store());
+        let (is_relayed, store) = (self.connection(client).uses_marks(), self.group.store());
         let goes_by_keys = is_relayed && store.allows_crossing();
         let is_closed = store.shards().standing() == Standing::Closed;
-        let may_relay_later = is_closed && self.session(client).info.port == ClientPort::Data;
+        let may_relay_later = is_closed && self.connection(client).info.port == ClientPort::Data;
         let store = self.group.store();
         let need = match self.need(client, spec, args) {
             Ok(Need::Slot(slot)) if goes_by_keys && store.has_loans_in(slot) => {
@@ -130,8 +130,8 @@ impl Node<'_> {
             Err(_) if may_relay_later => Need::Keyspace,
             Err(refusal) => return Continue(Some(refusal.to_string())),
         };
-        let session = self.session(client);
-        if session.multi().is_some() && !session.watches().is_empty() {
+        let connection = self.connection(client);
+        if connection.multi().is_some() && !connection.watches().is_empty() {
             // EXEC answers null if the slot is not here: see `group::misrouted_for`.
             return Continue(None);
         }
@@ -149,7 +149,7 @@ impl Node<'_> {
         if error.is_some() || need == Need::Flush {
             error = self.catch_up(client, run)?.or(error);
         }
-        self.session(client).input.held_since_us = None;
+        self.connection(client).input.held_since_us = None;
         Continue(error)
     }
 
@@ -162,11 +162,13 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
         // A joint read has many keys, and the store checks them when it runs.
-        if !spec.is_write() && relay::is_split(spec, args) && self.session(client).multi().is_none()
+        if !spec.is_write()
+            && relay::is_split(spec, args)
+            && self.connection(client).multi().is_none()
         {
             return Continue(None);
         }
-        let (database, store) = (self.session(client).queued_db(), self.group.store());
+        let (database, store) = (self.connection(client).queued_db(), self.group.store());
         // EXEC is judged when it runs.
         match store.route_error_for(true, spec, database, args) {
             None => Continue(None),
@@ -211,15 +213,15 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> Result<Need, Refusal> {
-        let Some(session) = self.gateway.sessions.find(client) else {
+        let Some(connection) = self.gateway.connections.find(client) else {
             return Ok(Need::Nothing);
         };
-        let Some(multi) = session.multi() else {
-            return routing::need(spec, session.db(), args);
+        let Some(multi) = connection.multi() else {
+            return routing::need(spec, connection.db(), args);
         };
         match kind(spec.id) {
             Kind::Exec if !multi.aborted => {
-                let watched = session.watches().iter().map(|it| (it.db, &it.key[..]));
+                let watched = connection.watches().iter().map(|it| (it.db, &it.key[..]));
                 let mut reader = Reader::new(&multi.commands);
                 // On the ordinary port, any shard takes a subscription.
                 let skips_channels = multi.changes_connection && self.relays_for(client);
@@ -230,18 +232,18 @@ impl Node<'_> {
                 group::transaction_need(self.group.store(), watched, commands)
             }
             kind if matches!(kind, Kind::Watch) || leaves_queue(spec, kind) => Ok(Need::Nothing),
-            _ => Need::Nothing.with(spec, session.queued_db(), args),
+            _ => Need::Nothing.with(spec, connection.queued_db(), args),
         }
     }
 
     /// Leaves a request in the input until the shard's state changes, or fails it at its deadline.
     fn hold(&mut self, client: ClientId, range: SlotRange) -> ControlFlow<(), Option<String>> {
         let now_us = self.gateway.now.mono_us;
-        let input = &mut self.session(client).input;
+        let input = &mut self.connection(client).input;
         let waited_us = now_us - *input.held_since_us.get_or_insert(now_us);
         if waited_us < self.gateway.timeout_us() {
             self.gateway.sharded.held_at_version = Some(self.group.store().shards().version());
-            self.gateway.sessions.stall(client);
+            self.gateway.connections.stall(client);
             return Break(());
         }
         Continue(Some(format!(
@@ -262,7 +264,7 @@ impl Node<'_> {
             .take_if(is_outdated)
             .is_some()
         {
-            self.gateway.sessions.wake_stalled();
+            self.gateway.connections.wake_stalled();
         }
     }
 }

@@ -12,10 +12,10 @@ use shards::Standing;
 
 use crate::client::{ClientId, ClientPort};
 use crate::commands::COMMANDS;
+use crate::connection::Connection;
+use crate::connection::blocked::Sequel;
 use crate::dispatch::{Run, Taken};
 use crate::node::Node;
-use crate::session::Session;
-use crate::session::blocked::Sequel;
 
 const CHANGE_IN_TRANSACTION: &str = "ERR a transaction cannot change a search index in a sharded cluster, \
     because it cannot wait for the other shards, nothing was done; send the command outside of MULTI";
@@ -35,12 +35,12 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> bool {
-        let session = || self.gateway.sessions.find(client);
+        let connection = || self.gateway.connections.find(client);
         let needs_all = match spec.shard_rule() {
-            Rule::Query => session().is_some_and(|it| it.queued_db() == 0),
+            Rule::Query => connection().is_some_and(|it| it.queued_db() == 0),
             Rule::IndexChange => true,
             // The first shard deletes the documents of the other databases, and drops their index in the same entry.
-            Rule::IndexRemoval => session().is_some_and(|it| {
+            Rule::IndexRemoval => connection().is_some_and(|it| {
                 it.multi().is_some() || it.db() == 0 || !deletes_documents(spec, args)
             }),
             _ => false,
@@ -57,10 +57,10 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<String>> {
         let (is_query, store) = (spec.shard_rule() == Rule::Query, self.group.store());
-        let session = self.gateway.session(client);
-        let may_relay = matches!(session.info.port, ClientPort::Data | ClientPort::Direct);
+        let connection = self.gateway.connection(client);
+        let may_relay = matches!(connection.info.port, ClientPort::Data | ClientPort::Direct);
         match store.shards().standing() {
-            _ if session.multi().is_some() => Continue(Some(match is_query {
+            _ if connection.multi().is_some() => Continue(Some(match is_query {
                 true => QUERY_IN_TRANSACTION.to_owned(),
                 false => CHANGE_IN_TRANSACTION.to_owned(),
             })),
@@ -135,13 +135,13 @@ impl Node<'_> {
     }
 }
 
-/// Returns true if the relay cannot take a session's transaction. With a query it needs an inner connection, which has
+/// Returns true if the relay cannot take a connection's transaction. With a query it needs an inner connection, which has
 /// no watches, one database, no loans, and no cursor of this node.
-pub(super) fn is_unrelayable(session: &Session, crosses: bool) -> bool {
-    let Some(multi) = session.multi().filter(|it| it.has_search) else {
+pub(super) fn is_unrelayable(connection: &Connection, crosses: bool) -> bool {
+    let Some(multi) = connection.multi().filter(|it| it.has_search) else {
         return false;
     };
-    let (mut has_query, mut needs_lane) = (false, crosses || !session.watches().is_empty());
+    let (mut has_query, mut needs_lane) = (false, crosses || !connection.watches().is_empty());
     let mut reader = Reader::new(&multi.commands);
     while let Ok(command) = reader.command() {
         let opens_cursor =
@@ -151,7 +151,7 @@ pub(super) fn is_unrelayable(session: &Session, crosses: bool) -> bool {
             Some(Rule::Query) if opens_cursor() => return true,
             rule => has_query |= rule == Some(Rule::Query),
         }
-        needs_lane |= command.db != session.db();
+        needs_lane |= command.db != connection.db();
     }
     has_query && needs_lane
 }

@@ -29,15 +29,15 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<String>> {
-        let session = self.session(client);
-        let is_short = session
+        let connection = self.connection(client);
+        let is_short = connection
             .multi()
             .is_some_and(|it| it.count <= 1 && !it.aborted);
-        if !is_short || !session.watches().is_empty() {
+        if !is_short || !connection.watches().is_empty() {
             return Continue(None);
         }
-        let (database, kind) = (session.db(), kind(spec.id));
-        let first = session
+        let (database, kind) = (connection.db(), kind(spec.id));
+        let first = connection
             .multi()
             .and_then(|it| Reader::new(&it.commands).command().ok());
         let first = first.and_then(|it| COMMANDS.by_id(it.id));
@@ -76,15 +76,15 @@ impl Node<'_> {
         if !self.is_alone(client, run) {
             return Break(Taken::No);
         }
-        let (multi, _) = self.session(client).end_transaction();
+        let (multi, _) = self.connection(client).end_transaction();
         let verdict = {
             let command = Reader::new(&multi.commands).command();
             let command = command.expect("this gateway encoded the queue");
             self.offer_to_relay(client, run, spec, &command.args)
         };
         match verdict {
-            Break(Taken::Yes) => self.session(client).relayed_mut().is_sole_command = true,
-            _ => self.session(client).resume_transaction(multi),
+            Break(Taken::Yes) => self.connection(client).relayed_mut().is_sole_command = true,
+            _ => self.connection(client).resume_transaction(multi),
         }
         verdict
     }

@@ -32,7 +32,7 @@ impl Node<'_> {
                 name(),
                 self.gateway.config.direct_addr
             ))),
-            _ if rule.needs_all_shards() && self.session(client).multi().is_some() => {
+            _ if rule.needs_all_shards() && self.connection(client).multi().is_some() => {
                 Break(Some(format!(
                     "ERR {} concerns all shards, and a transaction runs in one, nothing was done; send the \
                      command alone",

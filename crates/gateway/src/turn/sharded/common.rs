@@ -3,11 +3,11 @@
 use kv::routing::{self, Need};
 
 use crate::commands::apply_local_config;
+use crate::connection::blocked::{Awaited, Blocked};
 use crate::duties::QUORATE_SET;
 use crate::node::Node;
-use crate::session::blocked::{Awaited, Blocked};
 
-/// The start of the error of a [sequel](crate::session::blocked::Sequel).
+/// The start of the error of a [sequel](crate::connection::blocked::Sequel).
 const KEYS_ARE_GONE: &[u8] =
     b"UNCERTAIN all shards have deleted the keys, but a search index may remain; see \
     FT._LIST. Dropping it has failed with: ";
@@ -18,8 +18,8 @@ impl Node<'_> {
         let Some(client) = self.gateway.sharded.askers.remove(&token) else {
             return;
         };
-        let session = self.gateway.sessions.find(client);
-        let blocked = session.and_then(|session| session.wait.blocked.as_ref());
+        let connection = self.gateway.connections.find(client);
+        let blocked = connection.and_then(|connection| connection.wait.blocked.as_ref());
         let Some(Blocked::Deferred(deferred, Awaited::Shards)) = blocked else {
             return;
         };
@@ -35,9 +35,9 @@ impl Node<'_> {
                 _ => out.raw(reply),
             });
         // The change has deleted the client's own user.
-        let session = self.gateway.sessions.find(client);
-        if session.is_some_and(|it| !it.is_authenticated()) {
-            self.gateway.sessions.close(client);
+        let connection = self.gateway.connections.find(client);
+        if connection.is_some_and(|it| !it.is_authenticated()) {
+            self.gateway.connections.close(client);
         }
     }
 }

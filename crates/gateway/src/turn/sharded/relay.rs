@@ -1,4 +1,4 @@
-//! Runs the node's relay and its endpoint, which use the sessions as a shell does.
+//! Runs the node's relay and its endpoint, which use the connections as a shell does.
 
 use bytes::Bytes;
 use group::entry::batch::Watch;
@@ -10,11 +10,11 @@ use shards::{SlotSet, Standing};
 
 use crate::client::{ClientId, ClientInfo, ClientPort};
 use crate::common_state::lacks_users;
+use crate::connection::blocked::Blocked;
+use crate::connection::login::Round;
+use crate::connection::tracker::{Mode, Tracker};
+use crate::connection::{CatchUp, Cover, ReplyEnd};
 use crate::node::{Gateway, Node};
-use crate::session::blocked::Blocked;
-use crate::session::login::Round;
-use crate::session::tracker::{Mode, Tracker};
-use crate::session::{CatchUp, Cover, ReplyEnd};
 use crate::sharded::place;
 use crate::stats::timing::RequestKind;
 
@@ -24,8 +24,8 @@ const LAG_ENTRIES_MAX: u64 = 1_000;
 impl Gateway {
     /// Follows a relayed reply that may belong to a pop.
     fn note_relayed_pop(&mut self, client: ClientId, bytes: usize, end: ReplyEnd) {
-        self.session(client).relayed_mut().last_reply = Some(end);
-        (self.sessions).promise_relayed(client, |it| it.saturating_sub(bytes));
+        self.connection(client).relayed_mut().last_reply = Some(end);
+        (self.connections).promise_relayed(client, |it| it.saturating_sub(bytes));
         let latest_bytes = &mut self.blocked.held.relayed_bytes;
         *latest_bytes = match end {
             ReplyEnd::Cut => *latest_bytes,
@@ -77,7 +77,7 @@ impl Node<'_> {
     pub(crate) fn check_relays(&mut self) {
         let gateway = &mut *self.gateway;
         gateway.sharded.reports.forget_silent(gateway.now.mono_us);
-        gateway.sessions.account.report_bytes = gateway.sharded.reports.counted_bytes();
+        gateway.connections.account.report_bytes = gateway.sharded.reports.counted_bytes();
         if let Some(relaying) = &mut gateway.sharded.relaying {
             let overview = gateway.sharded.agent.overview(gateway.now.mono_us);
             relaying.relay.follow_clocks(overview);
@@ -105,13 +105,13 @@ impl Node<'_> {
         };
         let place = &place(self.group, self.gateway.now);
         relaying.follow_links(self.group, place.now_us, self);
-        for client in self.gateway.sessions.take_inner_orders() {
+        for client in self.gateway.connections.take_inner_orders() {
             relaying.endpoint.touch(client);
         }
         let mut reports = std::mem::take(&mut self.gateway.sharded.reports);
         let mut has_requests =
             (relaying.endpoint).serve_lanes(place, (self.group, &mut reports), self);
-        self.gateway.sessions.account.report_bytes = reports.counted_bytes();
+        self.gateway.connections.account.report_bytes = reports.counted_bytes();
         self.gateway.sharded.reports = reports;
         for (address, packet) in relaying.endpoint.poll(place, self) {
             if let Some(own) = relaying.send(place, address, packet) {
@@ -119,18 +119,18 @@ impl Node<'_> {
             }
         }
         let gateway = &mut *self.gateway;
-        (gateway.blocked.lanes).follow(&mut relaying.relay, place, &gateway.sessions);
+        (gateway.blocked.lanes).follow(&mut relaying.relay, place, &gateway.connections);
         // A reply that has arrived must not count again as the bytes of its channel.
-        gateway.sessions.account.channel_bytes = relaying.held_bytes();
+        gateway.connections.account.channel_bytes = relaying.held_bytes();
         let packets = relaying.relay.poll(place, gateway);
-        (gateway.blocked.lanes).follow(&mut relaying.relay, place, &gateway.sessions);
+        (gateway.blocked.lanes).follow(&mut relaying.relay, place, &gateway.connections);
         for (address, packet) in packets {
             if let Some(own) = relaying.send(place, address, packet) {
                 relaying.endpoint.receive(place, own, self);
                 has_requests = true;
             }
         }
-        self.gateway.sessions.account.channel_bytes = relaying.held_bytes();
+        self.gateway.connections.account.channel_bytes = relaying.held_bytes();
         let has_more = has_requests || !self.gateway.sharded.sequels.is_empty();
         self.gateway.sharded.relaying = Some(relaying);
         for (client, multi, reply) in std::mem::take(&mut self.gateway.sharded.relayed_execs) {
@@ -146,8 +146,8 @@ impl Node<'_> {
 impl Clients<ClientId> for Gateway {
     #[inline]
     fn deliver(&mut self, client: ClientId, reply: &[u8]) {
-        if let Some(session) = self.sessions.find_mut(client) {
-            let relayed = session.relayed_mut();
+        if let Some(connection) = self.connections.find_mut(client) {
+            let relayed = connection.relayed_mut();
             if let Some(start_us) = relayed.take_start_us() {
                 self.timing
                     .add(RequestKind::Relayed, 1, self.now.since_us(start_us));
@@ -159,13 +159,13 @@ impl Clients<ClientId> for Gateway {
                     .push((client, multi, reply.to_vec()));
             }
             if let Some(sequel) = relayed.sequel.take().filter(|_| !reply.starts_with(b"-")) {
-                session.begin_run(false);
+                connection.begin_run(false);
                 return self.sharded.sequels.push((client, *sequel, reply.to_vec()));
             }
-            session.reply_mode.begin();
-            session.end_reply(reply);
-            let (is_audited, end) = (session.audited.is_some(), session.output.end());
-            if session.relayed_mut().has_pops {
+            connection.reply_mode.begin();
+            connection.end_reply(reply);
+            let (is_audited, end) = (connection.audited.is_some(), connection.output.end());
+            if connection.relayed_mut().has_pops {
                 self.note_relayed_pop(client, reply.len(), ReplyEnd::of(reply, end));
             }
             if is_audited {
@@ -175,31 +175,31 @@ impl Clients<ClientId> for Gateway {
     }
 
     fn resume(&mut self, client: ClientId, is_idle: bool) {
-        let Some(session) = self.sessions.find_mut(client) else {
+        let Some(connection) = self.connections.find_mut(client) else {
             return;
         };
-        let has_input = !session.input.pending().is_empty();
+        let has_input = !connection.input.pending().is_empty();
         if is_idle {
-            session.end_relayed();
-            let relayed = session.relayed_mut();
+            connection.end_relayed();
+            let relayed = connection.relayed_mut();
             if std::mem::take(&mut relayed.has_pops) {
                 // Nothing follows a blocking pop, so the last reply is its own.
                 if let Some(end) = relayed.last_reply.take() {
                     self.blocked.lanes.answered(client, end);
                 }
-                self.sessions.promise_relayed(client, |_| 0);
+                self.connections.promise_relayed(client, |_| 0);
             }
         }
         if has_input {
-            self.sessions.wake(client);
+            self.connections.wake(client);
         }
-        self.sessions.flush(client);
+        self.connections.flush(client);
     }
 
     fn note_blocked(&mut self, client: ClientId) {
-        if let Some(session) = self.sessions.find_mut(client) {
-            session.block_in_shard();
-            self.sessions.promise_relayed(client, |_| 0);
+        if let Some(connection) = self.connections.find_mut(client) {
+            connection.block_in_shard();
+            self.connections.promise_relayed(client, |_| 0);
         }
     }
 
@@ -209,23 +209,23 @@ impl Clients<ClientId> for Gateway {
     }
 
     fn unread_bytes(&self, client: ClientId) -> usize {
-        let session = self.sessions.find(client);
-        session.map_or(0, |it| it.output.unwritten_bytes())
+        let connection = self.connections.find(client);
+        connection.map_or(0, |it| it.output.unwritten_bytes())
     }
 
     fn note_held(&mut self, client: ClientId, bytes: usize) {
-        self.sessions.set_bytes_elsewhere(client, bytes);
+        self.connections.set_bytes_elsewhere(client, bytes);
     }
 
     fn invalidate(&mut self, client: ClientId, changes: Changes) {
         if let Some(tracker) = self
-            .sessions
+            .connections
             .find(client)
             .and_then(|it| it.tracker.as_ref())
         {
             let tracking = &mut self.watchers.tracking;
             tracking.queue_changes(client, changes, &tracker.prefixes);
-            tracking.limit_queues(self.sessions.account.short_bytes());
+            tracking.limit_queues(self.connections.account.short_bytes());
         }
     }
 
@@ -234,7 +234,7 @@ impl Clients<ClientId> for Gateway {
     }
 
     fn close(&mut self, client: ClientId) {
-        self.sessions.quit(client);
+        self.connections.quit(client);
     }
 }
 
@@ -249,7 +249,7 @@ impl Sessions for Node<'_> {
             port: ClientPort::Relayed,
         };
         let now_us = self.gateway.now.mono_us;
-        self.gateway.sessions.insert(info, now_us, false)
+        self.gateway.connections.insert(info, now_us, false)
     }
 
     fn set_context(&mut self, client: ClientId, context: &Context) -> bool {
@@ -265,21 +265,21 @@ impl Sessions for Node<'_> {
         match caller.proof {
             Proof::Password(password) => self.log_in(client, &user, password),
             Proof::Confirmed => self
-                .session(client)
+                .connection(client)
                 .log_in(&user, None, Some(Round::default())),
         }
-        let session = self.session(client);
-        session.no_touch = context.no_touch;
-        session.protocol = match context.is_resp3 {
+        let connection = self.connection(client);
+        connection.no_touch = context.no_touch;
+        connection.protocol = match context.is_resp3 {
             true => Protocol::Resp3,
             false => Protocol::Resp2,
         };
-        session.select(context.database.into())
+        connection.select(context.database.into())
     }
 
     fn use_marks(&mut self, client: ClientId) {
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
-            session.inner_mut().uses_marks = true;
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
+            connection.inner_mut().uses_marks = true;
         }
     }
 
@@ -296,72 +296,72 @@ impl Sessions for Node<'_> {
             ..Tracker::default()
         };
         let gateway = &mut *self.gateway;
-        (gateway.watchers).start_tracking(&mut gateway.sessions, gateway.now, client, tracker);
-        (gateway.watchers).set_quiet_id(&mut gateway.sessions, client, tracking.quiet_id);
-        gateway.sessions.schedule_audit(client);
+        (gateway.watchers).start_tracking(&mut gateway.connections, gateway.now, client, tracker);
+        (gateway.watchers).set_quiet_id(&mut gateway.connections, client, tracking.quiet_id);
+        gateway.connections.schedule_audit(client);
     }
 
     fn take_changes(&mut self, client: ClientId) -> Changes {
-        let session = self.gateway.sessions.find_mut(client);
-        let tracker = session.and_then(|it| it.tracker.as_mut());
+        let connection = self.gateway.connections.find_mut(client);
+        let tracker = connection.and_then(|it| it.tracker.as_mut());
         tracker.map_or_else(Changes::default, |it| std::mem::take(&mut it.relayed))
     }
 
     fn take_watches(&mut self, client: ClientId) -> Vec<Watch> {
-        let session = self.gateway.sessions.find_mut(client);
-        session.map(|it| it.take_watches()).unwrap_or_default()
+        let connection = self.gateway.connections.find_mut(client);
+        connection.map(|it| it.take_watches()).unwrap_or_default()
     }
 
     fn stamp_read(&mut self, client: ClientId) {
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
-            let inner = session.inner_mut();
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
+            let inner = connection.inner_mut();
             (inner.stamps_read, inner.read_stamp) = (true, None);
         }
     }
 
     fn want_share(&mut self, client: ClientId, wanted: kv::Extent) {
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
-            session.inner_mut().wanted_share = Some(wanted.into());
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
+            connection.inner_mut().wanted_share = Some(wanted.into());
         }
     }
 
     fn want_cover(&mut self, client: ClientId, wanted: kv::Extent) {
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
             let (wanted, note) = (wanted.into(), None);
-            session.inner_mut().cover = Some(Box::new(Cover { wanted, note }));
+            connection.inner_mut().cover = Some(Box::new(Cover { wanted, note }));
         }
     }
 
     fn take_cover(&mut self, client: ClientId) -> Option<Result<kv::CoverNote, String>> {
-        let session = self.gateway.sessions.find_mut(client)?;
-        let cover = session.inner_mut().cover.take()?;
+        let connection = self.gateway.connections.find_mut(client)?;
+        let cover = connection.inner_mut().cover.take()?;
         // A read that has failed covers nothing.
         let nothing = || Ok(kv::CoverNote::default());
         (cover.note).or_else(|| self.group.store().names_lent_keys().then(nothing))
     }
 
     fn begin_confirmation(&mut self, client: ClientId) {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return;
         };
-        session.wait.catch_up = Some(CatchUp {
+        connection.wait.catch_up = Some(CatchUp {
             input_bytes: 0,
             failure: None,
         });
         // An empty run of reads ends when this node has applied its read index.
-        session.begin_run(false);
+        connection.begin_run(false);
         let plan = self.gateway.reads.gathering();
         plan.end_run(client);
         plan.arrived_us.get_or_insert(self.gateway.now.mono_us);
     }
 
     fn confirm(&mut self, client: ClientId, hashes: &mut [u32]) -> Result<bool, String> {
-        let Some(session) = self.gateway.sessions.find_mut(client) else {
+        let Some(connection) = self.gateway.connections.find_mut(client) else {
             return Ok(false);
         };
         match (
-            session.wait.catch_up.take().map(|it| it.failure),
-            session.inner_mut().read_stamp.take(),
+            connection.wait.catch_up.take().map(|it| it.failure),
+            connection.inner_mut().read_stamp.take(),
         ) {
             (Some(Some(failure)), _) => Err(failure.of_read(self.group.cause())),
             (Some(None), Some(stamp)) => Ok(self.group.store().is_unchanged(hashes, &stamp)),
@@ -370,13 +370,13 @@ impl Sessions for Node<'_> {
     }
 
     fn set_written(&mut self, client: ClientId, index: u64) {
-        if let Some(session) = self.gateway.sessions.find_mut(client) {
-            session.last_logged = session.last_logged.max(LogIndex(index));
+        if let Some(connection) = self.gateway.connections.find_mut(client) {
+            connection.last_logged = connection.last_logged.max(LogIndex(index));
         }
     }
 
     fn waiting_read(&self, client: ClientId) -> Option<&[Vec<u8>]> {
-        match &self.gateway.sessions.find(client)?.wait.blocked {
+        match &self.gateway.connections.find(client)?.wait.blocked {
             Some(Blocked::Streams { wait, .. }) => Some(&wait.args),
             _ => None,
         }
@@ -396,29 +396,29 @@ impl Sessions for Node<'_> {
 
     fn has_pops(&self, client: ClientId) -> bool {
         self.gateway.blocked.keys.pops.has_unsent(client)
-            && !self.gateway.sessions.is_output_dropped(client)
+            && !self.gateway.connections.is_output_dropped(client)
     }
 
     fn release_pops(&mut self, client: ClientId) {
-        if !self.gateway.sessions.is_output_dropped(client) {
+        if !self.gateway.connections.is_output_dropped(client) {
             self.gateway.blocked.keys.pops.count_as_sent(client);
         }
     }
 
     fn activity(&self, client: ClientId) -> Activity {
-        match self.gateway.sessions.find(client) {
+        match self.gateway.connections.find(client) {
             // The relay must not take the requests of dropped replies for requests that did not run.
-            Some(session) if session.output.is_dropped() => Activity::Running,
-            Some(session) if session.waits_for_data() => Activity::Waiting,
-            Some(session) if session.has_run_in_flight() => Activity::Running,
-            Some(session) if !session.input.pending().is_empty() => Activity::Waiting,
+            Some(connection) if connection.output.is_dropped() => Activity::Running,
+            Some(connection) if connection.waits_for_data() => Activity::Waiting,
+            Some(connection) if connection.has_run_in_flight() => Activity::Running,
+            Some(connection) if !connection.input.pending().is_empty() => Activity::Waiting,
             _ => Activity::Idle,
         }
     }
 
     fn is_closing(&self, client: ClientId) -> bool {
         self.gateway
-            .sessions
+            .connections
             .find(client)
             .is_none_or(|it| it.is_closing())
     }

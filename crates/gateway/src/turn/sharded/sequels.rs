@@ -5,15 +5,15 @@ use kv::routing::deletes_documents;
 use shards::common::Change;
 
 use crate::client::ClientId;
+use crate::connection::blocked::{Awaited, Hole, OpenReply, Sequel};
 use crate::node::Node;
-use crate::session::blocked::{Awaited, Hole, OpenReply, Sequel};
 use crate::stats::slowlog::shortened;
 
 impl Node<'_> {
     /// Begins a sequel with the relay's reply. The client has one run in flight for it.
     pub(super) fn begin_sequel(&mut self, client: ClientId, sequel: Sequel, reply: Vec<u8>) {
         match sequel.spec.shard_rule() {
-            _ if self.gateway.sessions.find(client).is_none() => {}
+            _ if self.gateway.connections.find(client).is_none() => {}
             ShardRule::Query => self.join_shares(client, sequel, reply),
             _ => self.drop_indexes(client, &sequel),
         }
@@ -23,15 +23,15 @@ impl Node<'_> {
     fn join_shares(&mut self, client: ClientId, sequel: Sequel, shares: Vec<u8>) {
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         let seed = gateway.random.next_u64();
-        let session = gateway.session(client);
-        session.reply_mode.begin();
-        let is_silent = session.reply_mode.is_silent();
-        session.reply_mode.end();
+        let connection = gateway.connection(client);
+        connection.reply_mode.begin();
+        let is_silent = connection.reply_mode.is_silent();
+        connection.reply_mode.end();
         if is_silent {
-            session.end_run();
-            return gateway.sessions.wake(client);
+            connection.end_run();
+            return gateway.connections.wake(client);
         }
-        let asker = (session.db(), session.protocol, seed);
+        let asker = (connection.db(), connection.protocol, seed);
         let hole = Hole {
             args: shortened(
                 &Vec::from_iter(sequel.args.iter().map(Vec::as_slice)),
@@ -52,7 +52,7 @@ impl Node<'_> {
             witness: None,
         });
         let now_us = gateway.now.mono_us;
-        (gateway.blocked).begin_query_wait(&mut gateway.sessions, now_us, client, reply);
+        (gateway.blocked).begin_query_wait(&mut gateway.connections, now_us, client, reply);
     }
 
     /// Asks the first shard to drop the indexes whose keys all shards have deleted.
@@ -73,7 +73,7 @@ impl Node<'_> {
         };
         let times_us = (gateway.now.mono_us, gateway.timeout_us());
         gateway.sharded.change(client, change, times_us);
-        gateway.session(client).end_run();
+        gateway.connection(client).end_run();
         let deferred = gateway.defer(client, spec, &args);
         gateway.wait_for(deferred, Awaited::Shards, None);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::commands::reply::{NOT_AN_INTEGER, SYNTAX, integer, is};
-use crate::session::blocked::MigratedKey;
+use crate::connection::blocked::MigratedKey;
 
 /// Redis uses this in place of a timeout that is not positive.
 const DEFAULT_TIMEOUT_MS: u64 = 1_000;

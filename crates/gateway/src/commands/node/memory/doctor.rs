@@ -61,7 +61,7 @@ fn losses(node: &Node) -> impl Iterator<Item = String> {
         &node.gateway,
         node.group.store().index_totals().unloaded_count,
     );
-    let evicted = gateway.sessions.account.evicted_count - gateway.stats.base.evicted_clients;
+    let evicted = gateway.connections.account.evicted_count - gateway.stats.base.evicted_clients;
     let indexes = (unloaded > 0).then(|| format!(
         "This node lacks the memory for {unloaded} of its search indexes, whose queries get OOM. Add \
          memory, delete keys, or drop an index."

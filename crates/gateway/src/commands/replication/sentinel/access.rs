@@ -7,15 +7,15 @@ use kv::CommandSpec;
 use kv::users::Sha256;
 
 use crate::client::{ClientId, ClientPort};
+use crate::connection::Connection;
 use crate::node::Node;
-use crate::session::Session;
 
 /// Bounds the memory of a client that may have given no password.
 const SUBSCRIPTIONS_MAX: usize = 32;
 
 /// Returns true if only `sentinel-password` counts on this connection, and no user's password.
-pub(crate) fn excludes_users(session: &Session) -> bool {
-    session.is_sentinel_client() || session.info.port == ClientPort::Sentinel
+pub(crate) fn excludes_users(connection: &Connection) -> bool {
+    connection.is_sentinel_client() || connection.info.port == ClientPort::Sentinel
 }
 
 /// Logs a client in as a Sentinel client if the password is right. The user's name does not matter.
@@ -24,20 +24,20 @@ pub(in crate::commands) fn log_in(node: &mut Node, client: ClientId, password: &
     let is_right = match &node.gateway.config.sentinel.password {
         Some(own) => Sha256::of(own.as_bytes()) == Sha256::of(password),
         // Some clients send the password of the data to their Sentinels too.
-        None => node.session(client).is_sentinel_client(),
+        None => node.connection(client).is_sentinel_client(),
     };
-    let session = node.session(client);
-    if is_right && !session.is_authenticated() {
-        session.log_in_to_sentinel(true);
+    let connection = node.connection(client);
+    if is_right && !connection.is_authenticated() {
+        connection.log_in_to_sentinel(true);
     }
     is_right
 }
 
 /// Returns true if a Sentinel client sets an option that concerns only data. Libraries set those on all their
 /// connections, so the answer is OK. They must have no effect, because tracking would reveal the names of keys.
-pub(crate) fn ignores(session: &Session, spec: &CommandSpec) -> bool {
-    session.is_sentinel_client()
-        && !session.is_authenticated()
+pub(crate) fn ignores(connection: &Connection, spec: &CommandSpec) -> bool {
+    connection.is_sentinel_client()
+        && !connection.is_authenticated()
         && spec.container == "client"
         && matches!(
             spec.name,
@@ -48,7 +48,7 @@ pub(crate) fn ignores(session: &Session, spec: &CommandSpec) -> bool {
 /// Returns the error reply if a Sentinel client may not make this request.
 pub(crate) fn refusal(
     node: &Node,
-    session: &Session,
+    connection: &Connection,
     spec: &CommandSpec,
     args: &[&[u8]],
 ) -> Option<String> {
@@ -59,7 +59,7 @@ pub(crate) fn refusal(
                 .to_owned(),
         ),
         ("", "subscribe" | "psubscribe")
-            if session.subscription_count() + args.len() - 1 > SUBSCRIPTIONS_MAX =>
+            if connection.subscription_count() + args.len() - 1 > SUBSCRIPTIONS_MAX =>
         {
             Some(format!(
                 "ERR a Sentinel client may have {SUBSCRIPTIONS_MAX} subscriptions, none was added"

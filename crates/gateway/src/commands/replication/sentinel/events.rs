@@ -53,18 +53,18 @@ fn announce_switch(node: &mut Node, master: NodeId) {
     let (old_host, old_port) = host_and_port(&old_address);
     let old = format!("{} {old_host} {old_port}", master_name(node));
     let is_down = gone.is_some();
-    for client in node.gateway.sessions.select(|it| it.is_subscribed()) {
+    for client in node.gateway.connections.select(|it| it.is_subscribed()) {
         let (host, port) = endpoint(node, client, master);
         let switch = format!("{old} {host} {port}");
         let replica = replica_text(node, client, (old_host, old_port), master);
-        let sessions = &mut node.gateway.sessions;
+        let connections = &mut node.gateway.connections;
         // node-redis listens for the events around the switch, and not for the switch.
         if is_down {
-            send_event(sessions, client, "+sdown", &format!("master {old}"));
+            send_event(connections, client, "+sdown", &format!("master {old}"));
         }
-        send_event(sessions, client, SWITCH_MASTER, &switch);
+        send_event(connections, client, SWITCH_MASTER, &switch);
         if !is_down {
-            send_event(sessions, client, "+slave", &replica);
+            send_event(connections, client, "+slave", &replica);
         }
     }
     node.gateway.watchers.masters.forget();
@@ -82,9 +82,9 @@ fn announce_replicas(node: &mut Node, master: NodeId) {
             false if down.insert(id) => "+sdown",
             _ => continue,
         };
-        for client in node.gateway.sessions.select(|it| it.is_subscribed()) {
+        for client in node.gateway.connections.select(|it| it.is_subscribed()) {
             let replica = replica_text(node, client, endpoint(node, client, id), master);
-            send_event(&mut node.gateway.sessions, client, channel, &replica);
+            send_event(&mut node.gateway.connections, client, channel, &replica);
         }
     }
 }

@@ -171,8 +171,8 @@ pub(super) fn replicas(node: &Node, client: ClientId) -> Vec<Instance> {
 
 /// Describes the other nodes by the kind of port that the client uses, since its login fits that kind.
 pub(super) fn sentinels(node: &Node, client: ClientId) -> Vec<Instance> {
-    let session = node.gateway.sessions.find(client);
-    let kind = session.map(|it| it.info.port).unwrap_or_default();
+    let connection = node.gateway.connections.find(client);
+    let kind = connection.map(|it| it.info.port).unwrap_or_default();
     let describe = |(id, member): (NodeId, &group::Member)| {
         let (host, client_port) = endpoint(node, client, id);
         let port = match kind {

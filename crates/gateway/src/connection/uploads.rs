@@ -5,23 +5,23 @@
 
 use crate::client::ClientId;
 
-use super::table::Sessions;
+use super::table::Connections;
 
 /// The longest turn of a client that sends slowly, or has stopped.
 const TURN_US: u64 = 250_000;
 
-impl Sessions {
+impl Connections {
     /// Returns false if a client whose memory was just recounted must wait for its turn, which resumes it.
     pub(crate) fn may_upload(&mut self, client: ClientId) -> bool {
-        let Some((session, account)) = self.find_with_account(client) else {
+        let Some((connection, account)) = self.find_with_account(client) else {
             return false;
         };
-        if !session.holdings.is_queued {
-            let uploads = session.upload_bytes() > 0 && !session.input.has_stalled_request();
+        if !connection.holdings.is_queued {
+            let uploads = connection.upload_bytes() > 0 && !connection.input.has_stalled_request();
             if !uploads || !account.has_many_uploads() {
                 return true;
             }
-            session.holdings.is_queued = true;
+            connection.holdings.is_queued = true;
             self.uploaders.push_back(client);
         }
         self.uploaders.front() == Some(&client)
@@ -30,8 +30,8 @@ impl Sessions {
     /// Notes that a client's upload has started to run.
     #[cold]
     pub(crate) fn end_upload(&mut self, client: ClientId) {
-        if let Some((session, account)) = self.find_with_account(client) {
-            session.audit(account);
+        if let Some((connection, account)) = self.find_with_account(client) {
+            connection.audit(account);
         }
         if self.uploaders.front() == Some(&client) {
             self.pass_turn();
@@ -55,8 +55,8 @@ impl Sessions {
     }
 
     fn pass_turn(&mut self) {
-        if let Some(session) = self.uploaders.pop_front().and_then(|it| self.find_mut(it)) {
-            session.holdings.is_queued = false;
+        if let Some(connection) = self.uploaders.pop_front().and_then(|it| self.find_mut(it)) {
+            connection.holdings.is_queued = false;
         }
         self.upload_turn_us = None;
         if let Some(&next) = self.uploaders.front() {

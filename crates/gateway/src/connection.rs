@@ -43,18 +43,18 @@ use self::tracker::Tracker;
 
 pub(crate) use self::output::ReplyEnd;
 pub(crate) use self::relayed::{ContextFacts, Cover};
+pub(crate) use self::table::Connections;
 pub use self::table::Orders;
-pub(crate) use self::table::Sessions;
 pub(crate) use self::transaction::Multi;
 
-/// The largest empty buffer that a session keeps.
+/// The largest empty buffer that a connection keeps.
 const BUFFER_RETAINED_MAX: usize = 64 << 10;
 
 /// The state of one client's connection on its gateway. None of it is replicated.
 ///
 /// The crate sees plain values, and the parts that guard their own fields, so that borrows can split.
 #[derive(Debug, Default)]
-pub(crate) struct Session {
+pub(crate) struct Connection {
     /// The id shown by CLIENT ID. No other client of the cluster has it.
     pub(crate) id: u64,
     /// Its id when it connected. That differs if the node has learnt the number of its shard since.
@@ -145,11 +145,11 @@ pub(crate) struct Session {
     runs: Runs,
     /// Present once the client has used the relay.
     relayed: Option<Box<Relayed>>,
-    /// Present once a relay has asked this session for more than ordinary replies.
+    /// Present once a relay has asked this connection for more than ordinary replies.
     inner: Option<Box<Inner>>,
-    /// The id of the client whose relayed writes cause no invalidation in this session.
+    /// The id of the client whose relayed writes cause no invalidation in this connection.
     pub(crate) quiet_id: Option<u64>,
-    /// True if the session is in the list of runnable sessions.
+    /// True if the connection is in the list of runnable connections.
     is_runnable: bool,
     /// True if the session is in the list of sessions with output.
     is_flushing: bool,
@@ -267,9 +267,9 @@ impl ReplyMode {
     }
 }
 
-impl Session {
+impl Connection {
     fn new(id: u64, info: ClientInfo, now_us: u64, authenticated: bool) -> Self {
-        Session {
+        Connection {
             id,
             first_id: id,
             info,
@@ -277,7 +277,7 @@ impl Session {
             active_us: now_us,
             heard_us: now_us,
             authenticated,
-            ..Session::default()
+            ..Connection::default()
         }
     }
 
@@ -366,13 +366,13 @@ impl Session {
         self.multi.is_some() || !self.watches.is_empty()
     }
 
-    /// Returns true after [`Sessions::close`].
+    /// Returns true after [`Connections::close`].
     #[inline]
     pub(crate) fn is_closing(&self) -> bool {
         self.life != Life::Open
     }
 
-    /// Returns true after [`Sessions::quit`], until [`Sessions::close`].
+    /// Returns true after [`Connections::quit`], until [`Connections::close`].
     pub(crate) fn has_quit(&self) -> bool {
         self.life == Life::Quitting
     }

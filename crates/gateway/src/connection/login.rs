@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv::users::{Caller, HiddenDatabases, Proof, Sha256, User, UserId};
 use kv::{CommandFlags, CommandSpec, CommandTable};
 
-use super::{Session, Sessions};
+use super::{Connection, Connections};
 use crate::audit::{self, Actor, Unanswered, text};
 use crate::client::ClientId;
 
@@ -47,7 +47,7 @@ pub(crate) struct Delay {
     pub(crate) file_request: u64,
 }
 
-impl Session {
+impl Connection {
     /// Makes the connection `user`. It is logged in if there is a `round` to confirm that.
     pub(crate) fn log_in(&mut self, user: &User, password: Option<Sha256>, round: Option<Round>) {
         self.authenticated = round.is_some();
@@ -180,14 +180,16 @@ impl Round {
     pub(crate) const NEVER: Round = Round(u64::MAX);
 }
 
-impl audit::Clients for Sessions {
+impl audit::Clients for Connections {
     fn actor(&self, client: ClientId) -> Option<Actor> {
-        let session = self.find(client)?;
-        let user = session.is_authenticated().then(|| session.login.name());
+        let connection = self.find(client)?;
+        let user = connection
+            .is_authenticated()
+            .then(|| connection.login.name());
         Some(Actor {
             user: text(user.unwrap_or_default()),
-            address: session.info.peer_addr.clone(),
-            name: text(session.name.bytes()),
+            address: connection.info.peer_addr.clone(),
+            name: text(connection.name.bytes()),
         })
     }
 

@@ -29,7 +29,7 @@ const HOLDING_BYTES_MIN: usize = 32 << 20;
 /// The count of the waiting bytes, and its limit.
 #[derive(Debug)]
 pub(crate) struct Account {
-    /// The sum of the sessions' charges.
+    /// The sum of the connections' charges.
     pub(super) own_bytes: usize,
     /// The bytes of all shared pieces. A piece subtracts itself when its last reader drops it.
     shared_bytes: Arc<AtomicUsize>,
@@ -46,7 +46,7 @@ pub(crate) struct Account {
     pub(crate) bytes_max: usize,
     /// The requests that the shell has read ahead for all clients.
     pub(super) read_ahead_bytes: usize,
-    /// The sessions' memory that the fields above lack, as of their last audits.
+    /// The connections' memory that the fields above lack, as of their last audits.
     pub(super) session_bytes: usize,
     /// The part of it that is charged as holdings, and its limit.
     pub(super) holding_bytes: usize,
@@ -79,7 +79,7 @@ impl Default for Account {
 }
 
 impl Account {
-    /// Replaces one session's charge.
+    /// Replaces one connection's charge.
     pub(super) fn recharge(&mut self, old_bytes: usize, new_bytes: usize) {
         self.own_bytes = self.own_bytes - old_bytes + new_bytes;
     }
@@ -104,7 +104,7 @@ impl Account {
         self.upload_bytes > self.holding_bytes_max / 8
     }
 
-    /// Returns all memory of the sessions, charged or not.
+    /// Returns all memory of the connections, charged or not.
     pub(crate) fn allocated_bytes(&self) -> usize {
         self.bytes() + self.read_ahead_bytes + self.session_bytes
     }

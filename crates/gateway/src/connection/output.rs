@@ -41,7 +41,7 @@ pub(crate) struct OutputBuffer {
     /// The newest bytes. They are pending from `start` on.
     pub(crate) buffer: Vec<u8>,
     start: usize,
-    /// True while a running command of this session has the buffer.
+    /// True while a running command of this connection has the buffer.
     is_lent: bool,
     /// The number of bytes ever written.
     written_bytes: u64,

@@ -1,22 +1,22 @@
 //! A client's *holdings*: the memory that it takes apart from its output.
 //!
-//! An *audit* measures a session in constant time. It follows some ticks after a request or a reply, so a busy
+//! An *audit* measures a connection in constant time. It follows some ticks after a request or a reply, so a busy
 //! client causes a few audits a second, and an idle one causes none. A large request or transaction is audited
 //! while it arrives, and so is a change of its labels, or of the names that it subscribes to, watches or tracks.
 //!
 //! Such an audit only recounts memory. It has nothing to do with the audit log, which is in module `audit`.
 
-use super::Session;
+use super::Connection;
 use super::account::{Account, FREE_BYTES};
 use super::blocked::Blocked;
 
-/// The bytes of a name's places in the sets of its session and of the node.
+/// The bytes of a name's places in the sets of its connection and of the node.
 const NAME_BYTES: usize = 320;
 
 /// The size from which a request or transaction is an [upload](super::uploads).
 const UPLOAD_BYTES_MIN: usize = 64 << 10;
 
-/// The counts of one session.
+/// The counts of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Holdings {
     /// The sum of [`name_bytes`] over the subscriptions.
@@ -25,7 +25,7 @@ pub(crate) struct Holdings {
     pub(crate) prefix_bytes: usize,
     /// The length of all watched keys.
     pub(super) watch_bytes: usize,
-    /// The session's shares of the account's sums, as of its last audit.
+    /// The connection's shares of the account's sums, as of its last audit.
     pub(super) allocated_bytes: usize,
     pub(super) charged_bytes: usize,
     pub(super) upload_bytes: usize,
@@ -43,7 +43,7 @@ pub(crate) fn name_bytes(name: &[u8]) -> usize {
 }
 
 impl Holdings {
-    /// Replaces the session's shares of the account's sums.
+    /// Replaces the connection's shares of the account's sums.
     pub(super) fn recharge(
         &mut self,
         account: &mut Account,
@@ -58,7 +58,7 @@ impl Holdings {
             (allocated, charged, upload);
     }
 
-    /// Returns the session's share of all holdings, as of its last audit.
+    /// Returns the connection's share of all holdings, as of its last audit.
     pub(crate) fn charged_bytes(&self) -> usize {
         self.charged_bytes
     }
@@ -68,7 +68,7 @@ impl Holdings {
         self.audited_name_bytes = None;
     }
 
-    /// Returns true if a request or a reply must call [`Sessions::schedule_audit`](super::Sessions::schedule_audit).
+    /// Returns true if a request or a reply must call [`Connections::schedule_audit`](super::Connections::schedule_audit).
     #[inline]
     pub(crate) fn needs_audit(&self) -> bool {
         !self.awaits_audit || self.is_outdated()
@@ -85,7 +85,7 @@ impl Holdings {
     }
 }
 
-impl Session {
+impl Connection {
     /// Brings the account up to date.
     pub(super) fn audit(&mut self, account: &mut Account) {
         let allocated_bytes =
@@ -111,7 +111,7 @@ impl Session {
         if bytes < UPLOAD_BYTES_MIN { 0 } else { bytes }
     }
 
-    /// Returns true if the upload of the last audit has left the session.
+    /// Returns true if the upload of the last audit has left the connection.
     #[inline]
     pub(crate) fn has_ended_upload(&self) -> bool {
         self.holdings.upload_bytes > 0 && self.upload_bytes() < self.holdings.upload_bytes / 2
@@ -124,7 +124,7 @@ impl Session {
     }
 
     fn buffer_bytes(&self) -> usize {
-        size_of::<Session>()
+        size_of::<Connection>()
             + self.input.allocated_bytes()
             + self.multi().map_or(0, |it| it.commands.capacity())
             + self.put_aside.as_ref().map_or(0, |it| it.memory())

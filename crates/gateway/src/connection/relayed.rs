@@ -6,7 +6,7 @@ use kv::users::Caller;
 use resp::Protocol;
 
 use super::blocked::Sequel;
-use super::{Multi, ReplyEnd, Session};
+use super::{Connection, Multi, ReplyEnd};
 
 /// The state of a client that uses this node's relay.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl Relayed {
     }
 }
 
-/// The state of a session at the far end of a relay's inner connection.
+/// The state of a connection at the far end of a relay's inner connection.
 #[derive(Debug, Default)]
 pub(crate) struct Inner {
     /// True if the relay knows the marks of [`relay::Sessions::use_marks`].
@@ -79,7 +79,7 @@ pub(crate) struct Cover {
     pub(crate) note: Option<Result<kv::CoverNote, String>>,
 }
 
-impl Session {
+impl Connection {
     /// Returns the part for the relay, which the first call creates.
     #[inline]
     pub(crate) fn relayed_mut(&mut self) -> &mut Relayed {

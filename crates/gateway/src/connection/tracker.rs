@@ -20,7 +20,7 @@ pub(crate) struct Tracker {
     pub(crate) prefixes: BTreeSet<Bytes>,
     /// CLIENT CACHING has reversed the mode's default for the next command or transaction.
     pub(crate) is_reversed: bool,
-    /// The invalidations of a relay's session, until the endpoint takes them.
+    /// The invalidations of a relay's connection, until the endpoint takes them.
     pub(crate) relayed: relay::Changes,
 }
 

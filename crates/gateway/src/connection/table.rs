@@ -1,4 +1,4 @@
-//! The sessions of a node, and the lists of those that need attention.
+//! The connections of a node, and the lists of those that need attention.
 
 mod invariants;
 
@@ -12,14 +12,14 @@ use crate::client::{ClientId, ClientInfo, ClientPort, Witness};
 
 use super::account::{Account, Message};
 use super::ids::Ids;
-use super::{Life, Session};
+use super::{Connection, Life};
 
-/// The ticks from a session's activity to its audit, the recount of its memory. All its requests in that time share one.
+/// The ticks from a connection's activity to its audit, the recount of its memory. All its requests in that time share one.
 const AUDIT_DELAY_TICKS: u64 = 25;
 
-/// The sessions of this node, found by slot.
+/// The connections of this node, found by slot.
 #[derive(Debug, Default)]
-pub(crate) struct Sessions {
+pub(crate) struct Connections {
     slots: Vec<Slot>,
     free: Vec<u32>,
     count: usize,
@@ -44,21 +44,21 @@ pub(crate) struct Sessions {
     /// Invariant: exactly these have `awaits_audit`.
     audits: VecDeque<(u64, ClientId)>,
     tick_count: u64,
-    /// Counts the sessions' output. [`Sessions::flush`] keeps it up to date.
+    /// Counts the connections' output. [`Connections::flush`] keeps it up to date.
     pub(crate) account: Account,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
     generation: u32,
-    session: Option<Box<Session>>,
+    connection: Option<Box<Connection>>,
 }
 
-impl Sessions {
+impl Connections {
     pub(crate) fn new(shard: Option<ShardId>, node: NodeId, incarnation: u64) -> Self {
-        Sessions {
+        Connections {
             ids: Ids::new(shard, node, incarnation),
-            ..Sessions::default()
+            ..Connections::default()
         }
     }
 
@@ -70,14 +70,19 @@ impl Sessions {
         let before = self.ids.range();
         self.ids.shard = Some(shard);
         if self.ids.range() != before {
-            let sessions = self.slots.iter_mut().filter_map(|it| it.session.as_mut());
-            let mut sessions = Vec::from_iter(sessions);
-            sessions.sort_unstable_by_key(|it| it.id);
-            sessions.into_iter().for_each(|it| it.id = self.ids.take());
+            let connections = self
+                .slots
+                .iter_mut()
+                .filter_map(|it| it.connection.as_mut());
+            let mut connections = Vec::from_iter(connections);
+            connections.sort_unstable_by_key(|it| it.id);
+            connections
+                .into_iter()
+                .for_each(|it| it.id = self.ids.take());
         }
     }
 
-    /// Adds a session and returns its id.
+    /// Adds a connection and returns its id.
     pub(crate) fn insert(
         &mut self,
         info: ClientInfo,
@@ -87,14 +92,14 @@ impl Sessions {
         let id = self.ids.take();
         self.total += 1;
         self.inner_count += usize::from(info.port == ClientPort::Relayed);
-        let session = Box::new(Session::new(id, info, now_us, authenticated));
+        let connection = Box::new(Connection::new(id, info, now_us, authenticated));
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot::default());
             (self.slots.len() - 1) as u32
         });
         let entry = &mut self.slots[slot as usize];
         entry.generation = entry.generation.wrapping_add(1);
-        entry.session = Some(session);
+        entry.connection = Some(connection);
         self.count += 1;
         let generation = entry.generation;
         let client = ClientId { slot, generation };
@@ -102,47 +107,47 @@ impl Sessions {
         client
     }
 
-    /// Removes a session; `None` if it is gone already.
-    pub(crate) fn remove(&mut self, client: ClientId) -> Option<Box<Session>> {
+    /// Removes a connection; `None` if it is gone already.
+    pub(crate) fn remove(&mut self, client: ClientId) -> Option<Box<Connection>> {
         let entry = self.slots.get_mut(client.slot())?;
         if entry.generation != client.generation {
             return None;
         }
-        let mut session = entry.session.take()?;
-        session.holdings.recharge(&mut self.account, 0, 0, 0);
-        self.account.recharge(session.output.charged_bytes, 0);
-        self.account.read_ahead_bytes -= session.input.read_ahead_bytes;
-        self.account.relayed_promised_bytes -= session.promised_bytes();
+        let mut connection = entry.connection.take()?;
+        connection.holdings.recharge(&mut self.account, 0, 0, 0);
+        self.account.recharge(connection.output.charged_bytes, 0);
+        self.account.read_ahead_bytes -= connection.input.read_ahead_bytes;
+        self.account.relayed_promised_bytes -= connection.promised_bytes();
         self.stalled.remove(&client);
         self.free.push(client.slot);
         self.count -= 1;
-        self.inner_count -= usize::from(session.info.port == ClientPort::Relayed);
-        Some(session)
+        self.inner_count -= usize::from(connection.info.port == ClientPort::Relayed);
+        Some(connection)
     }
 
-    /// Returns the session, or `None` if its client is gone.
+    /// Returns the connection, or `None` if its client is gone.
     #[inline]
-    pub(crate) fn find(&self, client: ClientId) -> Option<&Session> {
+    pub(crate) fn find(&self, client: ClientId) -> Option<&Connection> {
         let entry = self.slots.get(client.slot())?;
         if entry.generation != client.generation {
             return None;
         }
-        entry.session.as_deref()
+        entry.connection.as_deref()
     }
 
-    /// Returns the session, or `None` if its client is gone.
+    /// Returns the connection, or `None` if its client is gone.
     #[inline]
-    pub(crate) fn find_mut(&mut self, client: ClientId) -> Option<&mut Session> {
+    pub(crate) fn find_mut(&mut self, client: ClientId) -> Option<&mut Connection> {
         let entry = self.slots.get_mut(client.slot())?;
         if entry.generation != client.generation {
             return None;
         }
-        entry.session.as_deref_mut()
+        entry.connection.as_deref_mut()
     }
 
-    /// Returns the session of a connected client. Panics if the client is gone, which the caller must rule out.
+    /// Returns the connection of a connected client. Panics if the client is gone, which the caller must rule out.
     #[inline]
-    pub(crate) fn connected(&mut self, client: ClientId) -> &mut Session {
+    pub(crate) fn connected(&mut self, client: ClientId) -> &mut Connection {
         self.find_mut(client).expect("the client is connected")
     }
 
@@ -151,28 +156,28 @@ impl Sessions {
         self.find(client).is_some_and(|it| it.output.is_dropped())
     }
 
-    /// Returns all sessions, by slot.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (ClientId, &Session)> {
+    /// Returns all connections, by slot.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ClientId, &Connection)> {
         self.slots.iter().enumerate().filter_map(|(slot, entry)| {
-            let session = entry.session.as_deref()?;
+            let connection = entry.connection.as_deref()?;
             Some((
                 ClientId {
                     slot: slot as u32,
                     generation: entry.generation,
                 },
-                session,
+                connection,
             ))
         })
     }
 
     /// Returns the clients that have a socket on this node. Commands see no session of a relay.
-    pub(crate) fn clients(&self) -> impl Iterator<Item = (ClientId, &Session)> {
+    pub(crate) fn clients(&self) -> impl Iterator<Item = (ClientId, &Connection)> {
         self.iter()
             .filter(|(_, it)| it.info.port != ClientPort::Relayed)
     }
 
     /// Finds a client by its CLIENT ID. It may not know that its node has changed that since.
-    pub(crate) fn find_by_id(&self, id: u64) -> Option<(ClientId, &Session)> {
+    pub(crate) fn find_by_id(&self, id: u64) -> Option<(ClientId, &Connection)> {
         self.clients()
             .find(|(_, it)| it.id == id || it.first_id == id)
     }
@@ -196,21 +201,21 @@ impl Sessions {
     pub(crate) fn quit(&mut self, client: ClientId) {
         if (self.find(client)).is_some_and(|it| matches!(it.life, Life::Open | Life::Cut)) {
             self.close(client);
-            if let Some(session) = self.find_mut(client)
-                && !session.output.is_dropped()
+            if let Some(connection) = self.find_mut(client)
+                && !connection.output.is_dropped()
             {
-                session.life = Life::Quitting;
+                connection.life = Life::Quitting;
             }
         }
     }
 
     /// Disconnects a client after a short attempt to write its output. Its further input is ignored.
     pub(crate) fn close(&mut self, client: ClientId) {
-        if let Some(session) = self.find_mut(client)
-            && session.life != Life::Closing
+        if let Some(connection) = self.find_mut(client)
+            && connection.life != Life::Closing
         {
-            session.life = Life::Closing;
-            match session.info.port {
+            connection.life = Life::Closing;
+            match connection.info.port {
                 ClientPort::Relayed => self.flush(client),
                 _ => self.orders.close.push(client),
             }
@@ -220,8 +225,8 @@ impl Sessions {
 
     /// Disconnects a sidecar's client, and says why.
     pub(crate) fn close_with(&mut self, client: ClientId, notice: &crate::resumption::Notice) {
-        if let Some(session) = self.find_mut(client).filter(|it| !it.is_closing()) {
-            notice.write(&mut session.output.buffer);
+        if let Some(connection) = self.find_mut(client).filter(|it| !it.is_closing()) {
+            notice.write(&mut connection.output.buffer);
             self.flush(client);
         }
         self.close(client);
@@ -229,8 +234,8 @@ impl Sessions {
 
     /// Lets the shell write a client's held output up to a position, or all of it.
     pub(crate) fn release_output(&mut self, client: ClientId, end: Option<u64>) {
-        if let Some(session) = self.find_mut(client)
-            && session.output.release(end)
+        if let Some(connection) = self.find_mut(client)
+            && connection.output.release(end)
         {
             self.flush(client);
         }
@@ -238,13 +243,13 @@ impl Sessions {
 
     /// Appends a message to a client's output, and flushes it.
     pub(crate) fn send(&mut self, client: ClientId, message: &mut Message) {
-        if let Some((session, account)) = self.find_with_account(client) {
+        if let Some((connection, account)) = self.find_with_account(client) {
             if message.bytes().len() > group::LARGE_WRITE_BYTES {
-                session.output.excuse(message.bytes().len());
+                connection.output.excuse(message.bytes().len());
             }
             match message.share(account) {
-                Some(piece) => session.output.push_shared(piece, account),
-                None => session.output.push(message.bytes()),
+                Some(piece) => connection.output.push_shared(piece, account),
+                None => connection.output.push(message.bytes()),
             }
             self.flush(client);
         }
@@ -253,13 +258,15 @@ impl Sessions {
     /// Notes that a client has output for the shell to write. That can overdraw the account, and so
     /// disconnect any client.
     pub(crate) fn flush(&mut self, client: ClientId) {
-        let Some(session) = self.find_mut(client) else {
+        let Some(connection) = self.find_mut(client) else {
             return;
         };
-        let (is_counted, needs_audit) =
-            (session.output.is_counted(), session.holdings.needs_audit());
-        if !std::mem::replace(&mut session.is_flushing, true) {
-            match session.info.port {
+        let (is_counted, needs_audit) = (
+            connection.output.is_counted(),
+            connection.holdings.needs_audit(),
+        );
+        if !std::mem::replace(&mut connection.is_flushing, true) {
+            match connection.info.port {
                 ClientPort::Relayed => self.inner_orders.push(client),
                 _ => self.orders.flush.push(client),
             }
@@ -279,17 +286,17 @@ impl Sessions {
         client: ClientId,
         count: usize,
         now_us: u64,
-    ) -> Option<&mut Session> {
-        let session = self.find_mut(client)?;
+    ) -> Option<&mut Connection> {
+        let connection = self.find_mut(client)?;
         // A Redis replica must show by its acknowledgements that it lives.
-        if count > 0 && !session.is_attached {
-            session.active_us = now_us;
+        if count > 0 && !connection.is_attached {
+            connection.active_us = now_us;
         }
-        let output = &mut session.output;
+        let output = &mut connection.output;
         let (is_counted, has_pieces) = (output.is_counted(), output.has_pieces());
         output.mark_written(count);
         let has_more_pieces = has_pieces && !output.is_empty();
-        if session.holdings.needs_audit() {
+        if connection.holdings.needs_audit() {
             self.schedule_audit(client);
         }
         match has_more_pieces {
@@ -303,8 +310,8 @@ impl Sessions {
 
     /// Counts the bytes that another part of the node keeps for a client, and frees when the client leaves.
     pub(crate) fn set_bytes_elsewhere(&mut self, client: ClientId, bytes: usize) {
-        if let Some(session) = self.find_mut(client)
-            && std::mem::replace(&mut session.output.elsewhere_bytes, bytes) != bytes
+        if let Some(connection) = self.find_mut(client)
+            && std::mem::replace(&mut connection.output.elsewhere_bytes, bytes) != bytes
         {
             self.recharge(client);
         }
@@ -312,17 +319,17 @@ impl Sessions {
 
     /// Counts a client's reply that waits for searches.
     pub(crate) fn set_open_reply_bytes(&mut self, client: ClientId, bytes: usize) {
-        if let Some(session) = self.find_mut(client) {
-            session.output.open_reply_bytes = bytes;
+        if let Some(connection) = self.find_mut(client) {
+            connection.output.open_reply_bytes = bytes;
             self.recharge(client);
         }
     }
 
     /// Counts the requests that the shell has read ahead for a client.
     pub(crate) fn set_read_ahead(&mut self, client: ClientId, bytes: usize) {
-        if let Some((session, account)) = self.find_with_account(client) {
+        if let Some((connection, account)) = self.find_with_account(client) {
             account.read_ahead_bytes -=
-                std::mem::replace(&mut session.input.read_ahead_bytes, bytes);
+                std::mem::replace(&mut connection.input.read_ahead_bytes, bytes);
             account.read_ahead_bytes += bytes;
         }
     }
@@ -338,17 +345,17 @@ impl Sessions {
         consumers.sort_unstable();
         let mut evicted = Vec::new();
         for (_, Reverse(bytes), client) in consumers {
-            if let Some((session, account)) = self.find_with_account(client)
+            if let Some((connection, account)) = self.find_with_account(client)
                 && account.bytes() > bytes_max
             {
                 tracing::warn!(
-                    client = session.info.peer_addr,
+                    client = connection.info.peer_addr,
                     bytes,
                     limit = account.bytes_max,
                     "a client with much unread output is disconnected, because {reason}"
                 );
-                session.output.drop_all();
-                session.output.recharge(account);
+                connection.output.drop_all();
+                connection.output.recharge(account);
                 account.evicted_count += 1;
                 evicted.push(client);
             }
@@ -359,8 +366,8 @@ impl Sessions {
     /// Counts a client's holdings. That can disconnect any client.
     #[inline(never)]
     pub(crate) fn audit(&mut self, client: ClientId) {
-        if let Some((session, account)) = self.find_with_account(client) {
-            session.audit(account);
+        if let Some((connection, account)) = self.find_with_account(client) {
+            connection.audit(account);
         }
         self.evict_holders();
     }
@@ -368,13 +375,13 @@ impl Sessions {
     /// Notes that a client's memory may have changed. A change that may be large counts at once.
     #[inline(never)]
     pub(crate) fn schedule_audit(&mut self, client: ClientId) {
-        let Some((session, account)) = self.find_with_account(client) else {
+        let Some((connection, account)) = self.find_with_account(client) else {
             return;
         };
-        if session.holdings.is_outdated() {
-            session.audit(account);
+        if connection.holdings.is_outdated() {
+            connection.audit(account);
         }
-        if !std::mem::replace(&mut session.holdings.awaits_audit, true) {
+        if !std::mem::replace(&mut connection.holdings.awaits_audit, true) {
             let due_tick = self.tick_count + AUDIT_DELAY_TICKS;
             self.audits.push_back((due_tick, client));
         }
@@ -387,11 +394,11 @@ impl Sessions {
             && due_tick <= self.tick_count
         {
             self.audits.pop_front();
-            if let Some((session, account)) = self.find_with_account(client) {
-                session.audit(account);
-                session.holdings.awaits_audit = false;
-                // A run can change its session without any output.
-                if session.has_run_in_flight() && !session.has_begun_wait() {
+            if let Some((connection, account)) = self.find_with_account(client) {
+                connection.audit(account);
+                connection.holdings.awaits_audit = false;
+                // A run can change its connection without any output.
+                if connection.has_run_in_flight() && !connection.has_begun_wait() {
                     self.schedule_audit(client);
                 }
             }
@@ -405,8 +412,12 @@ impl Sessions {
             return;
         }
         // No client may go because of an old count.
-        for session in self.slots.iter_mut().filter_map(|it| it.session.as_mut()) {
-            session.audit(&mut self.account);
+        for connection in self
+            .slots
+            .iter_mut()
+            .filter_map(|it| it.connection.as_mut())
+        {
+            connection.audit(&mut self.account);
         }
         let holders = self.iter().filter(|(_, it)| it.holdings.charged_bytes > 0);
         let mut holders: Vec<_> = holders
@@ -414,18 +425,18 @@ impl Sessions {
             .collect();
         holders.sort_unstable();
         for (_, Reverse(bytes), client) in holders {
-            if let Some((session, account)) = self.find_with_account(client)
+            if let Some((connection, account)) = self.find_with_account(client)
                 && account.holding_bytes > account.holding_bytes_max
             {
                 tracing::warn!(
-                    client = session.info.peer_addr,
+                    client = connection.info.peer_addr,
                     bytes,
                     limit = account.holding_bytes_max,
                     "a client with large requests, watches or subscriptions is disconnected, because \
                      those of all clients exceed maxmemory-clients"
                 );
-                session.output.drop_all();
-                session.audit(account);
+                connection.output.drop_all();
+                connection.audit(account);
                 account.evicted_count += 1;
                 self.abort(client);
             }
@@ -434,9 +445,9 @@ impl Sessions {
 
     /// Disconnects a client without its output.
     pub(crate) fn abort(&mut self, client: ClientId) {
-        if let Some((session, account)) = self.find_with_account(client) {
-            session.output.drop_all();
-            session.output.recharge(account);
+        if let Some((connection, account)) = self.find_with_account(client) {
+            connection.output.drop_all();
+            connection.output.recharge(account);
         }
         self.close(client);
     }
@@ -469,8 +480,8 @@ impl Sessions {
         client: ClientId,
         change: impl FnOnce(usize) -> usize,
     ) {
-        if let Some((session, account)) = self.find_with_account(client) {
-            let bytes = &mut session.relayed_mut().promised_bytes;
+        if let Some((connection, account)) = self.find_with_account(client) {
+            let bytes = &mut connection.relayed_mut().promised_bytes;
             account.relayed_promised_bytes -= *bytes;
             *bytes = change(*bytes);
             account.relayed_promised_bytes += *bytes;
@@ -479,8 +490,8 @@ impl Sessions {
 
     #[inline(never)]
     fn recharge(&mut self, client: ClientId) {
-        if let Some((session, account)) = self.find_with_account(client) {
-            session.output.recharge(account);
+        if let Some((connection, account)) = self.find_with_account(client) {
+            connection.output.recharge(account);
         }
         if self.account.bytes() > self.account.bytes_max {
             let reason = "all clients together exceed maxmemory-clients";
@@ -492,10 +503,10 @@ impl Sessions {
     pub(crate) fn find_with_account(
         &mut self,
         client: ClientId,
-    ) -> Option<(&mut Session, &mut Account)> {
+    ) -> Option<(&mut Connection, &mut Account)> {
         let entry = self.slots.get_mut(client.slot())?;
-        let session = entry.session.as_deref_mut()?;
-        (entry.generation == client.generation).then_some((session, &mut self.account))
+        let connection = entry.connection.as_deref_mut()?;
+        (entry.generation == client.generation).then_some((connection, &mut self.account))
     }
 
     #[inline]
@@ -507,8 +518,8 @@ impl Sessions {
     pub(crate) fn take_inner_orders(&mut self) -> Vec<ClientId> {
         let clients = std::mem::take(&mut self.inner_orders);
         for client in &clients {
-            if let Some(session) = self.find_mut(*client) {
-                session.is_flushing = false;
+            if let Some(connection) = self.find_mut(*client) {
+                connection.is_flushing = false;
             }
         }
         clients
@@ -516,24 +527,24 @@ impl Sessions {
 
     /// Lets dispatch try a client's next request in this turn.
     pub(crate) fn wake(&mut self, client: ClientId) {
-        if let Some(session) = self.find_mut(client)
-            && !session.is_runnable
+        if let Some(connection) = self.find_mut(client)
+            && !connection.is_runnable
         {
-            session.is_runnable = true;
+            connection.is_runnable = true;
             self.runnable.push_back(client);
         }
     }
 
     /// Disconnects the clients that `selects` accepts.
-    pub(crate) fn close_where(&mut self, selects: impl Fn(&Session) -> bool) {
+    pub(crate) fn close_where(&mut self, selects: impl Fn(&Connection) -> bool) {
         for client in self.select(selects) {
             self.close(client);
         }
     }
 
     /// Returns the clients that `selects` accepts.
-    pub(crate) fn select(&self, selects: impl Fn(&Session) -> bool) -> Vec<ClientId> {
-        let selected = self.iter().filter(|(_, session)| selects(session));
+    pub(crate) fn select(&self, selects: impl Fn(&Connection) -> bool) -> Vec<ClientId> {
+        let selected = self.iter().filter(|(_, connection)| selects(connection));
         selected.map(|(client, _)| client).collect()
     }
 
@@ -584,8 +595,8 @@ impl Sessions {
     /// Returns the shell's work. The caller must empty the lists.
     pub(crate) fn orders(&mut self) -> &mut Orders {
         for at in 0..self.orders.flush.len() {
-            if let Some(session) = self.find_mut(self.orders.flush[at]) {
-                session.is_flushing = false;
+            if let Some(connection) = self.find_mut(self.orders.flush[at]) {
+                connection.is_flushing = false;
             }
         }
         &mut self.orders

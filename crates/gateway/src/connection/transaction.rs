@@ -5,9 +5,9 @@ use group::entry::command::push_command;
 use kv::{Bound, CommandSpec, Handler};
 use resp::Protocol;
 
-use super::{Session, database};
+use super::{Connection, database};
 
-/// Commands queued since MULTI. Only the session changes them: others get a shared reference.
+/// Commands queued since MULTI. Only the connection changes them: others get a shared reference.
 #[derive(Debug, Default)]
 pub(crate) struct Multi {
     /// The queued commands, encoded one after the other (see [`group::entry::command`]).
@@ -24,7 +24,7 @@ pub(crate) struct Multi {
     pub(crate) has_read: bool,
     /// A queued command concerns the connection, the node or the cluster.
     pub(crate) has_session: bool,
-    /// A queued command changes the session, so later requests must wait for EXEC.
+    /// A queued command changes the connection, so later requests must wait for EXEC.
     pub(crate) solo: bool,
     /// A queued command subscribes or changes the protocol. It must run in its place, so no relay can take the
     /// transaction.
@@ -54,7 +54,7 @@ impl Multi {
     }
 }
 
-impl Session {
+impl Connection {
     /// Opens a transaction, for MULTI.
     pub(crate) fn begin_transaction(&mut self) {
         self.multi = Some(Multi::default());
@@ -111,14 +111,14 @@ impl Session {
         }
     }
 
-    /// Like [`Session::abort_transaction`], for a command that the user may not run.
+    /// Like [`Connection::abort_transaction`], for a command that the user may not run.
     pub(crate) fn deny_transaction(&mut self) {
         if let Some(multi) = &mut self.multi {
             (multi.aborted, multi.is_denied) = (true, true);
         }
     }
 
-    /// Like [`Session::abort_transaction`], and frees its commands.
+    /// Like [`Connection::abort_transaction`], and frees its commands.
     pub(crate) fn drop_transaction(&mut self) {
         if let Some(multi) = &mut self.multi {
             *multi = Multi {
@@ -135,7 +135,7 @@ impl Session {
         (self.multi.take().unwrap_or_default(), self.take_watches())
     }
 
-    /// Takes back [`Session::end_transaction`] for a transaction without watched keys.
+    /// Takes back [`Connection::end_transaction`] for a transaction without watched keys.
     pub(crate) fn resume_transaction(&mut self, multi: Multi) {
         self.multi = Some(multi);
     }

@@ -1,6 +1,6 @@
-//! The runs that a session has in flight. They decide which of its requests may start.
+//! The runs that a connection has in flight. They decide which of its requests may start.
 
-use super::Session;
+use super::Connection;
 
 /// The runs that have started and are not answered, with their number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl Runs {
     }
 }
 
-impl Session {
+impl Connection {
     /// Counts a run that is now in flight.
     #[inline]
     pub(crate) fn begin_run(&mut self, is_logged: bool) {

@@ -5,7 +5,7 @@ use resp::{Encoder, Protocol};
 
 use crate::errors;
 
-use super::{ReplyMode, Session};
+use super::{Connection, ReplyMode};
 
 type Captured = (Vec<Vec<u8>>, Vec<Option<Payload>>);
 
@@ -51,7 +51,7 @@ impl Capture {
     }
 }
 
-impl Session {
+impl Connection {
     /// Keeps the next `count` replies from the client.
     pub(crate) fn begin_capture(&mut self, count: usize, bytes_max: usize) {
         self.capture = Some(Box::new(Capture {

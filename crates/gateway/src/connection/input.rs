@@ -31,7 +31,7 @@ pub(crate) struct InputBuffer {
     pub(crate) waiting_since_us: Option<u64>,
     /// Likewise for a request that waits for its slot to arrive.
     pub(crate) held_since_us: Option<u64>,
-    /// True if the first request may not start yet. Invariant: the end of its wait wakes the session.
+    /// True if the first request may not start yet. Invariant: the end of its wait wakes the connection.
     is_stalled: bool,
     /// True if the shell was told not to read the socket.
     is_stopped: bool,

@@ -1,42 +1,42 @@
-//! Checks the sessions against their lists, and against the account.
+//! Checks the connections against their lists, and against the account.
 
 use std::collections::BTreeSet;
 
 use crate::client::{ClientId, ClientPort};
-use crate::session::Session;
-use crate::session::holdings::name_bytes;
-use crate::session::runs::Runs;
+use crate::connection::Connection;
+use crate::connection::holdings::name_bytes;
+use crate::connection::runs::Runs;
 
-use super::Sessions;
+use super::Connections;
 
-impl Sessions {
+impl Connections {
     /// `is_awaited` returns true if another part of the gateway will wake a client.
-    pub(crate) fn check_invariants(&self, is_awaited: impl Fn(ClientId, &Session) -> bool) {
+    pub(crate) fn check_invariants(&self, is_awaited: impl Fn(ClientId, &Connection) -> bool) {
         let runnable = BTreeSet::from_iter(&self.runnable);
         let flushing = BTreeSet::from_iter(self.orders.flush.iter().chain(&self.inner_orders));
         let audited = BTreeSet::from_iter(self.audits.iter().map(|it| &it.1));
-        for (client, session) in self.iter() {
-            session.check_invariants(client);
+        for (client, connection) in self.iter() {
+            connection.check_invariants(client);
             assert_eq!(
                 [
-                    session.is_runnable,
-                    session.is_flushing,
-                    session.holdings.awaits_audit
+                    connection.is_runnable,
+                    connection.is_flushing,
+                    connection.holdings.awaits_audit
                 ],
                 [&runnable, &flushing, &audited].map(|list| list.contains(&client)),
                 "the flags of {client:?} differ from the lists to run, flush and audit"
             );
-            if session.input.has_stalled_request() && !session.is_closing() {
+            if connection.input.has_stalled_request() && !connection.is_closing() {
                 // The end of a run wakes its client, and so does the end of the output.
-                let is_woken = session.is_runnable
-                    || session.has_run_in_flight()
-                    || !session.output.is_empty()
+                let is_woken = connection.is_runnable
+                    || connection.has_run_in_flight()
+                    || !connection.output.is_empty()
                     || self.stalled.contains(&client)
-                    || is_awaited(client, session);
+                    || is_awaited(client, connection);
                 assert!(
                     is_woken,
                     "a request of {client:?} waits, and nothing will wake it: {:?}",
-                    session.wait
+                    connection.wait
                 );
             }
         }
@@ -44,9 +44,9 @@ impl Sessions {
     }
 
     fn check_sums(&self) {
-        let sessions = Vec::from_iter(self.iter().map(|it| it.1));
-        let check = |name: &str, kept: usize, share: fn(&Session) -> usize| {
-            let sum: usize = sessions.iter().copied().map(share).sum();
+        let connections = Vec::from_iter(self.iter().map(|it| it.1));
+        let check = |name: &str, kept: usize, share: fn(&Connection) -> usize| {
+            let sum: usize = connections.iter().copied().map(share).sum();
             assert_eq!(
                 kept, sum,
                 "the count of {name} differs from the sessions' sum"
@@ -61,7 +61,7 @@ impl Sessions {
         check(
             "promises",
             account.relayed_promised_bytes,
-            Session::promised_bytes,
+            Connection::promised_bytes,
         );
         check("input", account.read_ahead_bytes, |it| {
             it.input.read_ahead_bytes
@@ -78,7 +78,7 @@ impl Sessions {
     }
 }
 
-impl Session {
+impl Connection {
     fn check_invariants(&self, client: ClientId) {
         assert!(
             self.db < kv::DATABASE_COUNT,
@@ -107,7 +107,7 @@ impl Session {
         }
     }
 
-    /// Measures a session at rest again. No later audit would mend its counts.
+    /// Measures a connection at rest again. No later audit would mend its counts.
     fn check_holdings(&self, client: ClientId) {
         let names = [&self.channels, &self.patterns, &self.shard_channels]
             .into_iter()
