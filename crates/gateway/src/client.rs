@@ -94,7 +94,7 @@ pub const AFTER_ENTRY: u32 = u32::MAX;
 /// The longest piece of a file that one request gets.
 pub const BACKUP_PIECE_BYTES_MAX: usize = 1 << 20;
 
-/// A client's request for snapshot data. Answer it with `Replica::answer_backup`.
+/// A client's request for snapshot data. Answer it with `Gateway::answer_backup`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupRequest {
     /// The client, which has one request at a time.

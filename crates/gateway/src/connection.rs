@@ -151,7 +151,7 @@ pub(crate) struct Connection {
     pub(crate) quiet_id: Option<u64>,
     /// True if the connection is in the list of runnable connections.
     is_runnable: bool,
-    /// True if the session is in the list of sessions with output.
+    /// True if the connection is in the list of connections with output.
     is_flushing: bool,
 }
 

@@ -13,7 +13,7 @@ const RUNNING_MAX: usize = 64;
 /// The size of the pieces in which a large value is encoded.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Commands for another server. Report the outcome with `Replica::answer_migration`.
+/// Commands for another server. Report the outcome with `Gateway::answer_migration`.
 #[derive(Clone, Debug)]
 pub struct MigrateRequest {
     /// The client, which has one request at a time.

@@ -342,7 +342,7 @@ impl<'a> Node<'a> {
         Node { gateway, group }
     }
 
-    /// Returns the connection of a connected client: see [`Gateway::connection`].
+    /// Does the same as [`Gateway::connection`].
     pub(crate) fn connection(&mut self, client: ClientId) -> &mut Connection {
         self.gateway.connection(client)
     }

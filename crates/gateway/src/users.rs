@@ -3,6 +3,7 @@
 //! The users are replicated state ([`kv::users`]), and a gateway may lag. So a login is provisional until a read index
 //! that was asked for after it is applied ([`rounds`]). Nobody waits for that to read or write. Instead the writes of a
 //! provisional login carry the digest of its password, and each change of users checks that login again.
+//! A login by certificate carries a reserved digest in place of a password's, and so follows the same rule.
 
 pub(crate) mod rounds;
 pub(crate) mod sources;

@@ -60,7 +60,7 @@ pub struct Config {
     /// The period of the leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
     /// The longest time for which the leader's notice of a commit waits for the next append. The shell
-    /// must heed `Replica::next_turn_us`.
+    /// must heed [`Group::next_message_us`](crate::Group::next_message_us).
     pub notice_delay_us: u64,
     /// Seeds every random choice of this replica that need not agree with the other replicas'.
     pub seed: u64,

@@ -434,7 +434,7 @@ impl Group {
         }
     }
 
-    /// Returns false if `persisted` can wait for the next message or tick. A finished
+    /// Returns false if [`persisted`](Self::persisted) can wait for the next message or tick. A finished
     /// write then need not wake the caller.
     #[inline]
     pub fn awaits_disk(&self) -> bool {

@@ -79,7 +79,7 @@ pub struct Counts {
     /// The attempts that have found a key elsewhere, and the operations whose keys have never met.
     pub misses: u64,
     pub loan_timeouts: u64,
-    /// The rounds in which the [`PipelineOrder`] has held a long pipeline back.
+    /// The rounds in which the [`PipelineOrder`](crate::PipelineOrder) has held a long pipeline back.
     pub order_waits: u64,
     /// The requests that have asked for loans only to keep that order.
     pub order_loans: u64,

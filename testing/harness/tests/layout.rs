@@ -21,6 +21,19 @@ fn top_level_modules_form_no_circle() {
 }
 
 #[test]
+fn the_duties_of_a_gateway_see_no_connection() {
+    let imports = imports(&root().join("crates/gateway/src"));
+    let mut reached = BTreeSet::from(["duties"]);
+    while let Some(import) =
+        (imports.iter()).find(|it| reached.contains(&*it.from) && !reached.contains(&*it.to))
+    {
+        assert_ne!(import.to, "connection", "{}", import.place);
+        reached.insert(&import.to);
+    }
+    assert!(reached.contains("outbox"), "{reached:?}");
+}
+
+#[test]
 fn a_planted_circle_is_reported_with_its_imports() {
     let check = |last: &str| {
         let source = tempfile::tempdir().unwrap();

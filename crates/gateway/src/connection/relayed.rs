@@ -1,4 +1,4 @@
-//! The parts of a session that only shards need: one for a relay's client, and one for its inner session.
+//! The parts of a connection that only shards need: one for a relay's client, and one for its inner session.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ impl Relayed {
     }
 }
 
-/// The state of a connection at the far end of a relay's inner connection.
+/// The state of the session at the far end of a relay's inner connection.
 #[derive(Debug, Default)]
 pub(crate) struct Inner {
     /// True if the relay knows the marks of [`relay::Sessions::use_marks`].

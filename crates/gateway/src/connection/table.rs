@@ -23,7 +23,7 @@ pub(crate) struct Connections {
     slots: Vec<Slot>,
     free: Vec<u32>,
     count: usize,
-    /// The number of sessions since the start.
+    /// The number of connections since the start.
     total: u64,
     ids: Ids,
     /// Clients whose next request may start now. Invariant: exactly these have `is_runnable`.
@@ -192,7 +192,7 @@ impl Connections {
         self.count - self.inner_count
     }
 
-    /// Returns the number of sessions since the start.
+    /// Returns the number of connections since the start.
     pub(crate) fn total(&self) -> u64 {
         self.total
     }

@@ -25,7 +25,7 @@ pub(super) struct Holds {
 /// CLIENT PAUSE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
-    /// The end of the pause, in [`Now::mono_us`].
+    /// The end of the pause, in [`group::Now::mono_us`].
     pub(crate) until_us: u64,
     /// True if only writes wait (CLIENT PAUSE … WRITE).
     pub(crate) writes_only: bool,

@@ -246,7 +246,7 @@ impl Gateway {
         self.stats.latencies(self.commands)
     }
 
-    /// Passes the last receipt of this node's earlier incarnations, before the first turn. Leave it out if a later one
+    /// Takes the last receipt of this node's earlier incarnations, before the first turn. Leave it out if a later one
     /// may have been lost, as after a power failure.
     pub fn receipt_recovered(&mut self, bytes: &[u8]) {
         self.blocked.recover_receipt(bytes);

@@ -10,7 +10,7 @@ pub enum UserNews {
     File {
         /// The users, or the reason why there are none.
         file: Result<UsersFile, String>,
-        /// The `Replica::acl_file_request` that this answers, or 0.
+        /// The `Gateway::acl_file_request` that this answers, or 0.
         request: u64,
     },
     /// The contents of `acl-file` from which the node's next edit counts. It must come before the first `File`.

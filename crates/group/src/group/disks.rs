@@ -38,7 +38,7 @@ pub(crate) struct Disks {
 
 impl Group {
     /// Reports that the log's disk is short of space, or has space again. While it is short, only entries that fit
-    /// into `disk_room` are taken: others would wait in front of votes.
+    /// into [`Group::set_disk_room`] are taken: others would wait in front of votes.
     pub fn set_disk_full(&mut self, is_full: bool) {
         if std::mem::replace(&mut self.consensus.disk_full, is_full) != is_full {
             self.disks.full_since_us = self.now.mono_us;

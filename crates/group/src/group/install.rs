@@ -53,7 +53,7 @@ impl Group {
         self.machine.store.take_keys()
     }
 
-    /// Reports that the snapshot of `begin_install` was not loaded. The replica
+    /// Reports that the snapshot of `Replica::begin_install` was not loaded. The replica
     /// waits for the next one. If the leader sends entries instead, it stops with `KEYS_LOST`.
     pub fn install_failed(&mut self) {
         self.failover.loads_snapshot = false;

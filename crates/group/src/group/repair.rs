@@ -37,7 +37,7 @@ pub(super) struct Repairs {
 }
 
 impl Group {
-    /// Passes on a result of `wal::Wal::poll_repair`. The replica covers the damage with a snapshot.
+    /// Takes a result of [`wal::Wal::poll_repair`]. The replica covers the damage with a snapshot.
     pub fn log_repair_changed(&mut self, log: RepairState) {
         if log.damage_count > self.repairs.log.damage_count {
             self.note_damage(log.cause.as_deref().unwrap_or_default());

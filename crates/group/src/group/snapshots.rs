@@ -17,8 +17,7 @@ use super::Group;
 use super::install::Keys;
 
 impl Group {
-    /// Asks for a snapshot of the present state, for a backup or because an older one turned out to
-    /// be damaged. It comes in the next `Output::snapshot`, unless one is under way already.
+    /// Requests a snapshot, and returns its name. Returns `None` if one is under way.
     pub fn request_snapshot(&mut self) -> Option<u64> {
         self.compaction.request()
     }

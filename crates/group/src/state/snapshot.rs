@@ -18,7 +18,7 @@ pub const GAVE_WAY: &str = "the snapshot did not end before the old values of ch
 /// The frozen state after one entry, which a background thread writes.
 ///
 /// Write `head`, then the blocks of `frozen`; [`SnapshotLoader`] expects that order. Report the
-/// result with `Replica::snapshot_written` or `Replica::snapshot_failed`. No
+/// result with `Replica::snapshot_written` or `Group::snapshot_failed`. No
 /// other snapshot starts before that.
 #[derive(Debug)]
 pub struct Snapshot {
@@ -64,7 +64,7 @@ impl From<SnapshotError> for Unloadable {
     }
 }
 
-/// A state that was read back, for `Replica::new` or `Replica::install`.
+/// A state that was read back, for `Replica::open` or `Replica::install`.
 #[derive(Debug)]
 pub struct LoadedSnapshot {
     pub meta: SnapshotMeta,

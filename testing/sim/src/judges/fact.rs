@@ -155,7 +155,7 @@ pub enum Fact<'a> {
         node: NodeId,
         /// The entry.
         index: LogIndex,
-        /// See [`Replica::state_hash`].
+        /// See `Machine::state_hash`.
         hash: u64,
     },
     /// A vote or pre-vote message reached a running node. Only runs with membership changes report

@@ -93,11 +93,10 @@ impl Gateway {
         }
     }
 
-    /// Completes a `BackupRequest` with its result, or with an error text for the client.
+    /// Completes a [`BackupRequest`] with its result, or with an error text for the client.
     pub fn answer_backup(&mut self, client: ClientId, answer: Result<BackupAnswer, String>) {
-        let answer = &answer;
         if matches!(self.awaited(client), Some(Awaited::Backup)) {
-            self.answer_blocked(client, |out| write(answer, out));
+            self.answer_blocked(client, |out| write(&answer, out));
         }
     }
 }

@@ -221,7 +221,7 @@ fn parse_read(reply: Bytes, key: &mut MigratedKey) -> Option<Bytes> {
 }
 
 impl Gateway {
-    /// Completes a `MigrateRequest`, also if its client has left.
+    /// Completes a [`MigrateRequest`], also if its client has left.
     pub fn answer_migration(&mut self, client: ClientId, answer: MigrateAnswer) {
         self.errands.migrations.end(client);
         if let Some(Awaited::Migration(migration)) = self.awaited(client) {
@@ -232,7 +232,7 @@ impl Gateway {
         }
     }
 
-    /// Returns false if the client of a `MigrateRequest` has left. The shell then
+    /// Returns false if the client of a [`MigrateRequest`] has left. The shell then
     /// ends the transfer, and still answers the request.
     pub fn wants_migration(&self, client: ClientId) -> bool {
         self.connections

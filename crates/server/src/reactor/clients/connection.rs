@@ -71,7 +71,7 @@ pub(super) struct Connection {
 }
 
 /// The thread that reads and writes a socket. A socket returns to the reactor for good once
-/// [`Replica::client_needs_direct_writes`] says so, or its connection breaks.
+/// [`gateway::Gateway::client_needs_direct_writes`] says so, or its connection breaks.
 #[derive(Debug)]
 pub(super) enum Owner {
     Reactor(Socket),
