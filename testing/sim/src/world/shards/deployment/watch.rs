@@ -258,9 +258,10 @@ impl Deployment<'_> {
         });
         self.note_work([(Feature::Eviction, count > 0)]);
         if let Err(violation) = verdict {
-            let writers = self
-                .machines(group)
-                .filter(|it| self.replica(*it).is_some_and(|it| it.group().compaction().is_running()));
+            let writers = self.machines(group).filter(|it| {
+                self.replica(*it)
+                    .is_some_and(|it| it.group().compaction().is_running())
+            });
             let detail = format!(
                 "group {group}: {}; {} nodes write a snapshot",
                 violation.detail,
