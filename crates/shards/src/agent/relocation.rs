@@ -13,6 +13,9 @@
 //! | None of these, for [`QUIET_US`] | The group has moved, and records its new contact. |
 //!
 //! A copy closes itself, as if it had been restored. So it cannot take over later, when its original is down.
+//!
+//! A check of the sender's address by each receiver would not do, because standbys and new members also send from
+//! unlisted addresses.
 
 use crate::message::{Body, Message, Sender, Sighting};
 use crate::state::Step;
