@@ -74,6 +74,8 @@ pub(crate) struct Connection {
     is_queued: [bool; 2],
     /// The time since which the client has taken none of its output.
     unread_us: Option<u64>,
+    /// True if its output may have the reply to a pop.
+    has_job: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +115,7 @@ impl Connection {
             charge: Charge::default(),
             is_queued: [false; 2],
             unread_us: None,
+            has_job: false,
         }
     }
 
@@ -221,6 +224,8 @@ impl Connection {
             return;
         };
         if !request.is_silent {
+            self.has_job =
+                request.pops || (self.has_job && !context.sockets.output(self.client).is_empty());
             context.sockets.send(self.client, reply);
         }
         if let Some(link) = self.link.as_mut().filter(|it| it.sent.count > 0) {

@@ -16,6 +16,8 @@ pub(crate) struct Request {
     pub(crate) arrived_us: u64,
     /// True if it may wait for keys.
     pub(crate) blocks: bool,
+    /// True if its reply may be the only copy of some data.
+    pub(crate) pops: bool,
     /// True if `CLIENT REPLY` silences its reply. The node always sends one, so that the sidecar
     /// knows when the request has ended.
     pub(crate) is_silent: bool,
@@ -155,6 +157,7 @@ impl Classifier {
             number: 0,
             arrived_us: now_us,
             blocks: false,
+            pops: false,
             is_silent: self.replies != Replies::On,
             is_repeated: false,
             has_bounced: false,
@@ -185,6 +188,7 @@ impl Classifier {
     fn describe(&mut self, spec: &CommandSpec, args: &[&[u8]], request: &mut Request) {
         let may_block = spec.flags.contains(CommandFlags::BLOCKING);
         request.blocks = may_block && timeout_place(args).is_some();
+        request.pops = spec.may_pop();
         (request.class, request.effect) = match spec.handler {
             Handler::Write(_) if !spec.is_data_write() => (Class::Once, Effect::None),
             Handler::Write(_) if request.blocks && spec.name != "xreadgroup" => {

@@ -108,6 +108,39 @@ fn only_clients_that_do_not_read_are_disconnected() {
 }
 
 #[test]
+fn workers_that_pause_keep_their_jobs() {
+    let bed = &mut one_node();
+    let job = "j".repeat(300_000);
+    let workers = [(); 8].map(|()| writer(bed));
+    for app in workers {
+        bed.direct(&format!("RPUSH jobs {job}"));
+        set_deaf(bed, app, true);
+        offer(bed, app, "LPOP jobs");
+    }
+    bed.run_ms(7_000);
+    workers.iter().for_each(|it| set_deaf(bed, *it, false));
+    (workers.iter()).for_each(|it| assert!(bed.take(*it, 1) == job));
+    check_end(bed, 0);
+}
+
+#[test]
+fn a_job_passes_the_replies_that_queue_for_memory() {
+    let bed = &mut one_node();
+    let (value, job) = ("v".repeat(100_000), "j".repeat(30_000));
+    bed.direct(&format!("SET k {value}; RPUSH jobs {job}"));
+    let (deaf, worker) = ([(); 30].map(|()| bed.connect()), writer(bed));
+    for app in deaf {
+        set_deaf(bed, app, true);
+        offer(bed, app, "GET k");
+    }
+    bed.run_ms(100);
+    let began_us = bed.now_us();
+    offer(bed, worker, "BLPOP jobs 0");
+    assert!(bed.take(worker, 1) == format!("[jobs {job}]"));
+    assert!(bed.now_us() < began_us + 600_000);
+}
+
+#[test]
 fn slow_readers_stay_connected_and_hold_up_no_smaller_reply() {
     let bed = &mut one_node();
     let value = "v".repeat(500_000);

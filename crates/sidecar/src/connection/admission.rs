@@ -34,6 +34,7 @@ impl Connection {
             number: 0,
             arrived_us: context.now_us,
             blocks: false,
+            pops: false,
             is_silent: false,
             is_repeated: false,
             has_bounced: false,

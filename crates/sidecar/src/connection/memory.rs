@@ -9,8 +9,14 @@ use crate::sockets::{Action, Socket, Sockets};
 /// The bytes of unanswered requests from which the client is held back. A round trip carries that much.
 const WINDOW_BYTES: usize = 4 << 20;
 
+/// The size up to which the reply to a pop gets the next turn. Larger ones could starve all other replies.
+const URGENT_JOB_BYTES: usize = 1 << 20;
+
 /// The time after which a client that takes none of its output counts as one that does not read.
 const UNREAD_US: u64 = 2_000_000;
+
+/// That time for a worker, whose job would be lost.
+const JOB_UNREAD_US: u64 = 30_000_000;
 
 impl Connection {
     /// Counts its memory again.
@@ -51,7 +57,15 @@ impl Connection {
         let lacking_bytes = self.lacking_bytes(flow, &context.sockets);
         let room = (context.budget).room((self.slot, flow), &self.charge, lacking_bytes);
         if room == 0 && !std::mem::replace(&mut self.is_queued[flow as usize], true) {
-            context.budget.lane_mut(flow).queue.push_back(self.slot);
+            // The node cannot put back a job that lies in the link, so its worker must not leave meanwhile.
+            let is_job = flow == Flow::Replies
+                && self.requests.front().is_some_and(|it| it.pops)
+                && lacking_bytes.is_some_and(|it| it <= URGENT_JOB_BYTES);
+            let queue = &mut context.budget.lane_mut(flow).queue;
+            match is_job {
+                true => queue.push_front(self.slot),
+                false => queue.push_back(self.slot),
+            }
         }
         room
     }
@@ -121,7 +135,12 @@ impl Connection {
             .sockets
             .actions
             .push_back(Action::Flush(self.client));
-        Some(context.now_us >= *self.unread_us.get_or_insert(context.now_us) + UNREAD_US)
+        let patience_us = if self.has_job {
+            JOB_UNREAD_US
+        } else {
+            UNREAD_US
+        };
+        Some(context.now_us >= *self.unread_us.get_or_insert(context.now_us) + patience_us)
     }
 
     /// Returns true if it would take input while memory is plentiful.
