@@ -65,7 +65,9 @@ mod tracking;
 mod wire;
 
 pub use channel::{Context, Packet, Place};
-pub use endpoint::{Activity, Endpoint, Log, Sessions, Verdict, cover_note, listing_note};
+pub use endpoint::{
+    Activity, Endpoint, Log, ReplyRoom, Sessions, Verdict, cover_note, listing_note,
+};
 pub use job::{Operation, PipelineOrder, is_split, migrates_keys, spans_shards};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay};

@@ -56,6 +56,9 @@ pub trait Clients<K> {
     /// Returns the size above which the replies that wait for one client are given up.
     fn reply_bytes_max(&self) -> usize;
 
+    /// Returns true if unread replies leave no room for those of further pops.
+    fn is_backed_up(&self) -> bool;
+
     /// Disconnects a client once its output is written.
     fn close(&mut self, client: K);
 }
@@ -126,6 +129,7 @@ impl<K: Copy + Ord> Relay<K> {
                 early_homes: Vec::new(),
                 heard: HeardShards::default(),
                 silent: Vec::new(),
+                is_backed_up: false,
                 may_any_borrow: false,
                 may_stretch: false,
                 favoured: None,
@@ -565,6 +569,7 @@ impl<K: Copy + Ord> Relay<K> {
         }
         // A report is copied as it arrives, so a write's reply needs more memory here than at its own shard.
         self.shared.gateways.reply_bytes_max = sessions.reply_bytes_max() / 4 * 3;
+        self.shared.is_backed_up = sessions.is_backed_up();
         self.shared.lanes.poll(place, &mut self.shared.gateways);
         self.has_notes = self.shared.lanes.has_hopeful_notes(place.now_us);
         self.shared.gateways.transmit(place, &mut self.packets);

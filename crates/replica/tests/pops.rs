@@ -203,6 +203,14 @@ fn a_pop_whose_reply_can_never_fit_takes_nothing() {
     assert_eq!(ask(&mut world, admin, "STRLEN report"), "400001");
 }
 
+#[test]
+fn a_lone_member_is_judged_by_its_reply_and_not_by_its_memory() {
+    let (mut world, admin) = limited_world();
+    let member = "x".repeat(200_000);
+    ask(&mut world, admin, &format!("ZADD jobs 1 {member}"));
+    assert!(ask(&mut world, admin, "ZPOPMIN jobs").contains(&member));
+}
+
 fn limited_bed() -> Bed {
     let mut bed = Bed::around(World::ready_for_large_entries(3));
     for node in 1..=3 {
@@ -288,14 +296,27 @@ fn relayed_pops_lose_no_job() {
         shards.run_ms(200);
         let workers = Vec::from_iter((0..JOB_COUNT).map(|_| Plain::new(&mut shards, 1)));
         workers.iter().for_each(|it| it.send(&mut shards, &pop));
-        let mut replies = Vec::from_iter(workers.iter().map(|it| it.reply(&mut shards)));
-        shards.run_ms(100);
-        for (worker, reply) in workers.iter().zip(&mut replies) {
-            // The relay learns the size of another shard's jobs only from the first replies.
-            if group == 2 && reply.starts_with("-OOM") && reply.contains("nothing was written") {
-                *reply = worker.ask(&mut shards, &pop);
-            }
-        }
+        let replies = Vec::from_iter(workers.iter().map(|it| it.reply(&mut shards)));
         assert_each_job_once(&replies, &format!("{pop} in shard {group}"));
     }
+}
+
+#[test]
+fn relayed_claims_take_turns_within_the_reports_that_replicas_keep() {
+    let mut shards = Shards::resting(2, 1);
+    let (key, admin) = (key_of(&mut shards, 2), Plain::new(&mut shards, 1));
+    let workers = Vec::from_iter((0..JOB_COUNT).map(|_| Plain::new(&mut shards, 1)));
+    let pop = format!("BRPOP {key} 0");
+    workers.iter().for_each(|it| it.send(&mut shards, &pop));
+    shards.show(2, "CONFIG SET maxmemory-clients 500kb");
+    shards.run_ms(200);
+    let push =
+        "for n=0,ARGV[1]-1 do redis.call('RPUSH',KEYS[1],('x'):rep(ARGV[2])..'<'..n..'>') end";
+    let script = push.replace(' ', "\t");
+    admin.ask(
+        &mut shards,
+        &format!("EVAL {script} 1 {key} {JOB_COUNT} {JOB_BYTES}"),
+    );
+    let replies = Vec::from_iter(workers.iter().map(|it| it.reply(&mut shards)));
+    assert_each_job_once(&replies, "waiting workers");
 }

@@ -141,6 +141,11 @@ impl Account {
         self.bytes() + self.promised_bytes + self.relayed_promised_bytes > self.short_bytes()
     }
 
+    /// Returns true if the clients' own output is enough to make the account short.
+    pub(crate) fn is_backed_up(&self) -> bool {
+        self.own_bytes > self.short_bytes()
+    }
+
     /// Returns true if a client with this much unread output must start no request. The replies to its writes
     /// could not wait, and would overdraw the account.
     #[inline]

@@ -5,7 +5,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use group::entry::batch::with_withheld;
 use group::entry::command::{Command, Reader};
 use group::entry::relayed::Relayed;
-use kv::{CommandFlags, CommandSpec, PopForecast};
+use kv::{CommandFlags, CommandSpec, PopForecast, WAIT_NOTE, WaitNote};
+use relay::ReplyRoom;
 
 use super::{Run, Taken};
 use crate::blocked::held::Held;
@@ -14,6 +15,9 @@ use crate::commands::COMMANDS;
 use crate::connection::account::FREE_BYTES;
 use crate::errors;
 use crate::node::{Gateway, Node};
+
+/// The bytes up to which the small pops of one relayed batch need no room.
+const SMALL_POPS_BYTES: usize = 4 << 20;
 
 impl Gateway {
     /// Returns true if the first of the line may go on. Reads that have waited longer come first.
@@ -90,12 +94,15 @@ impl Node<'_> {
         })
     }
 
-    /// Withholds the pops of a relayed batch whose replies would not fit into this node or into the relay's. They cannot
-    /// wait, because that would hold up all writes of the relay. Returns the bytes to promise, and the changed record.
+    /// Withholds the pops and claims of a relayed batch whose replies would not fit into this node or into the relay's. They cannot
+    /// wait here, because that would hold up all writes of the relay. Returns the bytes to promise, and the changed record.
+    ///
+    /// The lane may have to read its reports at another node. So several pops together must fit into the reports
+    /// that every replica keeps.
     pub(super) fn admit_relayed_pops(
         &self,
         record: &[u8],
-        relay_bytes_max: usize,
+        room: ReplyRoom,
     ) -> (usize, Option<Vec<u8>>) {
         let (store, account) = (self.group.store(), &self.gateway.connections.account);
         let relayed = Relayed::decode(record);
@@ -103,21 +110,27 @@ impl Node<'_> {
         else {
             return (0, None);
         };
-        let bytes_max = (account
-            .bytes_max
-            .saturating_sub(account.bytes() + account.promised_bytes))
-        .min(self.gateway.reply_bytes_max())
-        .min(relay_bytes_max)
-        .max(FREE_BYTES);
-        let mut promised_bytes = 0;
+        let bytes_max = (self.gateway.reply_bytes_max().min(room.bytes_max)).min(account.bytes_max);
+        let free_bytes =
+            (account.bytes_max).saturating_sub(account.bytes() + account.promised_bytes);
+        let used_bytes = room.unconfirmed_bytes + account.promised_bytes;
+        // A report's copy in the channel counts too.
+        let shared_bytes = (account.kept_bytes_max().saturating_sub(used_bytes))
+            .min(free_bytes / 2)
+            .min(bytes_max);
+        let (mut promised_bytes, mut small_bytes) = (0, 0);
         let batch = with_withheld(relayed.batch, |commands| {
-            let (mut room_bytes, mut removed_bytes) = (0, 0);
+            let (mut room_bytes, mut removed_bytes, mut claimed) = (0, 0, None);
             for Command { id, db, args } in commands {
-                if let Some(spec) = COMMANDS.by_id(*id).filter(|it| it.may_pop())
+                // The report of a claim or a blocking pop also has the record that can put its elements back.
+                if *id == WAIT_NOTE
+                    && let Some(WaitNote::Take(wait)) = WaitNote::of_args(args)
+                {
+                    (room_bytes, claimed) = (2 * store.wait_bytes(wait), Some(wait));
+                } else if let Some(spec) = COMMANDS.by_id(*id).filter(|it| it.may_pop())
                     && spec.accepts_argument_count(args.len())
                     && let Some(forecast) = store.forecast_pop(spec, *db, args)
                 {
-                    // The report of a blocking pop also has the record that can put its elements back.
                     let is_blocking = usize::from(spec.flags.contains(CommandFlags::BLOCKING));
                     room_bytes += forecast.room_bytes * (1 + is_blocking);
                     // The limit on one reply has a margin, which holds half of that record.
@@ -125,17 +138,19 @@ impl Node<'_> {
                         removed_bytes.max(forecast.removed_bytes * (2 + is_blocking) / 2);
                 }
             }
-            let is_withheld = removed_bytes > bytes_max
-                || (room_bytes > FREE_BYTES
-                    && promised_bytes > 0
-                    && promised_bytes + room_bytes > bytes_max);
-            if !is_withheld && room_bytes > FREE_BYTES {
-                promised_bytes += room_bytes;
+            if room_bytes == 0 || (room_bytes <= FREE_BYTES && small_bytes < SMALL_POPS_BYTES) {
+                small_bytes += room_bytes;
+                return None;
             }
-            is_withheld
+            let may_fit_later = removed_bytes <= bytes_max;
+            let is_alone = promised_bytes == 0 && used_bytes <= account.kept_bytes_max() / 8;
+            let fits = promised_bytes + room_bytes <= shared_bytes
+                || (is_alone && may_fit_later && removed_bytes <= free_bytes);
+            promised_bytes += if fits { room_bytes } else { 0 };
+            (!fits).then(|| claimed.map_or(WaitNote::Withheld { may_fit_later }, WaitNote::Remind))
         });
         (
-            promised_bytes.min(bytes_max),
+            promised_bytes.min(free_bytes),
             batch.map(|it| relayed.head.record(&it)),
         )
     }

@@ -373,10 +373,10 @@ pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec
 }
 
 /// Returns a copy of a relayed batch in which some records only reply with an error, or `None` if it has no such record.
-/// `withholds` gets the commands of each record in turn.
+/// `withholds` gets the commands of each record in turn, and returns the note that takes their place.
 pub fn with_withheld(
     batch: &[u8],
-    mut withholds: impl FnMut(&[Command<'_>]) -> bool,
+    mut withholds: impl FnMut(&[Command<'_>]) -> Option<WaitNote>,
 ) -> Option<Vec<u8>> {
     let (_, mut reader) = BatchReader::open(batch).ok()?;
     let (mut copy, mut copied, mut commands) = (Vec::new(), 0, Vec::new());
@@ -393,8 +393,8 @@ pub fn with_withheld(
                 }
             }
         }
-        if withholds(&commands) {
-            let args = WaitNote::Withheld.to_args();
+        if let Some(note) = withholds(&commands) {
+            let args = note.to_args();
             copy.extend_from_slice(&batch[copied..start]);
             push_command(&mut copy, WAIT_NOTE, 0, args.iter().map(Vec::as_slice));
             copied = reader.position();

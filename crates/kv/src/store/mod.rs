@@ -71,7 +71,7 @@ pub use self::snapshot::{
     SectionBuilder, SnapshotLoader,
 };
 pub use self::stamps::ReadStamp;
-pub use self::waits::{PopForecast, REPLY_TOO_LARGE, UnblockReply, WaitNote};
+pub use self::waits::{POP_DEFERRED, PopForecast, REPLY_TOO_LARGE, UnblockReply, WaitNote};
 
 /// The data set of one replica. It changes only by applying log entries.
 ///

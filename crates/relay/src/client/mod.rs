@@ -92,6 +92,8 @@ pub(crate) struct Shared<K> {
     pub(crate) heard: HeardShards,
     /// The shards that are silent, if all homes would tell a client so.
     pub(crate) silent: Vec<ShardId>,
+    /// See [`Clients::is_backed_up`](crate::Clients::is_backed_up).
+    pub(crate) is_backed_up: bool,
     /// False while only the first shard borrows.
     pub(crate) may_any_borrow: bool,
     /// True while the shards are well enough for the loans of a [`Stretch`].

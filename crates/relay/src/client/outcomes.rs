@@ -174,6 +174,14 @@ impl<K: Copy + Ord> Client<K> {
         }
         // Such a refusal has no effect, so it overtakes nothing. A script may have made it up after a write.
         let lacks_memory = !is_of_script && replies::lacks_memory(&reply);
+        // A deferred pop goes again. It ends with this error before a round would blame its shard.
+        if lacks_memory
+            && replies::text(&reply) == kv::POP_DEFERRED
+            && !shared.is_backed_up
+            && self.pace.note_attempt(place.now_us) < place.timeout_us / 4 * 3
+        {
+            return self.jobs.bounce(at, Some(reply));
+        }
         if lacks_memory
             && shared.heard.lacks_level(shard, levels::PIPELINE_RETURNS)
             && self.retry_at_home(place, at, &reply)

@@ -27,6 +27,15 @@ pub enum Verdict {
     Refuse(String),
 }
 
+/// The limits on the replies to one batch of a lane.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplyRoom {
+    /// The most bytes for which the relay's node has memory.
+    pub bytes_max: usize,
+    /// The bytes of the lane's reports that the batch does not confirm.
+    pub unconfirmed_bytes: usize,
+}
+
 /// A node's way into the log of its shard.
 pub trait Log: Sessions {
     /// Returns true if the shard has its users, and this node knows them.
@@ -35,14 +44,14 @@ pub trait Log: Sessions {
     fn judge(&self, batch: &[u8]) -> Verdict;
 
     /// Sends a record to the log, in a batch of its own. Its commands are counted for `session`.
-    /// The node gives it up unless it enters the log before `deadline_us`. Its replies may have `reply_bytes_max`.
+    /// The node gives it up unless it enters the log before `deadline_us`.
     /// Returns a mark for [`Log::has_ended`].
     fn log(
         &mut self,
         session: Self::Id,
         record: &[u8],
         deadline_us: Option<u64>,
-        reply_bytes_max: usize,
+        room: ReplyRoom,
     ) -> u64;
 
     /// Returns true if the node has applied that record, or has given it up.
@@ -149,7 +158,7 @@ impl<S: Copy> Intake<S> {
             send(ToLane::Again);
         }
         let logged_count = self.logged.len();
-        self.take_batches(applied, node, send);
+        self.take_batches((applied, reports), node, send);
         self.logged.len() > logged_count
     }
 
@@ -185,7 +194,7 @@ impl<S: Copy> Intake<S> {
 
     fn take_batches(
         &mut self,
-        applied: u64,
+        (applied, reports): (u64, &Reports),
         node: &mut impl Log<Id = S>,
         send: &mut impl FnMut(ToLane),
     ) {
@@ -199,7 +208,13 @@ impl<S: Copy> Intake<S> {
                 (header.gateway.0, header.incarnation) == (self.gateway, self.incarnation)
                     && self.refused.is_none_or(|it| header.sequence <= it)
             });
-            if let Some(Relayed { header, batch, .. }) = wanted {
+            if let Some(Relayed {
+                head,
+                header,
+                batch,
+                ..
+            }) = wanted
+            {
                 let sequence = header.sequence;
                 self.refused.take_if(|it| *it == sequence);
                 match node.judge(batch) {
@@ -210,8 +225,12 @@ impl<S: Copy> Intake<S> {
                         send(ToLane::Refused { sequence, error });
                     }
                     Verdict::Log | Verdict::Refuse(_) => {
-                        let mark =
-                            node.log(self.session, record, *deadline_us, self.reply_bytes_max);
+                        let unconfirmed = reports.after(self.gateway, head.received);
+                        let room = ReplyRoom {
+                            bytes_max: self.reply_bytes_max,
+                            unconfirmed_bytes: unconfirmed.map(|it| it.memory()).sum(),
+                        };
+                        let mark = node.log(self.session, record, *deadline_us, room);
                         self.logged.push_back((sequence, mark));
                     }
                 }

@@ -19,7 +19,7 @@ use crate::wire::Offer;
 
 use self::intake::Intake;
 
-pub use self::intake::{Log, Verdict};
+pub use self::intake::{Log, ReplyRoom, Verdict};
 
 /// The time for which a session that the node has closed may still answer its running requests.
 const CLOSING_US: u64 = 1_000_000;

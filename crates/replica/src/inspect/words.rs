@@ -169,7 +169,8 @@ fn note_text(note: WaitNote) -> String {
         WaitNote::Gone(node, _) => format!("drop the waits of silent node {node}"),
         WaitNote::Discard(wait) => format!("discard wait {}", wait.0),
         WaitNote::Removed(node) => format!("discard the waits of removed node {node}"),
-        WaitNote::Withheld => "withhold a pop whose reply would not fit".to_owned(),
+        WaitNote::Remind(wait) => format!("defer the delivery of wait {}", wait.0),
+        WaitNote::Withheld { .. } => "withhold a pop whose reply would not fit".to_owned(),
         WaitNote::Subscribers { counts, .. } => {
             format!("count the subscribers of {} channels", counts.len())
         }

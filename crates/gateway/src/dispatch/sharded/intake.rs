@@ -47,12 +47,12 @@ impl Log for Node<'_> {
         connection: ClientId,
         record: &[u8],
         deadline_us: Option<u64>,
-        reply_bytes_max: usize,
+        room: relay::ReplyRoom,
     ) -> u64 {
         if let Some(connection) = self.gateway.connections.find_mut(connection) {
-            connection.inner_mut().reply_bytes_max = Some(reply_bytes_max);
+            connection.inner_mut().reply_bytes_max = Some(room.bytes_max);
         }
-        let (promised_bytes, changed) = self.admit_relayed_pops(record, reply_bytes_max);
+        let (promised_bytes, changed) = self.admit_relayed_pops(record, room);
         let (now_us, timeout_us) = (self.gateway.now.mono_us, self.gateway.timeout_us());
         let outbox = &mut self.gateway.outbox;
         outbox.close_batch(now_us, timeout_us);

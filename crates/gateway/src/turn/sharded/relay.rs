@@ -233,6 +233,10 @@ impl Clients<ClientId> for Gateway {
         Gateway::reply_bytes_max(self)
     }
 
+    fn is_backed_up(&self) -> bool {
+        self.connections.account.is_backed_up()
+    }
+
     fn close(&mut self, client: ClientId) {
         self.connections.quit(client);
     }

@@ -36,7 +36,7 @@ use crate::runtime::{CommandId, Group, Lane};
 use crate::syntax::member_of;
 use crate::system::{Record, System, Table, WaitId, tables};
 
-pub use self::note::{REPLY_TOO_LARGE, UnblockReply, WaitNote};
+pub use self::note::{POP_DEFERRED, REPLY_TOO_LARGE, UnblockReply, WaitNote};
 pub use self::taking::PopForecast;
 
 /// The waits by time and by node.

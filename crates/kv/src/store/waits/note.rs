@@ -6,6 +6,10 @@ use crate::system::{Parcel, Record, SubscriberCount, WaitId};
 /// The error of a request that has no effect, and whose reply does not fit into a node's memory.
 pub const REPLY_TOO_LARGE: &str = "OOM the reply is too large for this node's memory, nothing was written; ask for less at a time";
 
+/// The error of a relayed pop that has no effect, and that its relay may repeat.
+pub const POP_DEFERRED: &str =
+    "OOM other replies fill this node's memory, nothing was written; try again";
+
 /// A statement about clients that wait for keys or messages. A note that names a wait counts only if the client's node wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WaitNote {
@@ -34,8 +38,10 @@ pub enum WaitNote {
         replaces: bool,
         counts: Vec<SubscriberCount>,
     },
-    /// Takes the place of a relayed pop whose reply would not fit, and replies with that error. Needs feature level 11.
-    Withheld,
+    /// Takes the place of a relayed pop whose reply would not fit, and replies with an error. Needs feature level 11.
+    Withheld { may_fit_later: bool },
+    /// Takes the place of such a relayed claim, and asks for that claim again. Needs feature level 11.
+    Remind(WaitId),
 }
 
 /// The reply to a client that CLIENT UNBLOCK frees.
@@ -77,7 +83,8 @@ impl WaitNote {
             WaitNote::Subscribers { replaces, counts } => {
                 (9, u64::from(*replaces), SubscriberCount::encode_all(counts))
             }
-            WaitNote::Withheld => (10, 0, Vec::new()),
+            WaitNote::Withheld { may_fit_later } => (10, u64::from(*may_fit_later), Vec::new()),
+            WaitNote::Remind(wait) => (11, wait.0, Vec::new()),
         };
         [vec![kind], number.to_le_bytes().to_vec(), rest]
     }
@@ -102,7 +109,10 @@ impl WaitNote {
                 replaces: number != 0,
                 counts: SubscriberCount::decode_all(rest)?,
             },
-            [10] => WaitNote::Withheld,
+            [10] => WaitNote::Withheld {
+                may_fit_later: number != 0,
+            },
+            [11] => WaitNote::Remind(WaitId(number)),
             _ => return None,
         })
     }
@@ -126,7 +136,10 @@ mod tests {
             WaitNote::Gone(3, 7),
             WaitNote::Discard(wait),
             WaitNote::Removed(3),
-            WaitNote::Withheld,
+            WaitNote::Remind(wait),
+            WaitNote::Withheld {
+                may_fit_later: true,
+            },
             WaitNote::Subscribers {
                 replaces: true,
                 counts: vec![SubscriberCount {
@@ -142,7 +155,7 @@ mod tests {
             assert_eq!(WaitNote::of_args(&args), Some(note));
             assert_eq!(WaitNote::of_args(&args[..2]), None);
         }
-        assert_eq!(WaitNote::of_args(&[&[11], &[0; 8], b""]), None);
+        assert_eq!(WaitNote::of_args(&[&[12], &[0; 8], b""]), None);
         assert_eq!(WaitNote::of_args(&[&[9], &[0; 8], &[3; 9]]), None);
         assert_eq!(WaitNote::of_args(&[&[0], &[0; 7], b""]), None);
     }

@@ -174,7 +174,15 @@ impl Store {
             WaitNote::Discard(wait) => self.discard(self.state.waits.gateway, wait),
             WaitNote::Removed(gateway) => self.discard_all(gateway),
             WaitNote::Subscribers { replaces, counts } => self.set_subscribers(replaces, counts),
-            WaitNote::Withheld => out.error(super::REPLY_TOO_LARGE),
+            WaitNote::Remind(wait) => {
+                if self.is_of_gateway(wait) && self.is_set_aside(wait) {
+                    effects.wait_event(self.state.waits.gateway, wait, WaitEvent::SetAside);
+                }
+            }
+            WaitNote::Withheld { may_fit_later } => out.error(match may_fit_later {
+                true => super::POP_DEFERRED,
+                false => super::REPLY_TOO_LARGE,
+            }),
         }
         self.serve_waits(effects);
     }

@@ -105,10 +105,11 @@ impl Store {
         let count = taking.count.min(length);
         let mean_bytes = bytes / length.max(1);
         let first_count = count.min(MEASURED_MAX);
-        let taken_bytes = match count == length {
-            true => bytes,
-            false => {
-                let first_bytes = taking.measure(entry.value, first_count).unwrap_or(0);
+        let taken_bytes = match taking.measure(entry.value, first_count) {
+            Some(first_bytes) if count == first_count => first_bytes,
+            _ if count == length => bytes,
+            first_bytes => {
+                let first_bytes = first_bytes.unwrap_or(0);
                 first_bytes + (count - first_count) * ((bytes - first_bytes) / length)
             }
         };

@@ -179,7 +179,10 @@ impl<'a> Waits<'a> {
             WaitNote::Discard(id) => {
                 self.dropped.remove(&id.0);
             }
-            WaitNote::Removed(_) | WaitNote::Subscribers { .. } | WaitNote::Withheld => {}
+            WaitNote::Removed(_)
+            | WaitNote::Subscribers { .. }
+            | WaitNote::Withheld { .. }
+            | WaitNote::Remind(_) => {}
             WaitNote::Unblock(..) => {
                 return wrong(
                     "nothing from nowhere",
