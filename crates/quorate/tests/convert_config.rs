@@ -265,8 +265,8 @@ fn clients_get_the_address_that_redis_announced() {
 #[test]
 fn an_aclfile_on_another_machine_is_replaced_by_a_copy() {
     let directory = directory_with(&[
-        ("redis.conf", "# Old\rbind ::1\raclfile /absent/users.acl\r"),
-        ("copy", "user ann on nopass\ruser bob off\r"),
+        ("redis.conf", "# Old\nbind ::1\naclfile /absent/users.acl\n"),
+        ("copy", "user ann on nopass\r\nuser bob off\r\n"),
     ]);
     let here = directory.path();
     for (flag, code, told) in [

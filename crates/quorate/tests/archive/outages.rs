@@ -230,7 +230,7 @@ fn a_check_fails_for_a_mistake_in_the_archive_and_only_warns_of_an_outage() {
         (check("s3://mistyped/orders", &[]), "no such bucket"),
         (
             check(&store.address, &[("AWS_SECRET_ACCESS_KEY", "wrong")]),
-            "credentials",
+            "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
         ),
     ] {
         assert!(run.code == 2 && run.stderr.contains(words), "{run:?}");
