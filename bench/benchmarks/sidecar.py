@@ -2,7 +2,7 @@
 
 The parts are:
 
-  proxies   The same requests pass HAProxy, a sidecar, a sidecar whose cluster holds feature level 9 and so has no sessions, and no proxy.
+  proxies   The same requests pass HAProxy, a sidecar, and no proxy.
   publish   Clients publish at the leader of a cluster with a session, which keeps a backlog of messages, and of one without.
   resume    The leader is killed while 10,000 connections each have a write in flight. The sidecar speaks TLS to the nodes.
 
@@ -211,11 +211,11 @@ def table(title: str, results: Results, field: str, names: Sequence[str]) -> lis
     return ["", *report.table([title, *names, *(f"{names[0]} ÷ {name}" for name in names[1:])], rows)]
 
 
-def proxies(plain: Cluster, with_sessions: Cluster, held: Cluster, options: argparse.Namespace) -> list[str]:
-    routes = {"sidecar": with_sessions.sidecar(), "HAProxy": plain.haproxy(), "level 9": held.sidecar(), "direct": plain.direct()}
+def proxies(plain: Cluster, with_sessions: Cluster, options: argparse.Namespace) -> list[str]:
+    routes = {"sidecar": with_sessions.sidecar(), "HAProxy": plain.haproxy(), "direct": plain.direct()}
     results, names = measure(routes, WORKS, options), list(routes)
     return [
-        *table("the proxy's processor µs", results, "proxy_us", names[:3]),
+        *table("the proxy's processor µs", results, "proxy_us", names[:2]),
         *table("median latency, µs", results, "median_us", names),
         *table("the nodes' processor µs", results, "nodes_us", names),
         *table("requests a second", results, "throughput", names),
@@ -291,7 +291,7 @@ def main() -> None:
             if {"proxies", "publish"} & set(options.only):
                 plain, with_sessions = start(), start()
             if "proxies" in options.only:
-                print(*proxies(plain, with_sessions, start("--feature-level-max", 9), options), sep="\n", flush=True)
+                print(*proxies(plain, with_sessions, options), sep="\n", flush=True)
             if "publish" in options.only:
                 print(*publish(plain, with_sessions, options), sep="\n", flush=True)
         with contextlib.ExitStack() as stack:

@@ -18,7 +18,6 @@ RESTARTS_HEADER = [
 ]
 FAULTS_HEADER = ["| library | setup | power loss | freeze | cut from the peers |", "|---|---|--:|--:|--:|"]
 SIDECAR_PAGE = HERE.parents[1] / "docs/reference/libraries.md"
-SIDECAR_SETUPS = ["sidecar", "sidecar+held"]
 
 
 def restart_cells(outcome: Outcome) -> str:
@@ -55,9 +54,8 @@ def write_tables(results: Mapping[tuple[str, str], Mapping[str, Outcome]]) -> No
     """Takes the outcomes by setup, part and writer. Writes each table whose parts have all run."""
     pairs = [(name, setup) for name, writer in WRITERS.items() for setup in TABLE_SETUPS if setup in writer.recommended]
     parts = {part for _, part in results}
-    for setup in SIDECAR_SETUPS:
-        if (setup, "deaths") in results:
-            write_part(setup, sidecar_lines(results[setup, "deaths"]), SIDECAR_PAGE)
+    if ("sidecar", "deaths") in results:
+        write_part("sidecar", sidecar_lines(results["sidecar", "deaths"]), SIDECAR_PAGE)
     if "restarts" in parts:
         rows = [f"| {name} | {setup} | {restart_cells(results[setup, 'restarts'][name])} |" for name, setup in pairs]
         write_part("restarts", [*RESTARTS_HEADER, *rows])

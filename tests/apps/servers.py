@@ -17,7 +17,6 @@ EXIT_CODE_REMOVED = 3
 # The addresses of the sidecars of two application machines.
 SIDECARS = ["127.0.0.1", "127.0.0.2"]
 # The last feature level without sessions.
-HELD_LEVEL = 9
 # Linux shares the processors among sessions. In one session on a busy machine, a process can starve for longer than a default timeout.
 OWN_SESSION = ["setsid"]
 
@@ -223,11 +222,6 @@ class Deployment:
             flags += ["--request-timeout", "60s"]
         if "cluster-mode" in self.setup.options or (self.setup.way == "cluster" and not self.has_shards):
             flags += ["--redis-mode", "cluster"]
-        elif "held" in self.setup.options:
-            # A cluster that is founded at a lower level has the default of that level's release.
-            flags += ["--redis-mode", "plain"]
-        if "held" in self.setup.options:
-            flags += ["--feature-level-max", HELD_LEVEL]
         if self.has_direct_ports:
             flags += ["--direct-bind", f"{host}:{DIRECT}"]
         if self.has_shards:

@@ -7,7 +7,7 @@ from outcomes import MACHINE_FAULTS
 
 # Each way, and the value of ROUTE that an application gets for it.
 ROUTES = {"follower": "direct", "balancer": "direct", "sentinel": "sentinel", "cluster": "cluster", "sidecar": "sidecar"}
-OPTIONS = ("redis", "shards", "cluster-mode", "removal", "held")
+OPTIONS = ("redis", "shards", "cluster-mode", "removal")
 # The parts of a run. Each gets its own cluster. The name of a machine's fault leads to its phase.
 FAULTS = {fault.replace(" ", "-"): fault for fault in MACHINE_FAULTS}
 PARTS = ["restarts", *FAULTS, "deaths"]
@@ -26,8 +26,8 @@ class Setup:
             raise Failure(f"no setup is named {name}: choose from {', '.join(ROUTES)}, and append any of +{', +'.join(OPTIONS)}")
         if "redis" in options and len(options) > 1:
             raise Failure(f"no setup is named {name}: +redis takes no other option")
-        if way == "sidecar" and not set(options) <= {"held", "shards"}:
-            raise Failure(f"no setup is named {name}: sidecar takes only +held and +shards")
+        if way == "sidecar" and not set(options) <= {"shards"}:
+            raise Failure(f"no setup is named {name}: sidecar takes only +shards")
         return Setup(way, frozenset(options))
 
     @property
@@ -52,7 +52,7 @@ SETUPS = [
     "sentinel",
     "cluster",
     "sidecar",
-    "sidecar+held",
+    "sidecar+shards",
     "balancer+shards",
     "sentinel+shards",
     "cluster+shards",

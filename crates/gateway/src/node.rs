@@ -186,18 +186,21 @@ impl Gateway {
         self.connections.orders()
     }
 
-    /// Closes the open batch, and proposes or forwards the unsent ones. `clocks` are the log's time and the
-    /// leader's clock, if they are known.
+    /// Closes the open batch, which starts its deadline.
+    pub fn close_batch(&mut self) {
+        // To keep it open while others are uncommitted saves no measurable processor time, and slows writes between zones.
+        self.outbox.close_batch(self.now.mono_us, self.timeout_us());
+        self.outbox
+            .withdraw_pops(|it| self.connections.find(it).is_none());
+    }
+
+    /// Proposes or forwards the unsent batches. `clocks` are the log's time and the leader's clock, if they are known.
     pub fn send_batches(
         &mut self,
         clocks: (Option<u64>, Option<group::PeerClock>),
         propose: impl FnMut(Bytes, u64) -> bool,
     ) {
         let now_us = self.now.mono_us;
-        // To keep it open while others are uncommitted saves no measurable processor time, and slows writes between zones.
-        self.outbox.close_batch(now_us, self.timeout_us());
-        self.outbox
-            .withdraw_pops(|it| self.connections.find(it).is_none());
         if self.waits_for_receipt() {
             return;
         }

@@ -32,7 +32,8 @@
 //! - A node whose program does not support the cluster's **feature level** ([`FeatureLevels`]). It
 //!   could not apply the entries, so it must not vote.
 //! - A node at an address that should lead to **another node**.
-//! - A node of a **protocol version** that this release does not speak, older or newer.
+//! - A node of a **protocol version** that this release does not speak, older or newer, or of a
+//!   release that does not know the floor of the feature levels.
 
 pub mod claims;
 mod refusal;
@@ -52,18 +53,11 @@ use self::runs::LostHistory;
 pub(crate) use self::refusal::replace_advice;
 pub use self::refusal::{RefusalReason, Refused};
 
-/// The newest peer protocol of this release. Version 2 added snapshots, and version 3 feature
-/// levels. Version 4 added remembered runs, [`Purpose::Question`] and the notice that a node is
-/// stopping. Version 5 added compressed batches, and version 6 reports of free memory and
-/// [`Purpose::Link`].
+/// The newest peer protocol of this release.
 pub const PROTOCOL_VERSION: u32 = 6;
 
-/// The oldest peer protocol that supports questions from nodes without data.
-pub const PROTOCOL_VERSION_QUESTION: u32 = 4;
-
-/// The oldest peer protocol of this release. State hashes, which came with version 2, go to every member
-/// without asking. Older nodes skip message kinds that came later.
-pub const PROTOCOL_VERSION_MIN: u32 = 2;
+/// The oldest peer protocol of this release.
+pub const PROTOCOL_VERSION_MIN: u32 = 6;
 
 /// The greeting with which a node identifies itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -326,12 +320,27 @@ fn judge_history(
     }
 }
 
-/// Refuses a node that has no peer protocol in common with this one. A link needs no other check,
-/// because each of its messages names its sender.
+/// Refuses a node that has no peer protocol in common with this one, or does not know the floor. A link needs no
+/// other check, because each of its messages names its sender.
 ///
 /// # Errors
 /// Fails if one of the two releases is too old for the other.
 pub fn judge_protocol(ours: &Hello, theirs: &Hello) -> Result<(), Refused> {
+    // `RefusalReason::FeatureLevel` would stop the other node, so one early upgrade would stop a whole cluster.
+    if theirs.levels.newest < ours.levels.floor() {
+        return refuse(
+            RefusalReason::ProtocolTooOld,
+            format!(
+                "node {} ({}) is too old to work with node {} ({}): upgrade to release {} first, or stop all \
+                 nodes and upgrade them together",
+                theirs.node.0,
+                theirs.version,
+                ours.node.0,
+                ours.version,
+                levels::RELEASES[levels::OLDEST_SERVED as usize - 1]
+            ),
+        );
+    }
     if theirs.protocol_version < ours.protocol_version_min {
         return refuse(
             RefusalReason::ProtocolTooOld,

@@ -39,11 +39,14 @@ pub enum StorageError {
 
 /// Returns true if an entry may use the log's reserve on a full disk. A new leader needs its first
 /// entry to serve reads. A membership change may resolve the shortage. A script that waits for its
-/// verdict holds up snapshots.
+/// verdict holds up snapshots. Old data serves no deletion before its level has risen.
 pub(crate) fn always_finds_room(entry: &Entry) -> bool {
     let is_needed = matches!(
         entry.kind,
-        EntryKind::Noop | EntryKind::Membership | EntryKind::ScriptVerdict
+        EntryKind::Noop
+            | EntryKind::Membership
+            | EntryKind::ScriptVerdict
+            | EntryKind::FeatureLevel
     );
     is_needed && entry.payload.len() <= wal::SMALL_ENTRY_BYTES
 }

@@ -11,6 +11,9 @@
 /// The highest level that this release supports.
 pub const NEWEST: u32 = 11;
 
+/// The lowest level at which a node serves, the *floor*. Older data replays by its own rules, and then rises to it.
+pub const OLDEST_SERVED: u32 = 10;
+
 /// The first release that has each level, from level 1 on.
 pub const RELEASES: [&str; NEWEST as usize] = [
     "0.1.0", "0.2.0", "0.2.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0",

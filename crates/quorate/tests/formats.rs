@@ -187,10 +187,34 @@ fn a_data_directory_of_the_first_release_is_started_on() {
     assert_eq!(text(&node.ask(&["GET", "number"])), "-39");
 }
 
-/// Starts on data of an older level and compares with the results of its program: the replies in
-/// `replies`, and then the count for `maxmemory`. The data must also survive a higher feature level.
+/// Starts a node again, waits for a level, and returns the digest of its data.
+fn restart_at(node: &mut Node, level: u32) -> Value {
+    node.kill();
+    node.start();
+    await_level(node, level);
+    digest(node)
+}
+
+fn await_level(node: &Node, level: u32) {
+    poll(&format!("the node serves at level {level}"), || {
+        (node.info()?.fields["feature_level"] == level.to_string() && node.is_ready()).then_some(())
+    });
+}
+
+fn digest(node: &Node) -> Value {
+    let mut connection = node.connect();
+    // A node's first write returns the elements that were set aside for its earlier process.
+    connection.call(&["DEL", "absent"]);
+    connection.call(&["DEBUG", "DIGEST"])
+}
+
+/// Poses as the release of some old data, and compares with the results of its program: the replies in `replies`,
+/// and then the count for `maxmemory`. The data must then rise unchanged, with a hold and without one.
 fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
-    let mut cluster = start_on(data, &plan().set("feature-level-max", level));
+    let untouched = tempfile::tempdir().expect("a temporary directory");
+    copy(data, untouched.path());
+    let mut cluster = start_on(data, &plan().set("test-feature-level", level));
+    let stored_digest = digest(cluster.node(1));
     let node = cluster.node_mut(1);
     let mut connection = node.connect();
     for line in replies.lines() {
@@ -208,22 +232,19 @@ fn check_level(level: &str, data: &Path, replies: &str, dataset_bytes: &str) {
         text(&connection.call(&["INFO", "memory"])).contains(&line)
     });
 
-    let announced = |node: &harness::Node| text(&node.connect().call(&["INFO", "server"]));
-    let is_old = level.parse::<u32>().expect("a level") < 5;
-    let version = if is_old { "7.2.4" } else { "8.8.0" };
-    assert!(announced(node).contains(&format!("redis_version:{version}")));
+    let used_digest = digest(node);
+    node.unset("test-feature-level");
+    node.set("feature-level-hold", "yes");
+    assert_eq!(restart_at(node, levels::OLDEST_SERVED), used_digest);
+    node.ask(&["CONFIG", "SET", "feature-level-hold", "no"]);
+    await_level(node, kv::FEATURE_LEVEL);
+    node.connect().call(&["SAVE"]);
+    assert_eq!(restart_at(node, kv::FEATURE_LEVEL), used_digest);
 
-    let digest = connection.call(&["DEBUG", "DIGEST"]);
-    connection.call(&["CONFIG", "SET", "feature-level-max", "0"]);
-    poll("the level rises", || {
-        (node.info()?.fields["feature_level"] == kv::FEATURE_LEVEL.to_string()).then_some(())
-    });
-    connection.call(&["SAVE"]);
+    node.unset("feature-level-hold");
     node.kill();
-    node.start();
-    poll("the node serves reads", || node.is_ready().then_some(()));
-    assert_eq!(node.ask(&["DEBUG", "DIGEST"]), digest);
-    assert!(announced(node).contains("redis_version:8.8.0"));
+    node.set_data_dir(untouched.path());
+    assert_eq!(restart_at(node, kv::FEATURE_LEVEL), stored_digest);
 }
 
 #[test]
@@ -604,6 +625,7 @@ fn shards_of_level_6_return_their_lent_keys_and_keep_their_index_and_feed() {
 fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
     check_homes(
         "data-7-shards",
+        "yes",
         &[("read-lease", "200ms"), ("split-commands", "outside-multi")],
     );
 }
@@ -612,6 +634,7 @@ fn shards_of_level_7_return_the_keys_that_they_have_lent_each_other() {
 fn shards_of_level_8_return_the_keys_that_they_have_lent_each_other() {
     check_homes(
         "data-8-shards",
+        "no",
         &[("spill", "yes"), ("redis-mode", "plain")],
     );
 }
@@ -620,6 +643,7 @@ fn shards_of_level_8_return_the_keys_that_they_have_lent_each_other() {
 fn shards_of_level_9_return_the_keys_that_they_have_lent_each_other() {
     check_homes(
         "data-9-shards",
+        "yes",
         &[("spill", "yes"), ("read-lease", "200ms")],
     );
 }
@@ -627,24 +651,25 @@ fn shards_of_level_9_return_the_keys_that_they_have_lent_each_other() {
 #[test]
 fn shards_of_level_10_return_the_keys_that_they_have_lent_each_other() {
     let settings = [("read-lease", "200ms"), ("split-commands", "outside-multi")];
-    check_homes("data-10-shards", &settings);
+    check_homes("data-10-shards", "no", &settings);
 }
 
 #[test]
 fn shards_of_level_5_finish_the_move_that_a_kill_has_interrupted() {
-    check_homes("data-5-copying", &[]);
-    check_homes("data-5-departed", &[]);
+    check_homes("data-5-copying", "yes", &[]);
+    check_homes("data-5-departed", "no", &[]);
 }
 
 #[test]
 fn shards_of_level_6_finish_the_move_that_a_kill_has_interrupted() {
-    check_homes("data-6-copying", &[]);
-    check_homes("data-6-departed", &[]);
+    check_homes("data-6-copying", "no", &[]);
+    check_homes("data-6-departed", "yes", &[]);
 }
 
 /// Starts two stored shards, and waits until each has the keys of its half of the slots.
-fn check_homes(name: &str, settings: &[(&str, &str)]) {
+fn check_homes(name: &str, holds: &str, settings: &[(&str, &str)]) {
     let directory = tempfile::tempdir().expect("a temporary directory");
+    let plan = || plan().set("feature-level-hold", holds);
     let first = start_shard(name, 1, directory.path(), plan());
     let plan = plan().set("shard-of", first.peer_address());
     let second = start_shard(name, 2, directory.path(), plan);
@@ -673,7 +698,7 @@ fn check_homes(name: &str, settings: &[(&str, &str)]) {
 /// Starts the only node of a stored shard, on new ports.
 fn start_shard(name: &str, shard: usize, directory: &Path, plan: Plan) -> Node {
     let node = start_stored(name, shard, directory, plan);
-    poll("the shard has a leader", || node.info()?.leader);
+    wait_until("the shard serves", || node.is_ready());
     node
 }
 

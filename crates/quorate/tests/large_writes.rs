@@ -200,17 +200,6 @@ fn past_the_limit_the_client_gets_its_error_and_keeps_its_connection() {
     }
 }
 
-#[test]
-fn below_feature_level_10_only_a_configured_limit_exceeds_that_of_older_releases() {
-    let held = plan(1).set("feature-level-max", "9");
-    let cluster = Cluster::start(&held);
-    assert_eq!(limit(cluster.node(1)), (16 * MIB).to_string());
-    let error = set(&mut cluster.node(1).connect(), "k", 17 * MIB);
-    assert!(error.contains("finish the upgrade"), "{error}");
-    let cluster = Cluster::start(&held.set("max-entry-size", "20MiB"));
-    assert_eq!(set(&mut cluster.node(1).connect(), "k", 17 * MIB), "OK");
-}
-
 /// Sends the requests on as many connections at once, to all nodes. Returns the last reply of each.
 fn storm(cluster: &Cluster, requests: &[(&[u8], usize)]) -> Vec<String> {
     thread::scope(|scope| {

@@ -44,16 +44,6 @@ fn the_status_and_the_log_name_the_command_that_a_library_needs() {
 }
 
 #[test]
-fn the_log_says_that_the_mode_waits_for_its_feature_level() {
-    let plan = Plan::of(1).set("feature-level-max", "7");
-    let cluster = Cluster::start(&plan.set("redis-mode", "plain"));
-    let line = "redis-mode plain waits for feature level 8";
-    wait_until("the log has the line", || {
-        cluster.node(1).log().contains(line)
-    });
-}
-
-#[test]
 fn the_tools_reach_all_shards() {
     let shards = Shards::of(2, &Plan::of(1));
     let (seed, directory) = (

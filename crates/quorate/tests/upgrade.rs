@@ -1,8 +1,8 @@
 //! Rolling upgrades under load. No command fails, and the feature level rises after the last node
-//! unless it is capped. Newer commands are served by all nodes or none.
+//! unless it is capped.
 //!
-//! By default `test-feature-level` makes this binary pose as an older release. `tests/upgrade/run`
-//! uses the real binary of an older commit.
+//! By default `test-feature-level` makes this binary pose as the last release. `tests/upgrade/run`
+//! uses that release's real binary.
 
 mod sharded;
 mod way_back;
@@ -20,24 +20,16 @@ use resp::Value;
 use harness::{
     Cluster, Exit, Plan, Shards, SlotClient, free_ports,
     load::{Load, Seen, Task, check_appended},
-    output, poll, quorate, text,
+    output, poll, quorate, text, wait_until,
 };
 
 /// Replies that clients get before and after something is done to a node.
 const REPLIES_BETWEEN: u64 = 200;
 
-/// The first feature level with read leases.
-const LEASES_LEVEL: u32 = 7;
+/// The highest feature level of the last release.
+const LAST_LEVEL: u32 = FEATURE_LEVEL - 1;
 
-/// Requests that came with level 2.
-const NEWER: [&[&str]; 4] = [
-    &["SETBIT", "newer", "7", "1"],
-    &["MSETEX", "1", "newer", "value"],
-    &["EVAL", "return redis.call('INCR', 'newer:script')", "0"],
-    &["SET", "newer", "value", "IFNE", "other"],
-];
-
-/// A round of commands at level 2. Each `#` stands for the number of the round.
+/// A round of commands. Each `#` stands for the number of the round.
 const ROUND: [&str; 16] = [
     "RPUSH list # a# b#",
     "BLMOVE list moved LEFT RIGHT 0",
@@ -57,12 +49,11 @@ const ROUND: [&str; 16] = [
     "EVAL redis.call('SADD','drawn',math.random(1000)) 0",
 ];
 
-/// Returns the highest feature level of the older release.
 fn old_level() -> String {
-    std::env::var("QUORATE_OLD_LEVEL").unwrap_or_else(|_| "2".to_owned())
+    LAST_LEVEL.to_string()
 }
 
-/// The program of an older commit, if `tests/upgrade/run` has built one.
+/// Returns the program of the last release, if `tests/upgrade/run` has built it.
 fn old_program() -> Option<PathBuf> {
     std::env::var_os("QUORATE_OLD_PROGRAM").map(PathBuf::from)
 }
@@ -92,35 +83,7 @@ fn make_new(node: &mut harness::Node) {
     let given = std::env::var_os("QUORATE_NEW_PROGRAM").map(PathBuf::from);
     node.set_program(&given.unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into()));
     node.unset("test-feature-level");
-    // An older peer must still get uncompressed batches.
     node.set("peer-compression", "yes");
-}
-
-/// Checks that newer requests are served by every node, or by none.
-fn check_newer(cluster: &Cluster) {
-    let is_served = level(cluster, 1).as_deref() != Some("1");
-    for node in &cluster.nodes {
-        for request in NEWER {
-            let reply = node.ask(request);
-            let Some(_) = reply.as_error() else {
-                assert!(is_served, "{request:?}");
-                continue;
-            };
-            let error = text(&reply);
-            // The older program knows neither the command nor the argument.
-            let refusals = [
-                "feature level 2, this cluster runs at 1: ",
-                "unknown command",
-                "syntax error",
-            ];
-            assert!(
-                !is_served && refusals.iter().any(|it| error.contains(it)),
-                "{error}"
-            );
-        }
-    }
-    let exists = cluster.ask_all(&["EXISTS", "newer"]);
-    assert_eq!(exists, Value::Integer(is_served.into()));
 }
 
 /// Runs a command of the program against a node.
@@ -143,18 +106,9 @@ fn level(cluster: &Cluster, node: usize) -> Option<String> {
     info.fields.get("feature_level").cloned()
 }
 
-/// Sets `read-lease`, if the node's cluster has that setting. Returns true if it has.
-fn set_lease(node: &harness::Node, length: &str) -> bool {
-    let info = poll("the node answers", || node.info());
-    let has_leases = info.fields["feature_level"]
-        .parse::<u32>()
-        .expect("a level")
-        >= LEASES_LEVEL;
-    if has_leases {
-        node.connect()
-            .call(&["CONFIG", "SET", "read-lease", length]);
-    }
-    has_leases
+fn set_lease(cluster: &Cluster, length: &str) {
+    let mut connection = cluster.node(1).connect();
+    connection.call(&["CONFIG", "SET", "read-lease", length]);
 }
 
 fn await_level(cluster: &Cluster, ids: &[usize], wanted: &str) {
@@ -215,8 +169,8 @@ fn restart_under_load(
 
 #[test]
 fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
-    let mut cluster = Cluster::start(&Plan::of(3).set("test-feature-level", "1"));
-    await_level(&cluster, &[1, 2, 3], "1");
+    let mut cluster = Cluster::start(&Plan::of(3).set("test-feature-level", &old_level()));
+    await_level(&cluster, &[1, 2, 3], &old_level());
     let (mut increments, mut appended) = (0, Vec::new());
     // Twice: to the same release, and to the next.
     for round in 0..6 {
@@ -240,12 +194,10 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
             _ => {}
         }
         if round < 5 {
-            assert_eq!(level(&cluster, id).as_deref(), Some("1"), "round {round}");
-            check_newer(&cluster);
+            assert_eq!(level(&cluster, id), Some(old_level()), "round {round}");
         }
     }
     await_level(&cluster, &[1, 2, 3], &FEATURE_LEVEL.to_string());
-    check_newer(&cluster);
     let counter = text(&cluster.ask_all(&["GET", "counter"]));
     assert_eq!(counter, increments.to_string());
     let journal = text(&cluster.ask_all(&["GET", "journal"]));
@@ -257,19 +209,21 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     let old = cluster.others(cluster.leader())[0];
     cluster.node(old).terminate();
     await_exit(&mut cluster, old);
-    cluster.node_mut(old).set("test-feature-level", "1");
+    cluster
+        .node_mut(old)
+        .set("test-feature-level", &old_level());
     cluster.node_mut(old).start();
     let exit = await_exit(&mut cluster, old);
     assert_eq!(exit.code, Some(2), "{}", exit.stderr);
     let last = exit.stderr.lines().last().unwrap_or_default();
     let expected = &format!(
-        "this cluster runs at feature level {FEATURE_LEVEL}, this program knows 1: install a newer Quorate"
+        "this cluster runs at feature level {FEATURE_LEVEL}, this program knows {LAST_LEVEL}: install a newer Quorate"
     );
     assert!(last.contains(expected), "{last}");
     make_new(cluster.node_mut(old));
     cluster.node_mut(old).start();
     cluster.await_ready(&[old]);
-    let newcomer = cluster.join(1, &[("test-feature-level", "1")]);
+    let newcomer = cluster.join(1, &[("test-feature-level", &old_level())]);
     let exit = await_exit(&mut cluster, newcomer);
     assert_eq!(exit.code, Some(1), "{}", exit.stderr);
     assert!(exit.stderr.contains(expected), "{}", exit.stderr);
@@ -277,6 +231,34 @@ fn a_rolling_upgrade_fails_no_command_and_raises_the_level_at_its_end() {
     cluster.node_mut(newcomer).start();
     cluster.await_ready(&[newcomer]);
     await_level(&cluster, &[newcomer], &FEATURE_LEVEL.to_string());
+}
+
+#[test]
+fn a_cluster_of_an_older_release_outlasts_an_early_upgrade_and_rises_when_all_have_stopped() {
+    let mut cluster = Cluster::start(&Plan::of(3).set("test-feature-level", "9"));
+    cluster.node(1).connect().call(&["SET", "k", "old"]);
+    let early = cluster.others(cluster.leader())[0];
+    let others = cluster.others(early);
+    cluster.node(early).terminate();
+    await_exit(&mut cluster, early);
+    make_new(cluster.node_mut(early));
+    cluster.node_mut(early).start();
+    wait_until("the new node names the cause", || {
+        (cluster.node(early).log()).contains("upgrade to release 0.8.0 first")
+    });
+    let refusal = text(&cluster.node(early).ask(&["GET", "k"]));
+    assert!(refusal.starts_with("LOADING "), "{refusal}");
+    for &id in &others {
+        cluster.node(id).connect().call(&["APPEND", "k", "."]);
+    }
+
+    others.iter().for_each(|id| cluster.node_mut(*id).kill());
+    for &id in &others {
+        make_new(cluster.node_mut(id));
+        cluster.node_mut(id).start();
+    }
+    await_level(&cluster, &[1, 2, 3], &FEATURE_LEVEL.to_string());
+    assert_eq!(text(&cluster.ask_all(&["GET", "k"])), "old..");
 }
 
 #[test]
@@ -290,14 +272,12 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
         }
     }
     await_level(&walk.cluster, &[1, 2, 3], &old_level());
-    if old_level() != FEATURE_LEVEL.to_string() {
-        await_status(&walk.cluster, "feature-level-max holds it back on node");
-    }
+    await_status(&walk.cluster, "feature-level-max holds it back on node");
     for id in 1..=3 {
         walk.install(id, make_old);
     }
     // The last pass has no leases.
-    set_lease(walk.cluster.node(1), "off");
+    set_lease(&walk.cluster, "off");
     walk.has_leases = false;
     for id in 1..=3 {
         walk.install(id, make_new);
@@ -308,7 +288,6 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
     let known =
         cluster.node(1).info().expect("a node that answers").fields["feature_level_known"].clone();
     await_level(&cluster, &[1, 2, 3], &known);
-    check_newer(&cluster);
     // The level survives a crash of all nodes.
     for id in 1..=3 {
         cluster.node_mut(id).kill();
@@ -318,7 +297,6 @@ fn a_cluster_walks_to_this_release_back_and_forth_while_its_operator_holds_the_l
     }
     cluster.await_ready(&[1, 2, 3]);
     await_level(&cluster, &[1, 2, 3], &known);
-    check_newer(&cluster);
 }
 
 #[test]
@@ -377,13 +355,8 @@ fn a_cluster_becomes_the_first_shard_without_a_stop() {
 
 #[test]
 fn a_cluster_of_shards_is_upgraded_while_its_relays_serve_and_its_slots_move() {
-    // Releases before level 5 have no shards, so this one stands in for them.
-    let has_shards = old_level().parse::<u32>().expect("a level") >= 5;
-    let plan = match old_program().filter(|_| has_shards) {
-        None => Plan::of(3),
-        // Slots move only between shards of one level.
-        Some(_) => old_plan(Plan::of(3)).set("feature-level-max", &old_level()),
-    };
+    // Slots move only between shards of one level.
+    let plan = old_plan(Plan::of(3)).set("feature-level-max", &old_level());
     let mut shards = Shards::of(2, &plan);
     let mut rounds = 0;
     let mut count_through_every_node = |shards: &Shards| {
@@ -425,7 +398,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// Starts three old nodes with short logs, a capped feature level, and read leases if that level has them.
+    /// Starts three old nodes with short logs, a capped feature level, and read leases.
     fn begin() -> Walk {
         let level = old_level();
         let settings = [
@@ -443,8 +416,9 @@ impl Walk {
             .fold(Plan::of(3), |plan, (key, value)| plan.set(key, value));
         let cluster = Cluster::start(&old_plan(plan));
         await_level(&cluster, &[1, 2, 3], &level);
+        set_lease(&cluster, "200ms");
         let mut walk = Walk {
-            has_leases: set_lease(cluster.node(1), "200ms"),
+            has_leases: true,
             cluster,
             increments: (0, 0),
             appended: Vec::new(),
@@ -460,7 +434,7 @@ impl Walk {
         let load = self.load();
         restart(&mut self.cluster, id, change);
         self.stop(load, Some(id));
-        collections.into_iter().for_each(Collections::stop);
+        collections.stop();
         self.lead_in_turn();
     }
 
@@ -472,13 +446,12 @@ impl Walk {
             self.lead(id);
             self.write_many_keys(id % 3 + 1);
             self.stop(load, None);
-            collections.into_iter().for_each(Collections::stop);
+            collections.stop();
         }
-        check_newer(&self.cluster);
         self.check();
     }
 
-    /// Sends a write that release 9a34a21 puts into the log in parts.
+    /// Sends a write of thousands of keys.
     fn write_many_keys(&self, id: usize) {
         let value = format!("round-{:03}", self.rounds);
         let keys: Vec<String> = (0..4_200).map(|number| format!("m:{number}")).collect();
@@ -576,18 +549,16 @@ impl Walk {
         check_appended(&journal, &self.appended.iter().collect::<Vec<_>>());
         let digest = text(&self.cluster.ask_all(&["DEBUG", "DIGEST"]));
         assert_eq!(digest.len(), 40, "{digest}");
-        if old_level() != "1" {
-            poll("all nodes count the same for maxmemory", || {
-                let counts = [1, 2, 3].map(|id| {
-                    let memory = text(&self.cluster.node(id).ask(&["INFO", "memory"]));
-                    let count = memory
-                        .lines()
-                        .find(|line| line.starts_with("used_memory_dataset:"));
-                    count.expect("the count").to_owned()
-                });
-                counts.iter().all(|count| *count == counts[0]).then_some(())
+        poll("all nodes count the same for maxmemory", || {
+            let counts = [1, 2, 3].map(|id| {
+                let memory = text(&self.cluster.node(id).ask(&["INFO", "memory"]));
+                let count = memory
+                    .lines()
+                    .find(|line| line.starts_with("used_memory_dataset:"));
+                count.expect("the count").to_owned()
             });
-        }
+            counts.iter().all(|count| *count == counts[0]).then_some(())
+        });
         for node in &self.cluster.nodes {
             let info = node.info().expect("a node that answers");
             assert_eq!(info.fields["state_differing_nodes"], "");
@@ -615,12 +586,8 @@ struct Collections {
 }
 
 impl Collections {
-    /// Starts the clients, if the older release has their commands. The node `idle` may be stopped
-    /// meanwhile: its only client waits in vain.
-    fn start(cluster: &Cluster, idle: usize) -> Option<Collections> {
-        if old_level() == "1" {
-            return None;
-        }
+    /// Starts the clients. The node `idle` may be stopped meanwhile: its only client waits in vain.
+    fn start(cluster: &Cluster, idle: usize) -> Collections {
         let others = cluster.others(idle);
         let [mut producer, mut consumer, mut abandoned] =
             [others[0], others[1], idle].map(|id| cluster.node(id).connect());
@@ -650,7 +617,7 @@ impl Collections {
             });
             drop(abandoned);
         });
-        Some(Collections { running, thread })
+        Collections { running, thread }
     }
 
     fn stop(self) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use archive::{Catalog, Done, Job, Kind, Name, Object, Request, Segment, Span, State, Status};
-use group::entry::features::FeatureLevels;
 use group::{Config, PeerMessage};
 
 use crate::common::{Fate, TICK_MS, World};
@@ -269,20 +268,6 @@ fn followers_say_that_a_leader_without_the_setting_uploads_nothing() {
         status.uploader.is_none() && status.lag_ms > 2_000,
         "{status:?}"
     );
-}
-
-#[test]
-fn an_older_release_gets_no_report() {
-    let levels = FeatureLevels {
-        newest: 4,
-        ..FeatureLevels::OF_THIS_RELEASE
-    };
-    let mut world = World::of_release(levels, 3, archived);
-    world.fate = Box::new(|_, _, message| {
-        assert!(!matches!(message, PeerMessage::ArchiveReport(_)));
-        Fate::Arrives
-    });
-    assert_eq!(Site::new(world).catalog().spans().len(), 1);
 }
 
 #[test]

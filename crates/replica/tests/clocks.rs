@@ -169,20 +169,6 @@ fn one_wrong_clock_adds_no_entry_frees_no_lock_and_is_not_shown_to_clients() {
 }
 
 #[test]
-fn below_level_8_the_log_has_no_skew_and_the_status_says_so() {
-    let mut world = World::ready_with(3, |config| config.feature_level_max = 7);
-    world.run_ms(1_000);
-    let last = world.replica(1).raft().last_index();
-    set_clocks(&mut world, -HOUR_MS);
-    assert_eq!(world.replica(1).raft().last_index(), last);
-    assert_eq!(reported(&mut world), (60, false));
-    for id in 1..=3 {
-        assert_eq!(ask(&mut world, id, "CONFIG SET feature-level-max 8"), "OK");
-    }
-    world.run_until("the log has the skew", |it| reported(it) == (60, true));
-}
-
-#[test]
 fn an_abandoned_entry_does_not_advance_the_time() {
     let mut world = World::ready(3);
     let old = world.leader();

@@ -16,6 +16,7 @@ pub(crate) fn cluster_with(condition: Condition) -> (World, u64, u64) {
         Condition::Superseded => return (crate::regions::failed_over_without_4(), 1, 2),
         Condition::Aside => return crate::memory::disks::with_node_aside(),
         Condition::OverfullStandby => return (crate::memory::standbys::with_overfull(), 2, 1),
+        Condition::BelowFloor => return crate::floor::with_node_below(),
         Condition::BehindOnFullDisk => {
             let now = world.now;
             world
@@ -56,7 +57,9 @@ fn check(condition: Condition) {
     assert_eq!(world.show(client, &["SET", "k", "v"]), "OK");
     world.run_ms(100);
     let after = progress(&mut world);
-    assert_eq!(after.0 > before.0, rules.stores_entries, "{condition:?}");
+    // Only lost entries keep a node below the floor while another one serves.
+    let gets_entries = rules.stores_entries && condition != Condition::BelowFloor;
+    assert_eq!(after.0 > before.0, gets_entries, "{condition:?}");
     assert!(rules.applies || after.1 == before.1, "{condition:?}");
 
     let pipelines: [&[&[&str]]; 6] = [

@@ -2,7 +2,6 @@
 
 use crate::common::{Client, Fate, TICK_MS, World, show};
 use group::PeerMessage;
-use group::entry::features::FeatureLevels;
 
 /// A ready cluster of three: its leader, a follower, and the other follower.
 fn three() -> (World, [u64; 3]) {
@@ -106,21 +105,6 @@ fn wait_is_answered_although_messages_are_lost() {
     let client = world.client(follower);
     let replies = write_and_wait(&mut world, client, &["WAIT", "2", "0"], 3_000);
     assert_eq!(replies, ["OK", "2"]);
-}
-
-#[test]
-fn wait_is_answered_at_once_under_a_leader_that_cannot_be_asked() {
-    let mut world = World::with(3, |_| {});
-    for id in 1..=3 {
-        world.crash(id);
-        world.node(id).levels = FeatureLevels::OF_FIRST_RELEASE;
-        world.start(id);
-    }
-    world.await_ready();
-    let follower = world.follower();
-    let client = world.client(follower);
-    let replies = write_and_wait(&mut world, client, &["WAIT", "2", "0"], 100);
-    assert_eq!(replies, ["OK", "1"], "the write is on a majority");
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! A node that stops or is removed sends its clients to other nodes first.
 
 use gateway::{ClientPort, ClusterSetting, DrainTimes, Held};
-use group::entry::features::FeatureLevels;
 
 use crate::common::{Client, World, show};
 
@@ -533,21 +532,4 @@ fn a_removal_waits_neither_for_an_unused_node_nor_for_one_that_has_died() {
         world.run_ms(100);
         assert_eq!(world.replies(operator), ["OK"]);
     }
-}
-
-#[test]
-fn a_stop_drains_before_the_feature_level_has_risen() {
-    let levels = FeatureLevels {
-        newest: 7,
-        ..FeatureLevels::OF_THIS_RELEASE
-    };
-    let mut world = World::of_release(levels, 3, |_| {});
-    world.await_ready();
-    set_times(&mut world);
-    world.run_ms(500);
-    let node = world.leader();
-    let client = world.client(node);
-    stop(&mut world, node);
-    outlast_notice(&mut world, &[client]);
-    assert_ne!(world.leader(), node);
 }

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::common::{TICK_MS, World};
 use gateway::ClusterSetting;
 use group::PeerMessage;
-use group::entry::features::FeatureLevels;
 use replica::Output;
 
 /// The bytes that `maxmemory` counts for a key of these tests, without a time to live.
@@ -249,37 +248,4 @@ fn every_node_knows_the_idle_time_and_no_touch_leaves_it() {
         let idle = for_keys(&mut world, node, "OBJECT IDLETIME #", 0..5);
         assert_eq!(idle, ["2", "7", "2", "7", "2"], "node {node}");
     }
-}
-
-#[test]
-fn the_policies_wait_for_feature_level_5() {
-    let levels = FeatureLevels {
-        least: 1,
-        newest: 4,
-    };
-    let mut world = World::of_release(levels, 3, |_| {});
-    world.await_ready();
-    let reply = ask(&mut world, 1, "CONFIG SET maxmemory-policy allkeys-lru");
-    assert!(reply.ends_with("it needs feature level 5, this cluster runs at 4"));
-    let configure = |world: &mut World| {
-        let settings = [("maxmemory", "5000"), ("maxmemory-policy", "allkeys-lfu")];
-        let settings =
-            settings.map(|(name, text)| ClusterSetting::parse(name, text).expect("valid"));
-        (1..=3)
-            .for_each(|id| world.replica(id).gateway.duties.configured.values = settings.to_vec());
-        world.run_ms(3_000);
-    };
-    configure(&mut world);
-    // Without its policy, the limit would refuse writes.
-    assert_eq!(world.replica(1).metrics().max_memory_bytes, 0);
-    assert!(ask(&mut world, 1, "CONFIG GET maxmemory-policy").contains("noeviction"));
-    for id in 1..=3 {
-        world.kill(id);
-        world.node(id).levels.newest = 5;
-        world.start(id);
-    }
-    world.await_ready();
-    configure(&mut world);
-    assert!(ask(&mut world, 1, "CONFIG GET maxmemory-policy").contains("allkeys-lfu"));
-    assert_eq!(world.replica(1).metrics().max_memory_bytes, 5_000);
 }

@@ -1,7 +1,6 @@
 //! The pace at which a cluster removes expired keys.
 
 use crate::common::{TICK_MS, World};
-use group::entry::features::FeatureLevels;
 
 /// Makes `ARGV[2]` keys with the prefix `ARGV[1]`, which live for a millisecond.
 const FILL: &str = "for n = 1, ARGV[2] do redis.call('PSETEX', ARGV[1] .. ':' .. n, 1, '') end";
@@ -30,13 +29,8 @@ fn removed_by_set(world: &mut World, after_ms: u64) -> usize {
 }
 
 /// Returns a cluster in which 4,000 keys have expired, and a time entry has removed 1,000.
-fn with_backlog(level: u32) -> World {
-    let levels = FeatureLevels {
-        newest: level,
-        ..FeatureLevels::OF_THIS_RELEASE
-    };
-    let mut world = World::of_release(levels, 3, |_| {});
-    world.await_ready();
+fn with_backlog() -> World {
+    let mut world = World::ready(3);
     let names = Vec::from_iter((0..4_000).map(|number| number.to_string()));
     let pairs = Vec::from_iter(names.iter().flat_map(|name| [name.as_str(), ""]));
     let request = [&["MSETEX", "4000"], &pairs[..], &["PX", "555"]].concat();
@@ -48,16 +42,14 @@ fn with_backlog(level: u32) -> World {
 }
 
 #[test]
-fn a_batch_removes_few_keys_from_level_7_on() {
-    for (level, removed) in [(6, [1_000, 1_000]), (7, [100, 0])] {
-        let mut world = with_backlog(level);
-        assert_eq!([2, 0].map(|ms| removed_by_set(&mut world, ms)), removed);
-    }
+fn a_batch_removes_few_keys() {
+    let mut world = with_backlog();
+    assert_eq!([2, 0].map(|ms| removed_by_set(&mut world, ms)), [100, 0]);
 }
 
 #[test]
 fn the_leader_adds_no_time_entry_between_small_batches() {
-    let mut world = with_backlog(7);
+    let mut world = with_backlog();
     // This batch has the time of the last time entry, as it often has on a busy machine.
     assert_eq!(removed_by_set(&mut world, 0), 0);
     for (batches, left) in [(0, 3_000), (1, 2_900), (0, 2_900), (0, 2_900), (0, 1_900)] {

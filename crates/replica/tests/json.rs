@@ -7,8 +7,8 @@ fn ask(world: &mut World, client: Client, line: &str) -> String {
 }
 
 #[test]
-fn json_is_announced_and_served_from_feature_level_5() {
-    let mut world = World::ready_with(3, |config| config.feature_level_max = 4);
+fn json_is_announced_and_served() {
+    let mut world = World::ready(3);
     let [first, second] = [1, 2].map(|node| world.client(node));
     let signs = [
         ("MODULE LIST", "name ReJSON ver 80800"),
@@ -16,22 +16,6 @@ fn json_is_announced_and_served_from_feature_level_5() {
         ("INFO modules", "module:name=ReJSON,ver=80800,"),
         ("ACL CAT", " json"),
     ];
-    for (line, sign) in signs {
-        assert!(!ask(&mut world, first, line).contains(sign), "{line}");
-    }
-    for line in ["JSON.SET k $ 1", "JSON.GET k"] {
-        let reply = ask(&mut world, first, line);
-        assert!(reply.contains("needs feature level 5"), "{line}: {reply}");
-    }
-
-    for node in 1..=3 {
-        let client = world.client(node);
-        assert_eq!(
-            ask(&mut world, client, "CONFIG SET feature-level-max 0"),
-            "OK"
-        );
-    }
-    world.run_ms(3_000);
     for (line, sign) in signs {
         let reply = ask(&mut world, first, line);
         assert!(reply.contains(sign), "{line}: {reply}");

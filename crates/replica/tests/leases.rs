@@ -1,7 +1,5 @@
 //! With `read-lease`, every node answers reads by itself, and never with stale data.
 
-use group::entry::features::FeatureLevels;
-
 use crate::common::{Client, Fate, TICK_MS, World};
 
 const LEASE_MS: u64 = 1_000;
@@ -89,7 +87,7 @@ fn every_member_reads_by_itself_while_leases_are_on() {
 }
 
 #[test]
-fn the_setting_takes_times_within_its_range_from_level_7() {
+fn the_setting_takes_times_within_its_range() {
     let mut world = World::ready(1);
     for (text, shown) in [
         ("200ms", "200ms"),
@@ -119,14 +117,6 @@ fn the_setting_takes_times_within_its_range_from_level_7() {
         let reply = ask(&mut world, 1, &format!("CONFIG SET read-lease {text}"));
         assert!(reply.contains("from 50ms to 2000ms"), "{text}: {reply}");
     }
-    let levels = FeatureLevels {
-        least: 1,
-        newest: 6,
-    };
-    let mut world = World::of_release(levels, 3, |_| {});
-    world.await_ready();
-    let reply = ask(&mut world, 1, "CONFIG SET read-lease 200ms");
-    assert!(reply.contains("feature level 7"), "{reply}");
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod exactly_once;
 mod expiry;
 mod feature_levels;
 mod feeds;
+mod floor;
 mod following;
 mod health;
 mod holdings;

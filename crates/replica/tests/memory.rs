@@ -8,7 +8,6 @@ mod views;
 
 use crate::common::{TICK_MS, World};
 use group::MemorySample;
-use group::entry::features::FeatureLevels;
 
 const MIB: u64 = 1 << 20;
 
@@ -446,20 +445,4 @@ fn a_restart_with_more_memory_or_without_the_check_ends_the_refusals() {
         assert_eq!(machines.room(), room);
         assert_eq!(machines.ask(1, &["SET", "k", "v"]), "OK");
     }
-}
-
-#[test]
-fn a_cluster_below_level_5_has_no_room() {
-    let levels = FeatureLevels {
-        least: 1,
-        newest: 4,
-    };
-    let mut world = World::of_release(levels, 3, |_| {});
-    world.await_ready();
-    let mut machines = Machines::new(world);
-    let (leader, last_index) = (machines.world.leader(), machines.last_index());
-    machines.resize(leader, MIB);
-    assert_eq!((machines.room(), machines.last_index()), (None, last_index));
-    assert!(!machines.world.replica(leader).metrics().memory_full);
-    assert_eq!(machines.ask(1, &["SET", "k", "v"]), "OK");
 }

@@ -1,7 +1,6 @@
 //! MIGRATE deletes exactly the keys that the target has confirmed, and that have not changed since.
 
 use gateway::{MigrateAnswer, MigrateError, MigrateRequest};
-use group::entry::features::FeatureLevels;
 
 use crate::common::{Client, World};
 
@@ -244,7 +243,7 @@ fn transfers_are_limited_even_if_their_clients_leave() {
 }
 
 #[test]
-fn scripts_transactions_following_and_older_feature_levels_refuse_it() {
+fn scripts_transactions_and_following_refuse_it() {
     let mut world = World::ready(1);
     let client = world.client(1);
     let replies = run(&mut world, client, "MULTI; MIGRATE h 7 k 0 10; EXEC");
@@ -255,11 +254,4 @@ fn scripts_transactions_following_and_older_feature_levels_refuse_it() {
     // This world opens no connections.
     assert_eq!(run(&mut world, client, "SET k 1; REPLICAOF h 7"), "OK OK");
     assert!(run(&mut world, client, "MIGRATE h 7 k 0 10").starts_with("-READONLY"));
-
-    let mut world = World::of_release(FeatureLevels::OF_FIRST_RELEASE, 1, |_| {});
-    world.await_ready();
-    let client = world.client(1);
-    let reply = run(&mut world, client, "SET k 1; MIGRATE h 7 k 0 10");
-    assert!(reply.contains("need feature level 5"), "{reply}");
-    begin(&mut world, client, "MIGRATE h 7 k 0 10 COPY");
 }

@@ -1,7 +1,6 @@
 //! `redis-mode plain`, and the libraries that need it.
 
 use gateway::{ClientPort, ClusterSetting};
-use group::entry::features::FeatureLevels;
 
 use crate::common::{Client, World, show};
 
@@ -99,23 +98,6 @@ fn a_new_shard_gets_the_mode_of_its_cluster() {
         let reply = shards.show(2, "CONFIG GET redis-mode");
         assert_eq!(reply, format!("[redis-mode {mode}]"));
     }
-}
-
-#[test]
-fn the_mode_needs_its_feature_level() {
-    let levels = FeatureLevels {
-        newest: 7,
-        ..FeatureLevels::OF_THIS_RELEASE
-    };
-    let mut world = World::of_release(levels, 1, |_| {});
-    world.await_ready();
-    let client = world.client(1);
-    let reply = ask(&mut world, client, "CONFIG SET redis-mode plain");
-    assert!(reply.contains("feature level 8"), "{reply}");
-    assert_eq!(
-        ask(&mut world, client, "CONFIG GET redis-mode"),
-        "[redis-mode cluster]"
-    );
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use gateway::RegionReport;
 use group::RegionRole;
+use group::entry::features::FeatureLevels;
 use raft::NodeId;
 use replica::{
     FailoverError, Region, check_switchover, fail_over, parse_report, rehearse_failover, take_back,
@@ -9,7 +10,7 @@ use replica::{
 
 use crate::common::{Fate, World};
 
-const WEST: [u64; 3] = [2, 3, 4];
+pub(crate) const WEST: [u64; 3] = [2, 3, 4];
 
 /// The operator of the west.
 struct Operator<'a> {
@@ -81,7 +82,11 @@ fn await_role(world: &mut World, id: u64, role: RegionRole) {
 
 /// Both regions have the key `kept`.
 pub(crate) fn two_regions() -> World {
-    let mut world = World::new(1);
+    two_regions_of(FeatureLevels::OF_THIS_RELEASE)
+}
+
+pub(crate) fn two_regions_of(levels: FeatureLevels) -> World {
+    let mut world = World::of_release(levels, 1, |_| {});
     world.region = |id| if WEST.contains(&id) { "west" } else { "east" };
     restart(&mut world, &[1]);
     world.await_ready();

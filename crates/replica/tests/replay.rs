@@ -268,14 +268,10 @@ fn a_hole_and_a_segment_of_another_log_are_refused() {
 
 #[test]
 fn the_replay_follows_the_feature_level_and_the_members() {
-    let mut recording = Recording::new(FeatureLevels::OF_FIRST_RELEASE);
+    let mut recording = Recording::new(crate::floor::up_to(1));
     recording.ask(&["SET", "k", "at level 1"]);
-    for id in 1..=3 {
-        recording.world.crash(id);
-        recording.world.node(id).levels = FeatureLevels::OF_THIS_RELEASE;
-        recording.world.start(id);
-        recording.world.await_ready();
-    }
+    crate::floor::upgrade_together(&mut recording.world, &[1, 2, 3]);
+    recording.world.await_ready();
     recording.world.run_ms(500);
     assert_eq!(recording.ask(&["RPUSH", "list", "a"]), "1");
     let add = ["QUORATE", "ADD-NODE", "h:8004", "LEARNER"];

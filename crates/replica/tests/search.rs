@@ -130,14 +130,11 @@ fn a_path_needs_no_dot_behind_its_root() {
 }
 
 #[test]
-fn stop_words_beyond_ascii_match_in_any_case_from_level_7() {
-    let old = World::ready_with(1, |config| config.feature_level_max = 6);
-    for (mut world, total) in [(old, "[1]"), (World::ready_with(1, |_| {}), "[0]")] {
-        let leader = world.leader();
-        let client = world.client(leader);
-        let text = "FT.CREATE i STOPWORDS 1 НЕ SCHEMA t TEXT;HSET k t не;FT.SEARCH i Не LIMIT 0 0";
-        assert_eq!(ask(&mut world, client, text), format!("OK;1;{total}"));
-    }
+fn stop_words_beyond_ascii_match_in_any_case() {
+    let mut world = World::ready(1);
+    let client = world.client(1);
+    let text = "FT.CREATE i STOPWORDS 1 НЕ SCHEMA t TEXT;HSET k t не;FT.SEARCH i Не LIMIT 0 0";
+    assert_eq!(ask(&mut world, client, text), "OK;1;[0]");
 }
 
 #[test]

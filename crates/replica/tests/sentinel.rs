@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use gateway::ClientPort;
 use group::Config;
-use group::entry::features::FeatureLevels;
 use resp::Value;
 
 use crate::common::{Client, World, show};
@@ -414,20 +413,4 @@ fn a_sentinel_client_has_few_subscriptions() {
         refused,
         ["-ERR a Sentinel client may have 32 subscriptions, none was added"]
     );
-}
-
-#[test]
-fn below_its_level_a_script_does_not_know_the_command() {
-    let levels = FeatureLevels {
-        newest: 4,
-        ..FeatureLevels::OF_THIS_RELEASE
-    };
-    let mut world = World::of_release(levels, 1, |_| {});
-    world.await_ready();
-    let client = world.client(1);
-    let reply = world.show(
-        client,
-        &["EVAL", "return redis.pcall('sentinel', 'myid')", "0"],
-    );
-    assert!(reply.contains("Unknown Redis command"), "{reply}");
 }

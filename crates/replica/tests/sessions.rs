@@ -179,33 +179,6 @@ fn what_was_received_before_a_stop_is_answered_and_what_comes_after_is_not_read(
 }
 
 #[test]
-fn a_gateway_that_allows_more_than_its_leader_is_not_stuck_behind_a_large_command() {
-    let mut world = World::with(3, |config| {
-        // From level 10, a leader takes a forwarded batch of any size.
-        config.feature_level_max = 9;
-        if config.node.0 == 3 {
-            config.entry_bytes_max = 100_000;
-        } else {
-            config.entry_bytes_max = 1_000;
-        }
-    });
-    if world.leader() == 3 {
-        world.crash(3);
-        world.leader();
-        world.start(3);
-    }
-    world.run_ms(500);
-    assert_ne!(world.leader(), 3);
-    let client = world.client(3);
-    let large = "x".repeat(50_000);
-    let reply = world.show(client, &["SET", "large", &large]);
-    assert!(reply.starts_with("-ERR"), "{reply}");
-    assert!(reply.contains("nothing was written"), "{reply}");
-    assert_eq!(world.show(client, &["INCR", "n"]), "1");
-    assert_eq!(world.show(client, &["EXISTS", "large"]), "0");
-}
-
-#[test]
 fn a_transaction_that_is_queued_may_not_take_more_memory_than_an_entry() {
     let mut world = World::with(1, |config| config.entry_bytes_max = 10_000);
     world.leader();

@@ -315,9 +315,7 @@ fn a_replay_spills_before_it_reaches_the_switch_and_the_state_decides_afterwards
 #[test]
 fn the_settings_of_memory_wait_together_for_a_level_and_the_status_names_them() {
     let mut machines = Machines {
-        world: World::ready_with(3, |config| {
-            config.feature_level_max = SPILL.feature_level - 1
-        }),
+        world: crate::floor::of_release(SPILL.feature_level - 1, 3, |_| {}),
         total_bytes: [LARGE; 3],
     };
     machines.configure_all(&[("spill", "no"), ("maxmemory", "5000000")]);
@@ -342,8 +340,9 @@ fn the_settings_of_memory_wait_together_for_a_level_and_the_status_names_them() 
         assert!(status.contains(line), "{status}");
     }
 
-    assert_eq!(machines.ask("CONFIG SET feature-level-max 0"), "OK");
-    machines.run_ms(1_100);
+    crate::floor::upgrade_together(&mut machines.world, &[1, 2, 3]);
+    machines.world.await_ready();
+    machines.configure_all(&[("maxmemory", "0"), ("spill", "yes")]);
     assert_eq!(machines.ask("CONFIG GET maxmemory"), "[maxmemory 0]");
     assert_eq!(machines.ask("CONFIG GET spill"), "[spill yes]");
     assert!(!machines.ask("INFO status").contains("setting_waits"));

@@ -367,23 +367,6 @@ fn requirepass_is_each_nodes_own_until_a_command_changes_the_default_user() {
 }
 
 #[test]
-fn at_level_1_the_password_belongs_to_the_node() {
-    let mut world = World::ready_with(3, |config| config.feature_level_max = 1);
-    let lines = [
-        ("ACL SETUSER ann", "-ERR"),
-        ("ACL DELUSER ann", "0"),
-        ("CONFIG SET requirepass x", "OK"),
-    ];
-    visit(&mut world, 1, &lines);
-    visit(
-        &mut world,
-        1,
-        &[("SET k v", NOAUTH), ("AUTH x", "OK"), ("SET k v", "OK")],
-    );
-    visit(&mut world, 2, &[("GET k", "v")]);
-}
-
-#[test]
 fn an_old_copy_of_a_file_undoes_nothing_and_a_revert_does() {
     let (mut world, admin, _) = with_ann("+ping");
     let mut users_after = |node, text: &str| {
@@ -425,36 +408,34 @@ fn state_of_app(world: &mut World) -> String {
 
 #[test]
 fn only_the_edited_parts_of_a_file_count() {
-    let held = World::ready_with(3, |config| config.feature_level_max = 9);
-    for (level, mut world) in [("held", held), ("newest", World::ready(3))] {
-        (1..=3).for_each(|id| give_file(&mut world, id, "user app on >a ~x +get"));
-        world.run_ms(300);
-        let admin = world.client(1);
-        // Node 0 stands for a command.
-        for (node, text, expected) in [
-            (2, "user app on >a >b ~x +get", "a b ~x +get"),
-            (2, "user app on >b ~y +get", "b ~y +get"),
-            (1, "user app on >a ~x +get\nuser ann", "b ~y +get"),
-            (1, "user app on >a ~x +set\nuser ann", "b ~y +set"),
-            (0, "ACL SETUSER app resetpass >c", "c ~y +set"),
-            (2, "user app on >b ~y +get\nuser bob", "c ~y +set"),
-            (3, "user app on >a >b ~x +get", "c ~y +set"),
-            (3, "user app on >a >b >d ~x +get", "c d ~y +set"),
-            (3, "user app on >a >b ~x +get", "c ~y +set"),
-            (1, "user app on >d ~x +set\nuser ann", "d ~y +set"),
-            (0, "ACL DELUSER app", "deleted"),
-            (2, "user app on >b ~y +get", "deleted"),
-            (2, "user app on >b ~z +get", "~z +get"),
-        ] {
-            match node {
-                0 => assert!(!ask(&mut world, admin, text).starts_with('-')),
-                _ => give_file(&mut world, node, text),
-            }
-            assert_eq!(state_of_app(&mut world), expected, "{level}: {text}");
+    let mut world = World::ready(3);
+    (1..=3).for_each(|id| give_file(&mut world, id, "user app on >a ~x +get"));
+    world.run_ms(300);
+    let admin = world.client(1);
+    // Node 0 stands for a command.
+    for (node, text, expected) in [
+        (2, "user app on >a >b ~x +get", "a b ~x +get"),
+        (2, "user app on >b ~y +get", "b ~y +get"),
+        (1, "user app on >a ~x +get\nuser ann", "b ~y +get"),
+        (1, "user app on >a ~x +set\nuser ann", "b ~y +set"),
+        (0, "ACL SETUSER app resetpass >c", "c ~y +set"),
+        (2, "user app on >b ~y +get\nuser bob", "c ~y +set"),
+        (3, "user app on >a >b ~x +get", "c ~y +set"),
+        (3, "user app on >a >b >d ~x +get", "c d ~y +set"),
+        (3, "user app on >a >b ~x +get", "c ~y +set"),
+        (1, "user app on >d ~x +set\nuser ann", "d ~y +set"),
+        (0, "ACL DELUSER app", "deleted"),
+        (2, "user app on >b ~y +get", "deleted"),
+        (2, "user app on >b ~z +get", "~z +get"),
+    ] {
+        match node {
+            0 => assert!(!ask(&mut world, admin, text).starts_with('-')),
+            _ => give_file(&mut world, node, text),
         }
-        assert_eq!(ask(&mut world, admin, "ACL USERS"), "[ann app default]");
-        assert_replicas_equal(&mut world);
+        assert_eq!(state_of_app(&mut world), expected, "{text}");
     }
+    assert_eq!(ask(&mut world, admin, "ACL USERS"), "[ann app default]");
+    assert_replicas_equal(&mut world);
 }
 
 #[test]
@@ -583,36 +564,6 @@ fn a_restart_with_a_retired_requirepass_does_not_bring_it_back() {
         &mut world,
         2,
         &[("AUTH old", "-WRONGPASS"), ("AUTH new", "OK")],
-    );
-}
-
-#[test]
-fn rules_that_an_old_node_cannot_read_wait_for_feature_level_5() {
-    let mut world = World::ready_with(1, |config| config.feature_level_max = 4);
-    let refused = "-ERR Error in ACL SETUSER modifier";
-    let later = ["+replconf", "-@json", "(+cluster|slot-stats)", "alldbs"];
-    let lines = later.map(|rule| format!("ACL SETUSER ann {rule}"));
-    let admin = visit(&mut world, 1, &lines.each_ref().map(|it| (&**it, refused)));
-    for text in ["user old +get", "user new +@all -xdelex"] {
-        let file = Ok(UsersFile::parse(&gateway::COMMANDS, text.as_bytes()).expect("a good file"));
-        let news = UserNews::File { file, request: 0 };
-        world.replica(1).gateway.user_news(news);
-        world.run_ms(100);
-    }
-    assert_eq!(ask(&mut world, admin, "ACL USERS"), "[default old]");
-
-    expect(
-        &mut world,
-        admin,
-        &[("CONFIG SET feature-level-max 0", "OK")],
-    );
-    world.run_ms(3_000);
-    assert_eq!(ask(&mut world, admin, "ACL USERS"), "[default new]");
-    expect(&mut world, admin, &lines.each_ref().map(|it| (&**it, "OK")));
-    expect(
-        &mut world,
-        admin,
-        &[("ACL SETUSER ann +replconff", refused)],
     );
 }
 

@@ -5,7 +5,6 @@ mod receipts;
 
 use crate::common::{Client, Fate, World, show};
 use group::PeerMessage;
-use group::entry::features::FeatureLevels;
 
 /// Sends a command that is to wait, and lets it get into the log.
 fn wait(world: &mut World, node: u64, request: &[&str]) -> Client {
@@ -610,28 +609,6 @@ fn a_snapshot_that_hides_a_claim_neither_loses_nor_repeats_the_element() {
 }
 
 #[test]
-fn at_level_2_a_hidden_claim_is_uncertain() {
-    let mut world = World::of_release(
-        FeatureLevels {
-            least: 1,
-            newest: 2,
-        },
-        3,
-        |_| {},
-    );
-    world.await_ready();
-    world.run_ms(100);
-    let node = world.follower();
-    let worker = wait(&mut world, node, &["BLPOP", "jobs", "0"]);
-    let late = Fate::IsLate { ms: 2_000 };
-    let pusher = cut_off_at_claim(&mut world, node, &["RPUSH", "jobs", "1"], late);
-    world.run_ms(2_500);
-    reconnect_by_snapshot(&mut world, node);
-    assert!(world.replies(worker).concat().starts_with("-UNCERTAIN"));
-    assert_eq!(world.show(pusher, &["LLEN", "jobs"]), "1");
-}
-
-#[test]
 fn a_claim_without_a_majority_times_out_and_its_element_goes_back() {
     for fate in [Fate::Arrives, Fate::IsLost] {
         let mut world = World::ready(3);
@@ -703,30 +680,6 @@ fn elements_that_exceed_one_entry_go_back_in_order() {
         left.dedup();
         assert_eq!(left, b"[1 2 3 4 5 6 7 8 9]");
     }
-}
-
-#[test]
-fn an_element_that_the_leader_finds_too_large_goes_back_under_the_next_leader() {
-    let mut world = World::ready_with(3, |config| {
-        // From level 10, a leader takes a forwarded batch of any size.
-        config.feature_level_max = 9;
-        (config.entry_bytes_max, config.batch_bytes_max) = (16 << 10, 16 << 10);
-    });
-    let node = world.follower();
-    let worker = wait(&mut world, node, &["BLPOP", "k", "0"]);
-    let push = [
-        "EVAL",
-        "redis.call('rpush', 'k', string.rep('x', 40000))",
-        "0",
-    ];
-    let pusher = cut_off_at_claim(&mut world, node, &push, Fate::Arrives);
-    disconnect(&mut world, worker);
-    reconnect(&mut world);
-    let client = world.client(node);
-    assert_eq!(world.show(client, &["RPUSH", "k", "later"]), "1");
-    world.call(pusher, &["QUORATE", "TRANSFER", &node.to_string()]);
-    world.run_ms(100);
-    assert_eq!(world.show(client, &["LLEN", "k"]), "2");
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Members that are far apart: the round trips of a request, and the place of the leader.
 
-use group::entry::features::FeatureLevels;
 use group::{Notice, Placement};
 
 use crate::common::{Fate, TICK_MS, World};
@@ -9,8 +8,8 @@ use crate::common::{Fate, TICK_MS, World};
 const ROUND_TRIP_MS: u64 = 4 * TICK_MS;
 
 /// Returns a cluster whose nodes know that they are far apart, with its leader and a follower.
-fn far(levels: FeatureLevels) -> (World, u64, u64) {
-    let mut world = World::of_release(levels, 3, |config| config.election_timeout_ms = 500);
+fn far() -> (World, u64, u64) {
+    let mut world = World::with(3, |config| config.election_timeout_ms = 500);
     world.await_ready();
     world.latency_ms = ROUND_TRIP_MS / 2;
     world.run_ms(10_000);
@@ -45,33 +44,15 @@ fn make_leader(world: &mut World, id: u64) {
 
 #[test]
 fn a_write_takes_one_round_trip_at_every_node() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     for node in [leader, follower] {
         assert_eq!(wait_ms(&mut world, node, &["SET", "a", "1"]), ROUND_TRIP_MS);
     }
 }
 
 #[test]
-fn a_cluster_of_an_earlier_level_gets_no_notice() {
-    let (mut world, leader, follower) = far(FeatureLevels {
-        least: 1,
-        newest: 6,
-    });
-    world.fate = Box::new(|_, _, message| {
-        assert_eq!(Notice::of(message), None);
-        Fate::Arrives
-    });
-    let placement = Placement::new("a", 1).expect("valid");
-    world.replica(leader).group_mut().set_placement(placement);
-    assert_eq!(
-        wait_ms(&mut world, follower, &["SET", "a", "1"]),
-        2 * ROUND_TRIP_MS
-    );
-}
-
-#[test]
 fn a_read_at_the_leader_sees_the_write_that_a_follower_has_committed() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     // The leader hears of no sync for a while, but its rounds go on.
     world.fate = Box::new(|_, _, message| match message {
         group::PeerMessage::Raft(raft::Message::AppendEntriesResponse(_)) => {
@@ -89,7 +70,7 @@ fn a_read_at_the_leader_sees_the_write_that_a_follower_has_committed() {
 
 #[test]
 fn a_read_outlives_an_announced_entry_that_is_lost_with_its_leader() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     let other = 6 - leader - follower;
     world.fate = Box::new(|_, _, message| match message {
         group::PeerMessage::Raft(raft::Message::AppendEntries(it)) if !it.entries.is_empty() => {
@@ -129,7 +110,7 @@ fn a_read_waits_for_no_disk_of_a_follower() {
     // The grace and the repeated request each take a tick here.
     let wait_ms_max = 2 * ROUND_TRIP_MS + 2 * TICK_MS;
     for (node, after_ms) in (1..=3).flat_map(|it| [2, 5].map(|ticks| (it, ticks * TICK_MS))) {
-        let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+        let (mut world, leader, follower) = far();
         write_to_hung_disks(&mut world, leader, follower);
         world.run_ms(after_ms);
         let first_ms = wait_ms(&mut world, node, &["GET", "written"]);
@@ -147,7 +128,7 @@ fn a_read_waits_for_no_disk_of_a_follower() {
 
 #[test]
 fn reads_go_on_after_the_follower_with_the_hung_write_has_died() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     write_to_hung_disks(&mut world, leader, follower);
     world.run_ms(2 * ROUND_TRIP_MS);
     world.crash(follower);
@@ -160,7 +141,7 @@ fn reads_go_on_after_the_follower_with_the_hung_write_has_died() {
 
 #[test]
 fn a_writers_death_stops_no_read_while_the_other_followers_disk_hangs() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     world.node(6 - leader - follower).disk_stalled = true;
     wait_ms(&mut world, follower, &["SET", "a", "1"]);
     world.run_ms(1_000);
@@ -175,7 +156,7 @@ fn a_writers_death_stops_no_read_while_the_other_followers_disk_hangs() {
 
 #[test]
 fn other_keys_are_read_if_a_disk_hangs_just_as_the_writers_node_dies() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     let other = 6 - leader - follower;
     wait_ms(&mut world, follower, &["SET", "a", "1"]);
     world.run_ms(2 * ROUND_TRIP_MS);
@@ -198,7 +179,7 @@ fn other_keys_are_read_if_a_disk_hangs_just_as_the_writers_node_dies() {
 
 #[test]
 fn a_follower_commits_by_itself_again_after_hangs_and_after_a_restart() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     for _ in 0..5 {
         write_to_hung_disks(&mut world, leader, follower);
         world.run_ms(2 * ROUND_TRIP_MS);
@@ -219,20 +200,8 @@ fn a_follower_commits_by_itself_again_after_hangs_and_after_a_restart() {
 }
 
 #[test]
-fn a_follower_that_cannot_decline_gets_no_announcement() {
-    let (mut world, _, follower) = far(FeatureLevels {
-        least: 1,
-        newest: 7,
-    });
-    assert_eq!(
-        wait_ms(&mut world, follower, &["SET", "a", "1"]),
-        2 * ROUND_TRIP_MS
-    );
-}
-
-#[test]
 fn a_read_does_not_wait_for_the_round_of_another() {
-    let (mut world, leader, follower) = far(FeatureLevels::OF_THIS_RELEASE);
+    let (mut world, leader, follower) = far();
     for node in [leader, follower] {
         for _ in 0..3 {
             let other = world.client(node);

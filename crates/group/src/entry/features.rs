@@ -16,13 +16,21 @@
 //! every node can go back to the previous release. Operators who want to keep that option set
 //! `feature-level-hold` or `feature-level-max`.
 //!
-//! A shard that waits for its enrolment rises only to the level of its cluster, so a new one begins low.
+//! A shard that waits for its enrolment rises only to the level of its cluster, so a new one begins at
+//! the floor.
+//!
+//! # The floor
+//! A node serves only from [`levels::OLDEST_SERVED`] on, so the code that serves knows two levels. Older data replays by
+//! its own rules. Until a node has applied the floor, it sends no batch, runs no read, and ignores other shards.
+//! The leader raises the level to the floor with a majority, whatever the operator holds. Otherwise one absent member,
+//! or the hold that the package sets, would keep old data from ever serving.
 //!
 //! # Programs that are too old
 //! A program that does not support the cluster's level must not apply entries, acknowledge them or
 //! vote. It is refused when it joins, when it starts on a data directory at that level, and when it
 //! connects to a peer at that level. If it receives an entry that raises the level beyond what it
-//! supports, it stops before it writes the entry.
+//! supports, it stops before it writes the entry. A program that does not know the floor is refused
+//! at any level.
 
 use bytes::Bytes;
 use raft::NodeId;
@@ -78,11 +86,17 @@ impl FeatureLevels {
         levels::RELEASES.get(place).copied()
     }
 
-    /// Returns the first level of a new cluster: the newest that is not above `max`. A `max` of 0
-    /// means no limit.
+    /// Returns the lowest level at which this program serves. Only a test that poses as an old release has a lower
+    /// one than [`levels::OLDEST_SERVED`].
+    #[inline]
+    pub fn floor(self) -> u32 {
+        self.newest.min(levels::OLDEST_SERVED)
+    }
+
+    /// Returns the first level of a new cluster: the newest that is not above `max`, but at least the floor.
+    /// A `max` of 0 means no limit.
     pub(crate) fn first_level(self, max: u32) -> u32 {
-        let max = limit(max).max(self.least);
-        self.newest.min(max)
+        limit(max).clamp(self.floor(), self.newest)
     }
 }
 
@@ -245,10 +259,16 @@ mod tests {
         );
         let older = levels.check(1).expect_err("too old").to_string();
         assert!(older.contains("needs 2"), "{older}");
-        assert_eq!(
-            [0, 1, 2, 9].map(|max| levels.first_level(max)),
-            [3, 2, 2, 3]
-        );
+    }
+
+    #[test]
+    fn a_new_cluster_begins_between_the_floor_and_the_newest_level() {
+        let levels = FeatureLevels {
+            least: 1,
+            newest: 12,
+        };
+        let first = [0, 4, 10, 11, 99].map(|max| levels.first_level(max));
+        assert_eq!(first, [12, 10, 10, 11, 12]);
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub enum Condition {
     SlowDisk,
     /// It is a standby, and further entries might end its process.
     OverfullStandby,
+    /// Its data is from an old release, and has not risen to [`levels::OLDEST_SERVED`].
+    BelowFloor,
 }
 
 /// The consequences of a condition.
@@ -71,7 +73,7 @@ pub enum Requests {
 
 impl Condition {
     /// All conditions, in the order of their precedence.
-    pub const ALL: [Condition; 8] = [
+    pub const ALL: [Condition; 9] = [
         Condition::MissedFailover,
         Condition::Superseded,
         Condition::Aside,
@@ -80,6 +82,7 @@ impl Condition {
         Condition::HungDisk,
         Condition::SlowDisk,
         Condition::OverfullStandby,
+        Condition::BelowFloor,
     ];
 
     /// Returns this condition's row of the table.
@@ -154,6 +157,18 @@ impl Condition {
                 state: None,
                 cause: "the memory of this standby is full",
             },
+            Condition::BelowFloor => Rules {
+                applies: true,
+                stores_entries: true,
+                may_be_ready: false,
+                takeover: Takeover::Possible,
+                requests: Requests::Refused(
+                    "LOADING this node's data is below feature level 10, nothing was read or \
+                     written; use another node, or run this release on a majority of the voters",
+                ),
+                state: Some("level too low"),
+                cause: "the data is below feature level 10: run this release on a majority of the voters",
+            },
         }
     }
 }
@@ -224,6 +239,7 @@ impl Group {
             Condition::HungDisk => self.disk_stall_us() >= self.patience_us(),
             Condition::SlowDisk => self.disk_stall_us() > self.config.request_timeout_ms * 500,
             Condition::OverfullStandby => self.is_overfull_standby(),
+            Condition::BelowFloor => !self.has_reached_floor() && self.machine.is_bootstrapped(),
         }
     }
 

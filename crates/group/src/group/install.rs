@@ -37,6 +37,12 @@ impl Group {
         self.keys != Keys::Present
     }
 
+    /// Returns true if reads may run on the state: it has its keys, and a level that this program serves.
+    #[inline]
+    pub fn may_read(&self) -> bool {
+        !self.is_emptied() && self.has_reached_floor()
+    }
+
     /// Returns false if the log already reaches a snapshot that ends with `last`.
     pub fn needs_snapshot(&self, last: EntryId) -> bool {
         !self.log_reaches(last)

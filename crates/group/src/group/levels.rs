@@ -15,7 +15,13 @@ pub(super) struct Raise {
 }
 
 impl Group {
-    /// As the leader, raises the cluster's level if all members know a higher one.
+    /// Returns true once this node has applied a level at which it serves.
+    #[inline]
+    pub fn has_reached_floor(&self) -> bool {
+        self.machine.feature_level() >= self.config.feature_levels.floor()
+    }
+
+    /// As the leader, raises the cluster's level to the floor, or to a higher one that all members know.
     pub(crate) fn raise_level(&mut self, max: u32) {
         if !self.raft.is_leader() {
             self.raise = None;
@@ -26,27 +32,21 @@ impl Group {
             return;
         }
         self.raise = None;
-        // A node that is being added may know a lower level. The limit of a shard depends on its applied state.
-        if self.is_changing() || !self.raft.has_applied_current_term() {
+        // The rest of the log may raise the level. The limit of a shard depends on its applied state.
+        if !self.raft.has_applied_current_term() {
             return;
         }
-        let mut members = self.raft.conf().members();
-        members.retain(|id| !self.is_standby(*id) || self.is_connected(*id));
-        let known = members.iter().map(|id| {
-            let member = self.members.get(id)?;
-            member.connected.then_some(member.feature_level)
-        });
         let level = self.machine.feature_level();
-        let Some(next) = features::next_level(level, max, known) else {
+        let next = match self.has_reached_floor() {
+            true => self.common_level(max),
+            false => Some(self.config.feature_levels.floor()),
+        };
+        let Some(next) = next else {
             return;
         };
         let (payload, time_ms) = (features::encode(next), self.stamp_ms().unwrap_or(0));
         if let Ok(id) = self.raft.propose(EntryKind::FeatureLevel, payload, time_ms) {
-            tracing::info!(
-                from = level,
-                to = next,
-                "all nodes support a higher feature level"
-            );
+            tracing::info!(from = level, to = next, "raising the feature level");
             self.raise = Some(Raise {
                 index: id.index,
                 level: next,
@@ -54,10 +54,26 @@ impl Group {
         }
     }
 
-    /// Checks that these levels include the applied level, and any level that this leader is
+    /// Returns the highest level that all members know and `max` allows, if it is above the cluster's.
+    fn common_level(&self, max: u32) -> Option<u32> {
+        // A node that is being added may know a lower level.
+        if self.is_changing() {
+            return None;
+        }
+        let mut members = self.raft.conf().members();
+        members.retain(|id| !self.is_standby(*id) || self.is_connected(*id));
+        let known = members.iter().map(|id| {
+            let member = self.members.get(id)?;
+            member.connected.then_some(member.feature_level)
+        });
+        features::next_level(self.machine.feature_level(), max, known)
+    }
+
+    /// Checks that these levels include the floor, the applied level, and any level that this leader is
     /// raising the cluster to.
     pub(super) fn check_levels(&self, levels: FeatureLevels) -> Result<(), FeatureLevelError> {
-        let raised = self.raise.map_or(0, |raise| raise.level);
+        let floor = self.config.feature_levels.floor();
+        let raised = self.raise.map_or(floor, |raise| raise.level);
         levels.check(raised.max(self.machine.feature_level()))
     }
 

@@ -115,7 +115,8 @@ impl Group {
     #[inline]
     pub(super) fn holds_batches(&self) -> bool {
         let is_holding = |mark: &Mark| mark.stage == Stage::Holding;
-        self.mark.is_some() && self.valid_mark().is_some_and(is_holding)
+        !self.has_reached_floor()
+            || (self.mark.is_some() && self.valid_mark().is_some_and(is_holding))
     }
 
     /// Returns true if the next snapshot must be that of the mark, because a later one would replace it.

@@ -13,10 +13,6 @@ use crate::group::Member;
 /// Bytes of entries under way to one follower.
 const INFLIGHT_BYTES_MAX: usize = 8 << 20;
 
-/// The level at which a new shard begins, before it rises to that of its cluster. A rise from a lower one would
-/// convert the rights of users.
-const NEW_SHARD_LEVEL: u32 = levels::EFFECTS;
-
 /// Returns Raft's configuration.
 pub(super) fn raft_config(config: &Config) -> raft::Config {
     let ticks = |ms: u64| {
@@ -24,11 +20,11 @@ pub(super) fn raft_config(config: &Config) -> raft::Config {
             .unwrap_or(u32::MAX / 4)
             .max(1)
     };
-    let level = config.feature_levels.first_level(config.feature_level_max);
     let bootstrap = Bootstrap {
         feature_level: match config.shard_of {
-            Some(_) => level.min(NEW_SHARD_LEVEL.max(config.feature_levels.least)),
-            None => level,
+            // A shard rises to the level of the cluster that adds it.
+            Some(_) => config.feature_levels.floor(),
+            None => config.feature_levels.first_level(config.feature_level_max),
         },
         secret: config.cluster_secret,
         members: config

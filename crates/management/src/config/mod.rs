@@ -359,8 +359,8 @@ settings! {
     /// differs from the majority stops.
     "state-check-entries" state_check_entries: u32, "COUNT", "1024";
 
-    /// Highest feature level to which this node raises the cluster while it leads; 0: the highest
-    /// that all nodes know.
+    /// Highest feature level to which this node raises the cluster while it leads, at least 10; 0: the
+    /// highest that all nodes know.
     "feature-level-max" feature_level_max: u32, "LEVEL", "0";
 
     /// Keep the feature level after an upgrade until `quorate finish-upgrade`, so that a rollback stays

@@ -1,6 +1,4 @@
 //! Files, dumps and streams of a Redis whose RDB version is newer than this release.
-//!
-//! The clusters stay at level 7, where RESTORE refuses such payloads. So the tools must translate them.
 
 use std::fs;
 
@@ -17,10 +15,6 @@ const VERSION: [u8; 2] = 17_u16.to_le_bytes();
 /// A type that no Redis has.
 const UNKNOWN_TYPE: u8 = 40;
 const NAMED: &str = "the unknown type 40 of Redis's RDB version 17: upgrade Quorate";
-
-fn old_cluster() -> Cluster {
-    Cluster::start(&Plan::of(1).set("feature-level-max", "7"))
-}
 
 fn summed(parts: &[&[u8]]) -> Vec<u8> {
     let mut bytes = parts.concat();
@@ -74,7 +68,7 @@ fn a_live_import_copies_the_known_types_and_names_the_others() {
     let Some(redis) = Redis::start(&[]) else {
         return;
     };
-    let (cluster, service) = (old_cluster(), newer_service(&redis));
+    let (cluster, service) = (Cluster::start(&Plan::of(1)), newer_service(&redis));
     let (mut source, mut target) = (redis.connect(), cluster.node(1).connect());
     fill(&mut source);
     // Ordinary commands read these two. The stream is too large for one RESTORE.
@@ -106,7 +100,7 @@ fn following_compares_newer_dumps() {
     let Some(redis) = Redis::start(&["--repl-diskless-sync-delay", "0"]) else {
         return;
     };
-    let (cluster, service) = (old_cluster(), newer_service(&redis));
+    let (cluster, service) = (Cluster::start(&Plan::of(1)), newer_service(&redis));
     fill(&mut redis.connect());
     let from = format!("--from=valkey://127.0.0.1:{}/0?protocol=3", service.port);
     let output = import(&[&from, "--follow"], &cluster);
@@ -121,7 +115,7 @@ fn following_compares_newer_dumps() {
 
 #[test]
 fn a_file_is_imported_whole_or_not_at_all() {
-    let cluster = old_cluster();
+    let cluster = Cluster::start(&Plan::of(1));
     let mut target = cluster.node(1).connect();
     let path = cluster.directory().join("newer.aof");
     for unknown in [
@@ -158,7 +152,7 @@ fn a_link_applies_the_known_types_and_stops_before_an_unknown_one() {
         "REPLCONF" if words[1].eq_ignore_ascii_case("ack") => Reply::text(""),
         _ => Reply::text("+OK\r\n"),
     });
-    let cluster = old_cluster();
+    let cluster = Cluster::start(&Plan::of(1));
     let mut target = cluster.node(1).connect();
     run(&mut target, &format!("REPLICAOF 127.0.0.1 {}", source.port));
     let reason = format!("the key \"new\" has {NAMED}");

@@ -224,12 +224,6 @@ fn check_degraded(cluster: &mut Cluster, reason: &str) {
 }
 
 #[test]
-fn with_a_held_level_connections_carry_over_and_the_sidecar_says_what_it_cannot_promise() {
-    let mut cluster = Cluster::start(&Plan::of(3).set("feature-level-max", "9"));
-    check_degraded(&mut cluster, "the cluster is below feature level 10");
-}
-
-#[test]
 fn with_shards_connections_carry_over_and_the_sidecar_says_what_it_cannot_promise() {
     let mut shards = Shards::of(2, &Plan::of(1));
     check_degraded(shards.group_mut(1), "the cluster has shards");

@@ -3,35 +3,20 @@
 use harness::{Cluster, Node, Output, Plan, Shards, output, quorate, text, wait_until};
 use kv::FEATURE_LEVEL;
 
-use super::{level, make_new, old_level, old_program, restart};
+use super::{level, make_new, make_old, old_plan, restart};
 
 pub(super) fn tool(node: &Node, arguments: &[&str]) -> Output {
     let address = format!("127.0.0.1:{}", node.port);
     output(quorate().args(arguments).args(["--cluster", &address]))
 }
 
-/// Returns the plan of a node of the last release. This one stands in, unless `tests/upgrade/run` has built that.
 fn last_release() -> Plan {
-    let last_level = (FEATURE_LEVEL - 1).to_string();
-    match old_program().filter(|_| old_level() == last_level) {
-        None => Plan::of(1).set("test-feature-level", &last_level),
-        program => Plan {
-            program,
-            ..Plan::of(1)
-        },
-    }
+    old_plan(Plan::of(1))
 }
 
 fn upgrade(node: &mut Node) {
     make_new(node);
     node.set_variables(&[("QUORATE_FEATURE_LEVEL_HOLD".into(), "yes".into())]);
-}
-
-fn roll_back(node: &mut Node) {
-    match last_release().program {
-        Some(program) => node.set_program(&program),
-        None => node.set("test-feature-level", &(FEATURE_LEVEL - 1).to_string()),
-    }
 }
 
 fn can_roll_back(node: &Node) -> Option<bool> {
@@ -49,7 +34,7 @@ fn a_held_level_keeps_the_way_back_until_one_command_raises_all_shards() {
         "{early:?}"
     );
     assert_eq!(can_roll_back(shards.node((1, 1))), Some(true));
-    restart(shards.group_mut(2), 1, roll_back);
+    restart(shards.group_mut(2), 1, make_old);
 
     for group in [2, 1] {
         restart(shards.group_mut(group), 1, upgrade);
@@ -90,7 +75,7 @@ fn a_held_cluster_replaces_a_lost_shard_and_keeps_the_way_back() {
             == 0
     });
     assert_eq!(can_roll_back(shards.node((1, 1))), Some(true));
-    restart(shards.group_mut(heir), 1, roll_back);
+    restart(shards.group_mut(heir), 1, make_old);
     assert_eq!(text(&shards.node((1, 1)).ask(&["SET", "a", "1"])), "OK");
 
     restart(shards.group_mut(heir), 1, make_new);

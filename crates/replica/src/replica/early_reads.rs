@@ -69,7 +69,10 @@ impl Replica {
 
     /// Returns true if reads wait during a pause, and some might be answered early.
     pub(super) fn wants_early_reads(&mut self) -> bool {
-        self.is_busy() && self.group.fatal().is_none() && self.node().wants_early_reads()
+        self.is_busy()
+            && self.group.may_read()
+            && self.group.fatal().is_none()
+            && self.node().wants_early_reads()
     }
 }
 

@@ -60,7 +60,7 @@ impl Replica {
     /// Returns the footprint of the unapplied entries up to `last`, and the time of that entry.
     fn footprint_up_to(&self, last: LogIndex) -> Option<(Footprint, u64)> {
         let group = &self.group;
-        if !matches!(self.stage, Stage::Ready) || group.is_emptied() || group.fatal().is_some() {
+        if !matches!(self.stage, Stage::Ready) || !group.may_read() || group.fatal().is_some() {
             return None;
         }
         let applied = group.consensus().applied;

@@ -24,7 +24,10 @@ impl Replica {
     /// Returns true if this node should run the links: it leads, and knows their latest positions.
     pub fn runs_links(&self) -> bool {
         let raft = self.group.raft();
-        raft.is_leader() && raft.has_applied_current_term() && !self.gateway.drain.is_stopping()
+        raft.is_leader()
+            && raft.has_applied_current_term()
+            && self.group.has_reached_floor()
+            && !self.gateway.drain.is_stopping()
     }
 
     /// Returns the outcome of a step, once it is known. Ask after each [`drain`](Self::drain).

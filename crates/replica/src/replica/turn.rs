@@ -55,7 +55,8 @@ impl Replica {
                 self.run_held_reads();
             }
             self.node().refresh_copies();
-            let has_steps = self.has_whole_state() && self.run_agent();
+            let may_run_agent = self.has_whole_state() && self.group.has_reached_floor();
+            let has_steps = may_run_agent && self.run_agent();
             self.run_broadcast();
             let has_reported = self.node().report_subscribers();
             let has_relayed = self.node().run_relay();
@@ -178,7 +179,11 @@ impl Replica {
         self.node().write_wait_notes();
         let (gateway, group) = (&mut self.gateway, &mut self.group);
         let clocks = (group.stamp_ms(), group.leader_clock());
-        gateway.send_batches(clocks, |batch, time_ms| group.propose_batch(batch, time_ms));
+        gateway.close_batch();
+        // A leader of the last release may still be below the floor, and would append the batches there.
+        if group.has_reached_floor() {
+            gateway.send_batches(clocks, |batch, time_ms| group.propose_batch(batch, time_ms));
+        }
         group.messages().append(&mut gateway.errands.messages);
         self.ask_read_indexes(false);
     }
@@ -338,7 +343,7 @@ impl Replica {
             self.group.serve_probe();
         }
         while !self.is_busy()
-            && !self.group.is_emptied()
+            && self.group.may_read()
             && let Some(plan) = self
                 .gateway
                 .take_ready_reads(self.group.consensus().applied)

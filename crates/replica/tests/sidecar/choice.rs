@@ -155,11 +155,8 @@ fn a_sidecar_stays_in_its_zone_while_that_has_a_node() {
 
 #[test]
 fn a_drain_disturbs_no_writer_or_worker_even_without_sessions() {
-    for level in [9, 0] {
-        let bed = &mut Bed::of(match level {
-            9 => Shards::new(3, |it| it.feature_level_max = 9),
-            _ => Shards::new(3, |_| {}),
-        });
+    for cluster in [Shards::resting(2, 3), Shards::new(3, |_| {})] {
+        let bed = &mut Bed::of(cluster);
         drain::set_times(bed.world());
         bed.run_ms(500);
         let [app, worker] = [writer(bed), bed.connect()];

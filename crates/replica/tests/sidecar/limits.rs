@@ -1,10 +1,10 @@
 //! The places where the promise ends, and the bounds on memory.
 
-use group::entry::features::FeatureLevels;
 use raft::Random;
 
 use super::{Bed, FAULTS, Fault, encode, options};
 use crate::common::World;
+use crate::shards::Shards;
 
 /// Sends requests, and lets the fault strike when they have run and no reply has arrived.
 pub fn lose_replies(bed: &mut Bed, app: sidecar::Socket, requests: &str, fault: Fault) {
@@ -391,83 +391,15 @@ fn check_without_sessions(bed: &mut Bed, obstacle: &str) {
 }
 
 #[test]
-fn a_held_level_has_no_sessions_until_it_rises() {
-    let levels = FeatureLevels::OF_THIS_RELEASE;
-    let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
-    world.await_ready();
-    let bed = &mut Bed::around(world);
-    check_without_sessions(bed, "the cluster is below feature level 10");
-    assert!(bed.direct("@open 1").starts_with("-NOSESSION"));
-
-    let [app, subscriber] = [writer(bed), bed.connect()];
-    bed.ask(subscriber, "SUBSCRIBE c");
-    for id in 1..=3 {
-        let client = bed.world().client(id);
-        assert_eq!(bed.ask_node(client, "CONFIG SET feature-level-max 0"), "OK");
-    }
-    bed.run_until("the level rises", |it| it.status().obstacle.is_none());
-    bed.run_ms(2_500);
-    assert_eq!(bed.ask(app, "INCR m"), "1");
-    lose_replies(bed, app, "INCR m; SPUBLISH x y; PUBLISH c m", Fault::Kill);
-    assert!(bed.take(app, 3).starts_with("2; 0; "));
-    assert_eq!(bed.take(subscriber, 1), "[message c m]");
-}
-
-#[test]
-fn a_node_that_does_not_serve_can_show_that_the_level_has_risen() {
-    let levels = FeatureLevels::OF_THIS_RELEASE;
-    let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
-    world.await_ready();
-    let bed = &mut Bed::around(world);
-    bed.run_until("the obstacle is known", |it| it.status().obstacle.is_some());
-    // The sidecar gets no turn until only one node is left.
-    let world = bed.world();
-    for id in 1..=3 {
-        let client = world.client(id);
-        world.receive(client, &encode("CONFIG SET feature-level-max 0"));
-    }
-    world.run_ms(3_000);
-    let leader = world.leader();
-    world.kill(leader);
-    world.kill(leader % 3 + 1);
-    world.run_ms(3_000);
-    bed.run_until("the level is known", |it| it.status().obstacle.is_none());
-}
-
-/// The remaining node may have missed the rise of the level.
-#[test]
-fn no_write_goes_without_a_session_to_a_node_that_does_not_serve() {
-    let levels = FeatureLevels::OF_THIS_RELEASE;
-    let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
-    world.await_ready();
-    let bed = &mut Bed::around(world);
-    let app = writer(bed);
-    let leader = bed.world().leader();
-    let (gone, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    bed.world().kill(leader);
-    bed.world().kill(gone);
-    bed.run_ms(2_000);
-    bed.send(app, "INCR n");
-    bed.run_ms(300);
-    assert_eq!(bed.shell.linked_nodes(), [(1, last)]);
-    bed.world().kill(last);
-    (1..=3).for_each(|id| bed.world().start(id));
-    assert_eq!(bed.take(app, 1), "1");
-}
-
-#[test]
 fn a_watcher_without_a_session_leaves_a_node_that_is_cut_off() {
-    let levels = FeatureLevels::OF_THIS_RELEASE;
-    let mut world = World::of_release(levels, 3, |it| it.feature_level_max = 9);
-    world.await_ready();
-    let bed = &mut Bed::around(world);
+    let bed = &mut Bed::of(Shards::resting(2, 3));
     let app = bed.connect();
-    bed.ask(app, "SET k 1; WATCH k");
+    bed.ask(app, "SET {b}k 1; WATCH {b}k");
     let (node, began_us) = (bed.shell.linked_nodes()[0].1, bed.now_us());
     bed.world().isolate(node);
-    assert_eq!(bed.ask(app, "GET k"), "1");
+    assert_eq!(bed.ask(app, "GET {b}k"), "1");
     assert!(bed.now_us() < began_us + 3_000_000);
-    assert_eq!(bed.ask(app, "MULTI; INCR k; EXEC"), "OK; QUEUED; nil");
+    assert_eq!(bed.ask(app, "MULTI; INCR {b}k; EXEC"), "OK; QUEUED; nil");
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use gateway::ClientInfo;
 use group::PeerMessage;
-use group::entry::features::FeatureLevels;
 
 use super::{cluster, received, run};
 use crate::common::{Client, World};
@@ -189,20 +188,6 @@ fn a_silent_node_is_left_out_and_a_kill_there_is_uncertain() {
     assert_eq!(names(&received(&mut world, client)).split(' ').count(), 2);
     let reply = world.show(client, &["CLIENT", "KILL", "ID", &id]);
     assert!(reply.starts_with("-UNCERTAIN"), "{reply}");
-}
-
-#[test]
-fn a_node_of_an_older_release_is_not_asked() {
-    let mut world = World::of_release(FeatureLevels::OF_FIRST_RELEASE, 3, |_| {});
-    world.await_ready();
-    for node in 1..=2 {
-        world.crash(node);
-        world.node(node).levels = FeatureLevels::OF_THIS_RELEASE;
-        world.start(node);
-        world.await_ready();
-    }
-    let [(one, _), ..] = workers(&mut world);
-    assert_eq!(names(&run(&mut world, one, "CLIENT LIST")), "w:1 w:2");
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! PUBLISH counts the subscribers of all nodes, in scripts too.
 
-use group::entry::features::FeatureLevels;
-
 use super::{cluster, received, run};
 use crate::common::{Client, World};
 
@@ -90,29 +88,6 @@ fn subscribing_works_while_the_log_takes_nothing() {
         "[subscribe c 1] OK"
     );
     assert_eq!(world.show(listener, &["SUBSCRIBE", "b"]), "[subscribe b 2]");
-}
-
-#[test]
-fn below_the_feature_level_a_node_counts_its_own_until_the_level_rises() {
-    let mut world = World::of_release(FeatureLevels::OF_FIRST_RELEASE, 3, |_| {});
-    world.await_ready();
-    let upgrade = |world: &mut World, node| {
-        world.crash(node);
-        world.node(node).levels = FeatureLevels::OF_THIS_RELEASE;
-        world.start(node);
-        world.await_ready();
-    };
-    upgrade(&mut world, 1);
-    upgrade(&mut world, 2);
-    let listener = world.client(1);
-    assert_eq!(run(&mut world, listener, "SUBSCRIBE a"), "[subscribe a 1]");
-    let (near, far) = (world.client(1), world.client(2));
-    assert_eq!(world.show(near, &["PUBLISH", "a", "m"]), "1");
-    assert_eq!(world.show(far, &["PUBLISH", "a", "m"]), "0");
-    upgrade(&mut world, 3);
-    world.run_until("the subscriber is counted", |world| {
-        world.show(far, &["PUBLISH", "a", "m"]) == "1"
-    });
 }
 
 #[test]

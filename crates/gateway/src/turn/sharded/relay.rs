@@ -451,6 +451,7 @@ impl Sessions for Node<'_> {
     fn is_fit(&self) -> bool {
         let (raft, applied) = (self.group.raft(), self.group.consensus().applied);
         raft.leader().is_some()
+            && self.group.has_reached_floor()
             && self.group.keeps_up()
             && self.group.conditions_allow(|it| it.applies)
             && raft.commit().0 <= applied.0 + LAG_ENTRIES_MAX
