@@ -12,8 +12,6 @@ pub enum Failure {
     Uncertain { waited_ms: u64 },
     /// The leader refused the batch because its disk is full.
     DiskFull,
-    /// The batch exceeds the leader's entry size limit.
-    TooLarge,
     /// A script runs for longer than busy-reply-threshold, or the node refuses all reads. It has
     /// the error's text.
     Busy(&'static str),
@@ -52,11 +50,6 @@ impl Failure {
             Failure::DiskFull => disk_full().to_owned(),
             Failure::Busy(text) => text.to_owned(),
             Failure::Malformed => "ERR this batch is malformed, the command had no effect".to_owned(),
-            Failure::TooLarge => {
-                "ERR the leader's max-entry-size is less than this node's, and too small for the \
-                 command's batch, nothing was written"
-                    .to_owned()
-            }
             Failure::ContainedInSnapshot => "UNCERTAIN this node caught up by a snapshot that includes the command, its reply is \
              lost"
                 .to_owned(),
@@ -86,11 +79,6 @@ impl Failure {
             Failure::Busy(text) => text.to_owned(),
             Failure::Malformed => {
                 "ERR this batch is malformed, the command had no effect".to_owned()
-            }
-            Failure::TooLarge => {
-                "ERR the read was batched with writes that exceed the leader's max-entry-size, \
-             nothing was read"
-                    .to_owned()
             }
             Failure::ContainedInSnapshot => {
                 "NOQUORUM the read was batched with writes that this node received in a snapshot, \
@@ -150,14 +138,10 @@ pub(crate) fn disk_full() -> &'static str {
 }
 
 /// The reply to a command that does not fit into an entry of the log.
-pub(crate) fn too_large(bytes: usize, limit: usize, awaits_level: bool) -> String {
-    let remedy = match awaits_level {
-        true => "finish the upgrade to feature level 10",
-        false => "raise that setting",
-    };
+pub(crate) fn too_large(bytes: usize, limit: usize) -> String {
     format!(
         "ERR the command takes {bytes} bytes in the log, more than max-entry-size ({limit}), \
-         nothing was written; send less at a time, or {remedy}"
+         nothing was written; send less at a time, or raise that setting"
     )
 }
 

@@ -60,11 +60,7 @@ impl Node<'_> {
     /// Logs a client in as the first user that its certificate names, and that is on. Returns false if there is none.
     pub(crate) fn log_in_by_certificate(&mut self, client: ClientId) -> bool {
         let proof = Some(Sha256::CERTIFICATE);
-        let connection = self
-            .gateway
-            .connections
-            .find(client)
-            .filter(|_| self.group.machine().feature_level() >= levels::LOGINS);
+        let connection = self.gateway.connections.find(client);
         let names = connection.iter().flat_map(|it| &it.login.certified_names);
         let Some(user) = names
             .filter_map(|it| self.user(it.as_bytes()))
@@ -118,9 +114,8 @@ impl Node<'_> {
         let access = &mut self.gateway.access;
         if access.rounds.has_caught_up() && owns_common_state(self.group) {
             // The next change, of another node, may hide that this node's own was applied.
-            let level = self.group.machine().feature_level();
             access.sources.pending(users, requirepass);
-            access.sources.review_file(users, level);
+            access.sources.review_file(users);
         }
     }
 

@@ -72,10 +72,6 @@ pub struct Outbox {
     refused_count: usize,
     /// The plan of the batch that is being applied, if the log has got it too late and without its commands.
     late: Option<(Plan, Failure)>,
-    /// Notes that exceed the entry size limit of `target`. They wait for the next leader.
-    oversized: Vec<WaitNote>,
-    /// The term in which the last of them was refused.
-    oversized_term: Term,
     /// True if a client has left whose blocking command may be in a batch.
     pub(crate) has_abandoned_pop: bool,
 }
@@ -97,10 +93,6 @@ const GRACE_US: u64 = 1_000_000;
 /// Writes share a batch only if their deadlines differ by at most this time, because the earliest holds for all.
 const DEADLINE_SPREAD_US: u64 = 1_500_000;
 
-/// The limit on the notes of one batch. Every leader accepts this much, because it is the lowest
-/// `max-entry-size`. A larger note gets a batch of its own.
-const NOTE_BYTES_MAX: usize = 16 << 10;
-
 /// The batch that commands are being added to.
 #[derive(Debug, Default)]
 pub(crate) struct Gathering {
@@ -110,8 +102,6 @@ pub(crate) struct Gathering {
     pub(crate) plan: Plan,
     /// The notes about waiting clients among the records.
     notes: Vec<WaitNote>,
-    /// The encoded size of the notes.
-    note_bytes: usize,
     /// See [`Unapplied::limit_us`].
     pub(crate) limit_us: Option<u64>,
     /// The room that the account keeps for the replies to its pops.
@@ -201,8 +191,6 @@ impl Outbox {
             target_disk_full: false,
             refused_count: 0,
             late: None,
-            oversized: Vec::new(),
-            oversized_term: Term(0),
             has_abandoned_pop: false,
         }
     }
@@ -251,7 +239,7 @@ impl Outbox {
     /// Returns the notes about waiting clients that are not applied.
     pub(crate) fn notes(&self) -> impl Iterator<Item = &WaitNote> {
         let closed = self.unapplied.iter().flat_map(|batch| &batch.notes);
-        closed.chain(&self.gathering.notes).chain(&self.oversized)
+        closed.chain(&self.gathering.notes)
     }
 
     /// Adds a note about a waiting client. Elements that exceed one entry are spread over several.
@@ -268,17 +256,11 @@ impl Outbox {
             return;
         }
         let timeout_us = config.request_timeout_ms * 1000;
-        if self.gathering.bytes() + bytes > config.batch_bytes_max
-            || self.gathering.note_bytes + bytes > NOTE_BYTES_MAX
-        {
+        if self.gathering.bytes() + bytes > config.batch_bytes_max {
             self.close_batch(now_us, timeout_us);
         }
         self.push_own(WAIT_NOTE, args);
         self.gathering.notes.push(note);
-        self.gathering.note_bytes += bytes;
-        if bytes > NOTE_BYTES_MAX {
-            self.close_batch(now_us, timeout_us);
-        }
     }
 
     /// Adds a write of the node itself, for which no client waits.
@@ -289,14 +271,6 @@ impl Outbox {
     ) {
         self.gathering.plan.write(NOBODY);
         push_command(self.gathering.records(), id, 0, args);
-    }
-
-    /// Takes the notes that an earlier leader refused as too large.
-    pub(crate) fn take_oversized(&mut self) -> Vec<WaitNote> {
-        match self.target {
-            Some((_, term)) if term > self.oversized_term => std::mem::take(&mut self.oversized),
-            _ => Vec::new(),
-        }
     }
 
     /// Prepares for a write that must enter the log before `limit_us`, if it has such a limit.
@@ -525,7 +499,7 @@ impl Outbox {
     }
 
     /// Handles the leader's refusal of a batch.
-    pub(crate) fn refused(&mut self, from: NodeId, refusal: &ForwardRefused, now_us: u64) {
+    pub(crate) fn refused(&mut self, from: NodeId, refusal: &ForwardRefused) {
         let in_force = self.target == Some((from, refusal.term));
         if refusal.incarnation != self.incarnation || !in_force {
             return;
@@ -538,40 +512,19 @@ impl Outbox {
         else {
             return;
         };
-        let failure = match refusal.reason {
-            Refusal::NotLeader => {
-                // A node never regains leadership within the same term.
-                self.target_resigned = true;
-                return;
-            }
-            Refusal::Busy => None,
-            Refusal::DiskFull => {
-                self.target_disk_full = true;
-                Some(Failure::DiskFull)
-            }
-            Refusal::Malformed => Some(Failure::TooLarge),
-        };
-        self.rewind = Some(self.rewind.map_or(sequence, |first| first.min(sequence)));
-        let waited_ms = (now_us - batch.created_us) / 1000;
-        batch.refused = match failure {
-            _ if batch.refused.is_some() => return,
-            Some(failure) if batch.hands == 1 => Some(failure),
-            // Another copy may be in a log. But this leader takes none, and later batches must pass.
-            Some(Failure::TooLarge) => Some(Failure::Uncertain { waited_ms }),
-            _ => return,
-        };
-        if batch.refused == Some(Failure::TooLarge)
-            && let [note] = &batch.notes[..]
-            && encoded_length(note.to_args().iter().map(Vec::as_slice)) > NOTE_BYTES_MAX
-        {
-            // The note would block every later batch.
-            tracing::warn!(
-                leader = from.0,
-                "a blocking command's data exceeds the leader's max-entry-size and waits for the next leader: raise that setting"
-            );
-            self.oversized.append(&mut batch.notes);
-            self.oversized_term = refusal.term;
+        if refusal.reason == Refusal::NotLeader {
+            // A node never regains leadership within the same term.
+            self.target_resigned = true;
+            return;
         }
+        self.rewind = Some(self.rewind.map_or(sequence, |first| first.min(sequence)));
+        let is_full = refusal.reason == Refusal::DiskFull;
+        self.target_disk_full |= is_full;
+        // Another copy of a batch that was handed over twice may be in a log.
+        if !is_full || batch.refused.is_some() || batch.hands > 1 {
+            return;
+        }
+        batch.refused = Some(Failure::DiskFull);
         // Keep the batch without its commands, so that the sequence has no gap.
         self.unapplied_bytes -= batch.drop_commands();
         self.refused_count += usize::from(batch.plan.is_some());

@@ -57,7 +57,7 @@ pub const REFUSAL: &str = "NOSESSION";
 pub enum Condition {
     /// The node cannot serve because of its own full disk. Another node can.
     Behind,
-    /// The node has not applied the feature level of sessions.
+    /// A node of the last release has not applied the feature level of sessions yet.
     BelowLevel,
     /// The log has ended the session, so none of its writes can run any more.
     Expired,
@@ -91,14 +91,12 @@ impl Condition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     Shards,
-    Level,
 }
 
 impl Display for Obstacle {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Obstacle::Shards => "the cluster has shards",
-            Obstacle::Level => "the cluster is below feature level 10",
         })
     }
 }
@@ -109,8 +107,7 @@ impl Value for Obstacle {
     }
 
     fn parse(text: &str) -> Option<Obstacle> {
-        let mut all = [Obstacle::Shards, Obstacle::Level].into_iter();
-        all.find(|it| it.text() == text)
+        Some(Obstacle::Shards).filter(|it| it.text() == text)
     }
 }
 

@@ -157,11 +157,5 @@ impl Keeping<'_> {
 
 /// Returns the reason why this cluster offers no sessions.
 pub(crate) fn session_obstacle(group: &Group) -> Option<Obstacle> {
-    if group.store().shards().is_sharded() {
-        Some(Obstacle::Shards)
-    } else if group.machine().feature_level() < levels::SESSIONS {
-        Some(Obstacle::Level)
-    } else {
-        None
-    }
+    (group.store().shards().is_sharded()).then_some(Obstacle::Shards)
 }

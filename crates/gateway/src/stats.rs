@@ -183,7 +183,7 @@ impl Stats {
             }
             Failure::DiskFull => self.count_error(b"DISKFULL"),
             Failure::Busy(text) => self.count_error(text.as_bytes()),
-            Failure::TooLarge | Failure::Malformed => self.count_error(b"ERR"),
+            Failure::Malformed => self.count_error(b"ERR"),
         }
     }
 

@@ -86,7 +86,7 @@ impl Gateway {
 
     /// Handles the leader's refusal of a batch.
     pub fn batch_refused(&mut self, from: NodeId, refusal: &ForwardRefused) {
-        self.outbox.refused(from, refusal, self.now.mono_us);
+        self.outbox.refused(from, refusal);
     }
 
     /// Schedules the batches that may be lost for sending again.

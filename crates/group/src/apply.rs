@@ -104,8 +104,10 @@ impl Group {
         self.compaction.note_applied(entry.id.index);
         match entry.kind {
             EntryKind::Batch => return self.begin_batch(entry, observer),
-            EntryKind::Noop => self.apply_time_entry(&entry.payload),
-            EntryKind::ScriptVerdict => {}
+            EntryKind::Noop if self.machine.feature_level() >= levels::SKEW => {
+                self.apply_time_entry(&entry.payload)
+            }
+            EntryKind::Noop | EntryKind::ScriptVerdict => {}
             EntryKind::Membership => self.apply_membership(&entry.payload),
             EntryKind::Bootstrap => match Bootstrap::decode(&entry.payload) {
                 Ok(record) => self.apply_bootstrap(record),

@@ -30,11 +30,11 @@ mod decision;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft::{ClusterId, ConfState, NodeId};
 
-use crate::admission::{Hello, PROTOCOL_VERSION_QUESTION};
+use crate::admission::Hello;
 
 pub use self::decision::{Decision, Place};
 
@@ -108,8 +108,8 @@ pub struct Founding {
     started_us: u64,
     /// Addresses to ask. Invariant: never this node's own.
     contacts: BTreeMap<String, Contact>,
-    /// Members that have dialled this node, and their releases.
-    visitors: BTreeMap<NodeId, Visitor>,
+    /// Members that have dialled this node.
+    visitors: BTreeSet<NodeId>,
 }
 
 /// A node that is asked.
@@ -123,13 +123,6 @@ struct Contact {
     answer: Option<(u64, Answer)>,
     /// The reason why the last question failed.
     failure: Option<String>,
-}
-
-/// A member that has dialled this node.
-#[derive(Debug)]
-struct Visitor {
-    /// Its release, if that is too old to answer questions.
-    old_version: Option<String>,
 }
 
 /// The next steps of a node without data.
@@ -149,7 +142,7 @@ impl Founding {
         let mut founding = Founding {
             started_us: now_us,
             contacts: BTreeMap::new(),
-            visitors: BTreeMap::new(),
+            visitors: BTreeSet::new(),
             plan,
         };
         for address in founding.plan.founders.clone().into_values() {
@@ -163,11 +156,7 @@ impl Founding {
         if hello.cluster_name != self.plan.cluster_name {
             return;
         }
-        let is_old = hello.protocol_version < PROTOCOL_VERSION_QUESTION;
-        let visitor = Visitor {
-            old_version: is_old.then(|| hello.version.clone()),
-        };
-        self.visitors.insert(hello.node, visitor);
+        self.visitors.insert(hello.node);
         self.add_contact(&hello.peer_addr);
     }
 

@@ -83,10 +83,6 @@ pub use self::refusal::{ChangeRefusal, Obstacle};
 pub use self::regions::{RegionRole, StandbyLag};
 pub use self::start::StartError;
 
-/// Below [`levels::LARGE_WRITES`], a forwarded batch may be twice this node's `max-entry-size`, but at most this much
-/// more. An older member could stop at a larger one.
-const FORWARD_SLACK_BYTES_MAX: usize = 32 << 20;
-
 /// Raft and the state machine that it drives.
 #[derive(Debug)]
 pub struct Group {
@@ -515,7 +511,7 @@ impl Group {
     /// Keeps borrowed keys here for reads that wait. The log knows of no such wait, and the leader returns idle keys.
     /// All members hear of it, because any of them may lead before the next report.
     pub fn report_awaited_keys(&mut self, keys: Vec<Vec<u8>>) {
-        if keys.is_empty() || self.store().feature_level() < ::levels::SETTLING {
+        if keys.is_empty() {
             return;
         }
         let notice = Notice::AwaitedKeys(keys);
@@ -546,18 +542,13 @@ impl Group {
         {
             forward.batch = notes.into();
         }
-        let limit = self.config.entry_bytes_max;
-        let oversized = forward.batch.len() > limit + limit.min(FORWARD_SLACK_BYTES_MAX)
-            && self.machine.feature_level() < ::levels::LARGE_WRITES;
         let has_no_time = self.raft.is_leader() && self.stamp_ms().is_none();
-        let reason = if oversized {
-            Refusal::Malformed
-        } else if forward.term < self.raft.term() {
+        let reason = if forward.term < self.raft.term() {
             // The gateway may send a later leader the batch without its abandoned pops.
             Refusal::NotLeader
         } else if has_no_time || self.holds_batches() || buggify::point(Point::ForwardRefusedBusy) {
             Refusal::Busy
-        } else if !self.admit_batch(from, forward.batch.len())
+        } else if !self.admit_batch(forward.batch.len())
             || buggify::point(Point::ForwardRefusedFull)
         {
             Refusal::DiskFull

@@ -219,9 +219,8 @@ impl LogClock {
     }
 
     /// Settles the log's time on a leader: continues the known time, or sets it after a restart of
-    /// the whole cluster. `last_ms` is the time of the last entry. `answering` counts the connected
-    /// voters that answer clock requests, including this node.
-    pub(crate) fn decide(&mut self, voters: &BTreeSet<NodeId>, last_ms: u64, answering: usize) {
+    /// the whole cluster. `last_ms` is the time of the last entry.
+    pub(crate) fn decide(&mut self, voters: &BTreeSet<NodeId>, last_ms: u64) {
         if self.ahead_us.is_some() {
             self.is_settled = true;
             return;
@@ -231,9 +230,7 @@ impl LogClock {
         let last_us = distance(last_ms, now_us);
         let (low, high) = match self.majority(voters) {
             // The quorum that has elected this node is about to answer.
-            None if answering > voters.len() / 2 => return,
-            // Most members run the first release, whose leaders use their own clocks.
-            None => [distance(self.now.wall_ms, now_us); 2].into(),
+            None => return,
             Some((low, high)) if high.saturating_sub(low) > OFF_US && waits_us < DECISION_US => {
                 return;
             }
@@ -377,11 +374,6 @@ impl LogClock {
         let silent_us = self.now.since_us(wall.heard_us);
         (silent_us < HEARD_US).then_some(wall.ahead_us)
     }
-}
-
-/// Returns true if a release with this feature level answers clock requests.
-pub(crate) fn answers(feature_level: u32) -> bool {
-    feature_level >= levels::CLOCK_ANSWERS
 }
 
 /// Returns a time's offset from the monotonic clock, in microseconds.

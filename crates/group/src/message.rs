@@ -135,6 +135,6 @@ pub enum Refusal {
     Busy,
     /// The leader's disk is full.
     DiskFull,
-    /// The payload is not a valid batch of the sender.
+    /// A leader of the last release finds the batch too large, until it has applied the floor. It counts as `Busy`.
     Malformed,
 }

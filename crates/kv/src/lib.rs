@@ -80,7 +80,8 @@ mod work;
 
 pub use commands::cursor;
 pub use commands::{
-    DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, lookup, lookup_request,
+    DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, early_refusal, lookup,
+    lookup_request,
 };
 pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
 pub use data::Skew;

@@ -46,8 +46,7 @@ pub(crate) fn check_join(admin: &mut Admin, region: &str) -> Result<(), Failure>
         if !waiting.pause("waiting for the regions of the voters") {
             return Err(Failure::usage(format!(
                 "this node has the region {region}, but node {id} has none in force, so nothing was changed: first set \
-                 region on all members, and run `quorate finish-upgrade` if the feature level is below {}",
-                levels::REGIONS
+                 region on all members"
             )));
         }
         leader = leader_of(admin)?;

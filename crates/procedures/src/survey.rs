@@ -49,34 +49,11 @@ fn text(reply: &Value) -> String {
 fn with_neighbours(
     address: &Address,
     info: &Value,
-    console: &dyn Console,
 ) -> Result<(NodeInfo, Vec<Address>), ClientError> {
-    let mut node = parse(address, info)?;
-    if !node.members.is_empty() {
-        let others = node.members.iter().filter(|(id, _)| **id != node.id);
-        let addresses = others
-            .filter_map(|(_, member)| member.address.clone())
-            .collect();
-        return Ok((node, addresses));
-    }
-    // The INFO of the first release does not list the members.
-    let reply = console.call(address, &["QUORATE", "MEMBERS"], NODE_TIMEOUT);
-    if let Some(listed) = reply.ok().as_ref().and_then(Members::parse) {
-        node.is_changing = listed.is_changing;
-        for member in listed.members {
-            let info = MemberInfo {
-                peer_addr: member.peer_addr,
-                address: None,
-                matched: member.matched,
-                intent: member.intent,
-            };
-            node.members.insert(member.id, info);
-        }
-    }
-    let nodes = console
-        .call(address, &["CLUSTER", "NODES"], NODE_TIMEOUT)
-        .unwrap_or(Value::Null);
-    Ok((node, topology::addresses(&topology::parse(&text(&nodes)))))
+    let node = parse(address, info)?;
+    let others = node.members.iter().filter(|(id, _)| **id != node.id);
+    let addresses = Vec::from_iter(others.filter_map(|(_, member)| member.address.clone()));
+    Ok((node, addresses))
 }
 
 /// Asks the nodes of these addresses, all at once, and then those that they name. If the addresses
@@ -91,9 +68,8 @@ pub fn survey(seeds: &[Address], console: &dyn Console) -> Vec<Row> {
         let replies = round
             .iter()
             .zip(console.call_all(&round, INFO, NODE_TIMEOUT));
-        let answers = Vec::from_iter(
-            replies.map(|(address, info)| with_neighbours(address, &info?, console)),
-        );
+        let answers =
+            Vec::from_iter(replies.map(|(address, info)| with_neighbours(address, &info?)));
         let nodes = answers.iter().flatten().map(|(node, _)| node);
         first = first.or_else(|| nodes.min_by_key(|node| node.shard_rank()).cloned());
         for (address, answer) in round.into_iter().zip(answers) {

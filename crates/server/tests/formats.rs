@@ -1,8 +1,7 @@
 //! Pins the wire format of the peer protocol.
 //!
-//! `fixtures/frames-N.txt` holds one frame of every kind in protocol version N. All versions must
-//! decode, and the newest must also match the encoder. Never rewrite these files, because released
-//! nodes use their formats. A changed encoding needs a new protocol version and a new file.
+//! `fixtures/frames-N.txt` holds one frame of every kind in protocol version N. Never rewrite that file, because
+//! released nodes use its format. A changed encoding needs a new protocol version and a new file.
 //! `QUORATE_WRITE_FIXTURES=1` creates a missing file.
 
 use std::path::{Path, PathBuf};
@@ -30,9 +29,6 @@ use server::peer::transfer::{Offer, Transfer, decode_transfer, encode_transfer};
 
 /// A fixture's name and bytes, paired with the expected frame.
 type Kept = ((String, Vec<u8>), (&'static str, Frame));
-
-/// The oldest version whose frames are kept.
-const PROTOCOL_VERSION_KEPT: u32 = 2;
 
 const SCOPE: Scope = Scope {
     cluster: ClusterId(0x1122_3344_5566_7788),
@@ -246,9 +242,9 @@ fn of_replicas() -> Vec<(&'static str, Frame)> {
     ]
 }
 
-fn greetings(version: u32) -> Vec<(&'static str, Frame)> {
+fn greetings() -> Vec<(&'static str, Frame)> {
     let hello = Hello {
-        protocol_version: version,
+        protocol_version: PROTOCOL_VERSION,
         protocol_version_min: 1,
         cluster: SCOPE.cluster,
         cluster_name: "quorate".into(),
@@ -263,19 +259,12 @@ fn greetings(version: u32) -> Vec<(&'static str, Frame)> {
         sentinel_port: 0,
         direct_addr: String::new(),
         version: "0.1.0".into(),
-        // Older protocols carry no feature levels.
-        levels: match version {
-            ..3 => FeatureLevels::OF_FIRST_RELEASE,
-            _ => FeatureLevels {
-                least: 2,
-                newest: 300,
-            },
+        levels: FeatureLevels {
+            least: 2,
+            newest: 300,
         },
-        history: match version {
-            ..4 => 0,
-            _ => 0x1122_3344_5566_7788,
-        },
-        remembered: (version >= 4).then_some(wal::PeerRun {
+        history: 0x1122_3344_5566_7788,
+        remembered: Some(wal::PeerRun {
             node: 1,
             incarnation: 300,
             process: 98,
@@ -306,23 +295,21 @@ fn greetings(version: u32) -> Vec<(&'static str, Frame)> {
             Frame::Incoming(Incoming::Refused(refused)),
         ),
     ];
-    if version >= 4 {
-        let question = Hello {
-            purpose: Purpose::Question,
-            ..hello
+    let question = Hello {
+        purpose: Purpose::Question,
+        ..hello
+    };
+    frames.push(("question", Frame::Greeting(Greeting::Hello(question))));
+    for (name, cluster) in [
+        ("answer-of-a-node-without-data", None),
+        ("answer-of-a-member", Some(known_cluster())),
+    ] {
+        let answer = Answer {
+            node: NodeId(2),
+            cluster_name: "quorate".into(),
+            cluster,
         };
-        frames.push(("question", Frame::Greeting(Greeting::Hello(question))));
-        for (name, cluster) in [
-            ("answer-of-a-node-without-data", None),
-            ("answer-of-a-member", Some(known_cluster())),
-        ] {
-            let answer = Answer {
-                node: NodeId(2),
-                cluster_name: "quorate".into(),
-                cluster,
-            };
-            frames.push((name, Frame::Greeting(Greeting::Answer(answer))));
-        }
+        frames.push((name, Frame::Greeting(Greeting::Answer(answer))));
     }
     frames
 }
@@ -474,36 +461,23 @@ fn of_protocol_4() -> Vec<(&'static str, Frame)> {
     ]
 }
 
-/// Returns one frame of every kind in this protocol version.
-fn frames(version: u32) -> Vec<(&'static str, Frame)> {
-    let mut frames = [
-        votes(),
-        appends(),
-        of_replicas(),
-        greetings(version),
-        transfers(),
-    ]
-    .concat();
-    if version >= 3 {
-        frames.extend(of_protocol_3());
-    }
-    if version >= 4 {
-        frames.extend(of_protocol_4());
-    }
-    if version >= 6 {
-        frames.extend([
-            ("memory-room", other(PeerMessage::MemoryRoom(5_000_000_000))),
-            ("memory-full", other(PeerMessage::MemoryRoom(0))),
-            (
-                "read-report",
-                other(PeerMessage::ReadReport("0123456789".into())),
-            ),
-            (
-                "archive-report",
-                other(PeerMessage::ArchiveReport("0123456789".into())),
-            ),
-        ]);
-    }
+/// Returns one frame of every kind.
+fn frames() -> Vec<(&'static str, Frame)> {
+    let mut frames = [votes(), appends(), of_replicas(), greetings(), transfers()].concat();
+    frames.extend(of_protocol_3());
+    frames.extend(of_protocol_4());
+    frames.extend([
+        ("memory-room", other(PeerMessage::MemoryRoom(5_000_000_000))),
+        ("memory-full", other(PeerMessage::MemoryRoom(0))),
+        (
+            "read-report",
+            other(PeerMessage::ReadReport("0123456789".into())),
+        ),
+        (
+            "archive-report",
+            other(PeerMessage::ArchiveReport("0123456789".into())),
+        ),
+    ]);
     frames
 }
 
@@ -526,12 +500,9 @@ fn bytes(hex: &str) -> Vec<u8> {
 
 #[test]
 fn every_kind_of_frame_is_read_and_written_as_ever() {
-    for version in PROTOCOL_VERSION_KEPT..PROTOCOL_VERSION {
-        check(version);
-    }
     let path = fixture(PROTOCOL_VERSION);
     if !path.exists() && std::env::var_os("QUORATE_WRITE_FIXTURES").is_some() {
-        let lines = frames(PROTOCOL_VERSION).into_iter();
+        let lines = frames().into_iter();
         let lines = lines.map(|(name, frame)| format!("{name} {}\n", hex(&frame.encode())));
         std::fs::write(&path, lines.collect::<String>()).expect("written");
     }
@@ -549,7 +520,7 @@ fn check(version: u32) -> Vec<Kept> {
         .map(|line| line.split_once(' ').expect("a name and bytes"))
         .map(|(name, digits)| (name.to_owned(), bytes(digits)))
         .collect();
-    let frames = frames(version);
+    let frames = frames();
     let names = |names: &mut dyn Iterator<Item = &str>| -> Vec<String> {
         names.map(str::to_owned).collect()
     };

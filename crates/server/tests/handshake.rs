@@ -134,7 +134,7 @@ pub(crate) fn hello_of_two() -> Hello {
         sentinel_port: 0,
         direct_addr: String::new(),
         version: "test".into(),
-        levels: FeatureLevels::OF_FIRST_RELEASE,
+        levels: FeatureLevels::OF_THIS_RELEASE,
         history: 0,
         remembered: None,
     }
@@ -556,7 +556,7 @@ fn a_member_that_does_not_know_the_feature_level_is_refused() {
     let peers = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let peer_addr = peers.local_addr().expect("bound");
     let bind = peer_addr.to_string();
-    let settings = [("peer-bind", bind.as_str()), ("test-feature-level", "2")];
+    let settings = [("peer-bind", bind.as_str())];
     let config = config(dir.path(), &settings);
     let options = Options {
         peer_listeners: Some(vec![peers]),
@@ -578,10 +578,10 @@ fn a_member_that_does_not_know_the_feature_level_is_refused() {
         }));
         (wire.greeting(), wire)
     };
-    let (answer, mut wire) = greet(1);
+    let (answer, mut wire) = greet(kv::FEATURE_LEVEL - 1);
     assert_eq!(reason(&answer), Some(RefusalReason::FeatureLevel));
     assert!(wire.is_closed());
-    let (answer, _wire) = greet(2);
+    let (answer, _wire) = greet(kv::FEATURE_LEVEL);
     assert!(matches!(answer, Greeting::Welcome(_)), "{answer:?}");
 }
 

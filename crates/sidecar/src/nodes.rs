@@ -56,8 +56,6 @@ pub(crate) struct Nodes {
     retried_us: u64,
     /// The reason why the cluster opens no sessions.
     pub(crate) obstacle: Option<Obstacle>,
-    /// True once a node has had the level of sessions. A node that denies it afterwards only lags.
-    has_seen_level: bool,
     has_warned_of_mode: bool,
 }
 
@@ -113,7 +111,6 @@ impl Nodes {
             outage_us: Some(now_us),
             retried_us: now_us,
             obstacle: None,
-            has_seen_level: false,
             has_warned_of_mode: false,
         }
     }
@@ -204,7 +201,6 @@ impl Nodes {
             return Change::None;
         }
         let is_other_cluster = self.identify(now_us);
-        self.has_seen_level &= !is_other_cluster;
         let best = self.best(now_us).map(|at| &self.probes[at]);
         let best = best.and_then(|it| Some((it.address.clone(), it.run()?)));
         let mut change = Change::None;
@@ -217,7 +213,7 @@ impl Nodes {
         let state = self.chosen_probe().and_then(|it| self.serving(it, now_us));
         let state = state.cloned();
         self.note_outage(state.is_none(), now_us);
-        self.note_obstacle(state.as_ref(), now_us);
+        self.note_obstacle(state.as_ref());
         if let Some(state) = state {
             self.note_mode(&state);
             self.follow_members(&state, sockets);
@@ -229,11 +225,6 @@ impl Nodes {
         } else {
             change
         }
-    }
-
-    /// Returns true if the level may have risen unnoticed, because no node serves.
-    pub(crate) fn is_level_in_doubt(&self) -> bool {
-        self.outage_us.is_some() && self.obstacle == Some(Obstacle::Level)
     }
 
     pub(crate) fn chosen(&self) -> Option<&Chosen> {
@@ -389,16 +380,8 @@ impl Nodes {
         }
     }
 
-    /// Takes the obstacle from the chosen node, but the level from any node, because the chosen one may lag.
-    fn note_obstacle(&mut self, chosen: Option<&NodeState>, now_us: u64) {
-        let mut states = self.probes.iter().filter_map(|it| it.state(now_us));
-        self.has_seen_level |=
-            states.any(|it| it.obstacle.is_none() && self.identity == Some(identity_of(it)));
-        let is_outdated = |it: &Obstacle| self.has_seen_level && *it == Obstacle::Level;
-        let obstacle = match chosen.map(|it| it.obstacle) {
-            Some(named) if !named.as_ref().is_some_and(is_outdated) => named,
-            _ => self.obstacle.filter(|it| !is_outdated(it)),
-        };
+    fn note_obstacle(&mut self, chosen: Option<&NodeState>) {
+        let obstacle = chosen.map_or(self.obstacle, |it| it.obstacle);
         if obstacle != self.obstacle {
             match obstacle {
                 Some(obstacle) => tracing::warn!(

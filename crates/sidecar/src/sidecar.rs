@@ -302,11 +302,7 @@ impl Sidecar {
 
     fn choose(&mut self) {
         let context = &mut self.context;
-        let has_held_requests = context.nodes.is_level_in_doubt();
         match context.nodes.choose(&mut context.sockets, context.now_us) {
-            Change::None if has_held_requests && !context.nodes.is_level_in_doubt() => {
-                self.check_all();
-            }
             Change::None => {}
             Change::Node => {
                 context.counts.node_changes += 1;

@@ -121,12 +121,7 @@ impl Blocking<'_> {
             return true;
         };
         let now_us = self.now.mono_us;
-        let leader = self.group.consensus().leader;
-        let leader = leader.and_then(|id| self.group.members().get(&id));
-        // A leader of the first release cannot be asked.
-        let is_unanswerable =
-            leader.is_some_and(|leader| (1..levels::ASKED_LEADER).contains(&leader.feature_level));
-        if wait.end.is_some() || is_unanswerable {
+        if wait.end.is_some() {
             return true;
         }
         let waited_ms = now_us.saturating_sub(wait.since_us) / 1000;

@@ -314,9 +314,8 @@ impl Blocking<'_> {
         self.answer_waits();
     }
 
-    /// Resends oversized notes, and ends the waits of earlier incarnations and of dead nodes.
+    /// Ends the waits of earlier incarnations and of dead nodes.
     pub(crate) fn tick_waits(&mut self, may_write: bool) {
-        self.blocked.keys.notes.extend(self.outbox.take_oversized());
         if self.group.raft().leader().is_none() || !may_write {
             return;
         }

@@ -14,14 +14,8 @@ use super::prelude::*;
 /// The length of a node's name.
 const NAME_DIGITS: usize = 40;
 
-/// Returns the Redis version whose commands the cluster has. Clients choose their commands by it, so
-/// it rises only with the feature level that brings those of Redis 8.8.
-pub(super) fn redis_version(node: &Node) -> &'static str {
-    match node.group.machine().feature_level() {
-        ..5 => "7.2.4",
-        _ => "8.8.0",
-    }
-}
+/// The Redis version whose commands the cluster has. Clients choose their commands by it.
+pub(super) const REDIS_VERSION: &str = "8.8.0";
 
 pub(super) fn uptime_seconds(gateway: &Gateway) -> u64 {
     gateway.now.since_us(gateway.started.mono_us) / 1_000_000

@@ -326,7 +326,7 @@ fn info_has_the_fields_that_tools_read() {
     let mut node = TestNode::of(3);
     let fields = info(&mut node, "");
     for (name, value) in [
-        ("redis_version", "7.2.4"),
+        ("redis_version", "8.8.0"),
         ("server_name", "quorate"),
         ("quorate_version", "0.1.0"),
         ("redis_mode", "cluster"),

@@ -265,28 +265,24 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Result<Option<Change>, Vec<u8>>> {
-        let level = self.group.machine().feature_level();
-        let has_users = level >= CHANGE.feature_level;
         let words = args.iter().map(|arg| arg.to_vec());
         let change = match (spec.container, spec.name) {
             ("acl", "setuser") => {
-                if has_users && args[2] == DEFAULT_NAME {
+                if args[2] == DEFAULT_NAME {
                     self.send_requirepass();
                 }
-                hide_passwords(&commands::COMMANDS, level, args)
+                hide_passwords(&commands::COMMANDS, args)
             }
-            ("acl", "deluser") if has_users => Ok(words.collect()),
+            ("acl", "deluser") => Ok(words.collect()),
             ("acl", "load") => return self.load_file(client, spec, args),
             ("config", "set")
-                if has_users
-                    && args.len().is_multiple_of(2)
-                    && args.chunks(2).any(is_requirepass) =>
+                if args.len().is_multiple_of(2) && args.chunks(2).any(is_requirepass) =>
             {
                 self.await_own_runs(client, run)?;
                 self.set_requirepass(client, spec, args)
             }
             _ => {
-                let refusal = self.group.store().early_refusal(spec, args);
+                let refusal = kv::early_refusal(spec, args);
                 return Continue(refusal.map_or(Ok(None), Err));
             }
         };
@@ -311,7 +307,6 @@ impl Node<'_> {
         if !sources.has_file() {
             return Continue(Ok(None));
         }
-        let level = self.group.machine().feature_level();
         let unchanged =
             |reason: &str| Continue(Err(format!("ERR {reason}; no user was changed").into()));
         let file = match sources.file_for(delay.map_or(0, |it| it.file_request)) {
@@ -322,9 +317,6 @@ impl Node<'_> {
                 return Break(Taken::No);
             }
         };
-        if let Some(reason) = file.refusal_at(level) {
-            return unchanged(&reason);
-        }
         let words = args[..2].iter().map(|arg| arg.to_vec());
         let is_known = self.group.store().users().files().contains(&file.digest());
         Continue(match sources.is_file_settled() {

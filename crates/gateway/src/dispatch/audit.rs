@@ -194,7 +194,7 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
     let shown: Vec<String> = match spec.stated_facts().audited_words {
         AuditedWords::First(count) => first(count.min(ARGUMENTS_MAX + 1)),
         AuditedWords::Database => vec![database.to_string()],
-        AuditedWords::Rules if hide_passwords(&COMMANDS, u32::MAX, args).is_err() => Vec::new(),
+        AuditedWords::Rules if hide_passwords(&COMMANDS, args).is_err() => Vec::new(),
         AuditedWords::Rules | AuditedWords::Users => {
             return shortened(own.iter().map(rule), RULES_MAX);
         }

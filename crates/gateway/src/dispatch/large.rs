@@ -52,16 +52,6 @@ impl Size {
 }
 
 impl Node<'_> {
-    /// Returns the limit on a write. It rises only when all shards can take large entries.
-    pub(crate) fn write_bytes_max(&self) -> usize {
-        let own = self.group.store().feature_level();
-        let level = match self.group.store().shards().is_sharded() {
-            true => self.shard_levels().flatten().fold(own, u32::min),
-            false => own,
-        };
-        self.group.write_bytes_max(level)
-    }
-
     /// Judges a client's large request. Returns `None` if it may go on, and `Some(None)` if it must
     /// wait. Otherwise returns its error.
     #[cold]

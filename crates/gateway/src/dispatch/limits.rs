@@ -22,9 +22,6 @@ const JUDGED_BYTES_MIN: usize = 4 << 20;
 /// The announced number of arguments counts once this many have arrived. Redis ignores a bare count too.
 const ARRIVED_COUNT_MIN: usize = 1_024;
 
-/// The largest entry that a node of the first release can receive.
-const ENTRY_BYTES_AT_LEVEL_1: usize = 32 << 20;
-
 /// Room on a full disk that other writes leave for FLUSHALL and FLUSHDB.
 const FLUSH_ROOM_BYTES: u64 = 4096;
 
@@ -62,7 +59,7 @@ impl Node<'_> {
         if !size.is_large() || attachment.is_some_and(|it| it.repeated_number().is_some()) {
             return Partial::Incomplete;
         }
-        let error = match size.bytes > self.write_bytes_max().max(LARGE_WRITE_BYTES) {
+        let error = match size.bytes > self.group.write_bytes_max().max(LARGE_WRITE_BYTES) {
             true => self.too_large(size.bytes),
             false => match self.refuse_large(client, run, size) {
                 None => {
@@ -99,27 +96,21 @@ impl Node<'_> {
         }
     }
 
-    /// Returns true if a write of this size exceeds the `max-entry-size` that is in force.
+    /// Returns true if a write of this size exceeds `max-entry-size`.
     #[inline]
     pub(super) fn exceeds_limit(&self, bytes: usize) -> bool {
-        bytes > self.gateway.config.entry_bytes_max && bytes > self.write_bytes_max()
+        bytes > self.group.write_bytes_max()
     }
 
     /// Returns the error for such a write.
     #[cold]
     pub(super) fn too_large(&self, bytes: usize) -> String {
-        let awaits_level = bytes <= self.group.write_bytes_max(levels::LARGE_WRITES);
-        errors::too_large(bytes, self.write_bytes_max(), awaits_level)
+        errors::too_large(bytes, self.group.write_bytes_max())
     }
 
     /// Returns the error for an entry that is too large.
     pub(super) fn size_error(&self, bytes: usize) -> Option<String> {
-        if self.exceeds_limit(bytes) {
-            return Some(self.too_large(bytes));
-        }
-        (bytes > ENTRY_BYTES_AT_LEVEL_1 && self.group.machine().feature_level() < levels::LARGE_ENTRIES).then(|| {
-            "ERR a command of more than 32 MiB needs feature level 2, nothing was written; upgrade all nodes".to_owned()
-        })
+        self.exceeds_limit(bytes).then(|| self.too_large(bytes))
     }
 
     /// Returns true if a full disk refuses this write. `command` is `None` for a transaction.

@@ -25,8 +25,7 @@ impl Node<'_> {
             return None;
         }
         let pairs = &args[2..];
-        let level = self.group.machine().feature_level();
-        if is_login(pairs) && level >= STEP.feature_level {
+        if is_login(pairs) {
             let write = [&[&b"QUORATE"[..], b"SET"], pairs].concat();
             return Some((COMMANDS.by_id(QUORATE_SET)?, write.into()));
         }
@@ -40,11 +39,7 @@ impl Node<'_> {
         {
             return None;
         }
-        let change = check_config(self, pairs).ok()?;
-        // Feature level 1 has no such write, but accepts the values that are in force.
-        if level < levels::LOGGED_SETTINGS && change.of_cluster.is_none() {
-            return None;
-        }
+        check_config(self, pairs).ok()?;
         Some((COMMANDS.by_id(QUORATE_SET)?, write))
     }
 

@@ -106,16 +106,7 @@ impl Configured {
             let is_bound = it.setting.level_of(it.value) <= level;
             Some((it.setting.name, it.text.as_str(), needed, is_bound))
         });
-        let user_field = group.config().info.parameters.get(USER_FIELD);
-        let user_field = user_field.map_or("", String::as_str);
-        let own = [
-            ("region", group.configured_region(), levels::REGIONS, false),
-            (USER_FIELD, user_field, levels::LOGINS, false),
-        ];
-        let own = own
-            .into_iter()
-            .filter(|it| !it.1.is_empty() && it.2 > level);
-        let lines = shared.chain(own).map(|(name, text, needed, is_bound)| {
+        let lines = shared.map(|(name, text, needed, is_bound)| {
             let needed = FeatureLevels::name(needed.into());
             match is_bound {
                 true => format!(

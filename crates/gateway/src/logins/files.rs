@@ -66,7 +66,8 @@ impl Node<'_> {
     fn offer_requirepass(&mut self) {
         let now_us = self.gateway.now.mono_us;
         if now_us < self.gateway.access.next_setting_us
-            || !self.may_offer(levels::PASSWORD_SETTINGS)
+            || self.group.machine().feature_level() < levels::PASSWORD_SETTINGS
+            || !self.may_offer()
         {
             return;
         }
@@ -91,17 +92,17 @@ impl Node<'_> {
         self.gateway.access.next_setting_us = now_us + self.gateway.timeout_us();
     }
 
-    fn may_offer(&self, level_min: u32) -> bool {
+    fn may_offer(&self) -> bool {
         self.is_ready()
             && !self.group.consensus().disk_full
-            && self.group.machine().feature_level() >= level_min
+            && self.group.has_reached_floor()
             && (self.gateway.access.rounds.has_caught_up() || self.awaits_acl_file())
     }
 
     /// Sends the changes of this node's files that the log lacks.
     fn offer_files(&mut self) {
         let now_us = self.gateway.now.mono_us;
-        if now_us < self.gateway.access.next_offer_us || !self.may_offer(CHANGE.feature_level) {
+        if now_us < self.gateway.access.next_offer_us || !self.may_offer() {
             return;
         }
         let (users, requirepass) = (self.group.store().users(), self.gateway.requirepass());
@@ -111,7 +112,7 @@ impl Node<'_> {
             level >= levels::PASSWORD_SETTINGS,
         );
         let access = &mut self.gateway.access;
-        let new = requirepass.filter(|_| level >= levels::LOGINS && !has_records);
+        let new = requirepass.filter(|_| !has_records);
         let replacement = access
             .replaced_passwords
             .iter()
@@ -122,7 +123,7 @@ impl Node<'_> {
         let requirepass = requirepass.filter(|_| replacement.is_none() && !is_new);
         let others = access.sources.pending(users, requirepass).into_iter();
         let mut changes = Vec::from_iter(others.map(|(file, it)| (file, Vec::new(), it.to_args())));
-        if let Some((names, args)) = access.sources.pending_file(users, level) {
+        if let Some((names, args)) = access.sources.pending_file(users) {
             let names = shortened(names.iter().map(|it| text(it)), RULES_MAX);
             // A reset must win over the file's line for the default user.
             let place = changes

@@ -143,7 +143,7 @@ fn batches_are_numbered_when_they_are_handed_over_and_kept_until_applied() {
 
 #[test]
 fn a_batch_that_fails_loses_its_commands_and_keeps_its_notes() {
-    for refusal in [None, Some(Refusal::DiskFull), Some(Refusal::Malformed)] {
+    for refusal in [None, Some(Refusal::DiskFull)] {
         let mut world = World::new();
         let note = WaitNote::Return(None, b"element".to_vec());
         let args = note.to_args();
@@ -233,24 +233,15 @@ fn nothing_is_handed_to_a_node_that_does_not_lead_until_another_term() {
 
 #[test]
 fn a_refusal_is_certain_only_of_what_was_handed_over_once() {
-    // A full disk may get space, but a batch that is too large would block all later ones.
-    let uncertain = ("a".into(), Failure::Uncertain { waited_ms: 0 });
-    for (reason, failed, resent) in [
-        (Refusal::DiskFull, None, "n2<-1a"),
-        (Refusal::Malformed, Some(uncertain), "n2<-1"),
-    ] {
-        let mut world = World::new();
-        world.write("a");
-        world.hand_over();
-        world.outbox.connection_restored(NodeId(2));
-        world.hand_over();
-        world.refuse(1, reason);
-        world.refuse(1, reason);
-        assert_eq!(world.take_refused(), failed, "a copy may be in the log");
-        assert_eq!(world.take_refused(), None);
-        world.tick_after(10_000);
-        assert_eq!(world.hand_over(), [resent]);
-    }
+    let mut world = World::new();
+    world.write("a");
+    world.hand_over();
+    world.outbox.connection_restored(NodeId(2));
+    world.hand_over();
+    world.refuse(1, Refusal::DiskFull);
+    assert_eq!(world.take_refused(), None, "a copy may be in the log");
+    world.tick_after(10_000);
+    assert_eq!(world.hand_over(), ["n2<-1a"]);
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl Node<'_> {
             }
         }
         let bytes = HEADER_LENGTH + head.len() + writes.bytes.len();
-        let limit = self.write_bytes_max();
+        let limit = self.group.write_bytes_max();
         if bytes > limit {
             return Err(format!(
                 "a write has {bytes} bytes, and max-entry-size allows {limit}"

@@ -19,7 +19,7 @@ impl Node<'_> {
 
     fn write_subscriber_notes(&mut self, stored_count: usize) -> bool {
         let (gateway, group) = (&mut *self.gateway, self.group);
-        let may_write = group.machine().feature_level() >= SUBSCRIBERS_LEVEL
+        let may_write = group.has_reached_floor()
             && group.consensus().leader.is_some()
             // The last room on a full disk is for deletions.
             && !group.has_full_disk()

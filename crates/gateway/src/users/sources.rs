@@ -44,8 +44,6 @@ pub(crate) struct Sources {
     offered: Option<(UsersFile, bool)>,
     /// The log has taken the last contents, or has passed over them.
     is_file_settled: bool,
-    /// The last contents wait for a higher feature level, and a warning has said so.
-    is_file_early: bool,
     /// A warning has said that only the first shard applies the file.
     is_file_ignored: bool,
     /// The number of the last ACL LOAD, and of the last for which the file was read.
@@ -62,7 +60,7 @@ impl Sources {
         match &file {
             Ok(file) if self.newest.map(|it| it.0) != Some(file.digest()) => {
                 self.newest = Some((file.digest(), self.newest.is_some()));
-                (self.is_file_settled, self.is_file_early) = (false, false);
+                self.is_file_settled = false;
             }
             Ok(_) => {}
             Err(error) => tracing::error!("{error}; no user was changed"),
@@ -85,7 +83,7 @@ impl Sources {
     }
 
     /// Settles the offered contents if the log has them, and then turns to the last contents.
-    pub(crate) fn review_file(&mut self, users: &Users, feature_level: u32) {
+    pub(crate) fn review_file(&mut self, users: &Users) {
         let baseline = self.baseline.as_ref();
         if let Some((file, _)) = (self.offered).take_if(|it| users.has_seen(baseline, &it.0, it.1))
         {
@@ -93,18 +91,18 @@ impl Sources {
             self.settle(file);
         }
         if self.offered.is_none() && !self.is_file_settled {
-            self.judge_file(users, feature_level);
+            self.judge_file(users);
         }
     }
 
     /// Returns the names of the affected users and the change, if the log lacks an edit of `acl-file`.
-    pub(crate) fn pending_file(&mut self, users: &Users, feature_level: u32) -> Option<FileChange> {
-        self.review_file(users, feature_level);
+    pub(crate) fn pending_file(&mut self, users: &Users) -> Option<FileChange> {
+        self.review_file(users);
         let (file, _) = self.offered.as_ref()?;
         Some(
             match self.baseline.as_ref().filter(|_| !users.files().is_empty()) {
                 Some(baseline) => {
-                    let (names, args) = users.file_edit((baseline, file), feature_level);
+                    let (names, args) = users.file_edit((baseline, file));
                     (names.into_iter().map(Vec::from).collect(), args)
                 }
                 // A cluster's first file counts as a whole. So does an unknown one after a restore or an upgrade.
@@ -121,8 +119,8 @@ impl Sources {
         self.is_file_settled
     }
 
-    /// Offers the last contents, settles them, or lets them wait for a feature level.
-    fn judge_file(&mut self, users: &Users, feature_level: u32) {
+    /// Offers the last contents, or settles them.
+    fn judge_file(&mut self, users: &Users) {
         let (Some(Ok(file)), Some((digest, was_watched))) = (&self.file, self.newest) else {
             return;
         };
@@ -139,11 +137,6 @@ impl Sources {
                 "acl-file differs from the files that the cluster has applied, so only later edits of it take effect; \
                  ACL LOAD FORCE applies all of it"
             );
-        } else if let Some(reason) = file.refusal_at(feature_level) {
-            if !std::mem::replace(&mut self.is_file_early, true) {
-                tracing::warn!("{reason}; the file waits for that level");
-            }
-            return;
         } else {
             self.offered = Some((file.clone(), was_watched));
             return;
@@ -156,11 +149,6 @@ impl Sources {
         self.is_file_settled = self.newest.map(|it| it.0) == digest;
         self.is_baseline_new |= self.baseline.as_ref().map(UsersFile::digest) != digest;
         self.baseline = Some(file);
-    }
-
-    /// Returns true while the file waits for a higher feature level.
-    pub(crate) fn awaits_level(&self) -> bool {
-        self.is_file_early && !self.is_file_settled
     }
 
     pub(crate) fn note_reset(&mut self, token: &[u8], password: &[u8]) {

@@ -18,7 +18,7 @@ fn node(id: u64, target: u64) -> Hello {
         direct_addr: String::new(),
         peer_addr: "127.0.0.1:7379".into(),
         version: "0.1.0".into(),
-        levels: FeatureLevels::OF_FIRST_RELEASE,
+        levels: FeatureLevels::OF_THIS_RELEASE,
         history: 0,
         remembered: None,
     }
@@ -49,17 +49,27 @@ fn who_knows_too_little_is_told_by_all_and_who_knows_too_much_by_the_leader() {
             refused.text
         })
     };
-    let text = judge(3, false, (1, 2)).expect("refused");
+    let text = judge(12, false, (1, 11)).expect("refused");
     assert_eq!(
         text,
-        "this cluster runs at feature level 3, says node 1; node 2 (0.1.0) knows 2: install a newer \
+        "this cluster runs at feature level 12, says node 1; node 2 (0.1.0) knows 11: install a newer \
          Quorate on node 2"
     );
-    assert_eq!(judge(3, false, (1, 3)), None);
-    assert_eq!(judge(0, false, (1, 1)), None, "nothing is known here yet");
-    assert_eq!(judge(1, false, (2, 3)), None, "this node may be behind");
-    let text = judge(1, true, (2, 3)).expect("refused");
+    assert_eq!(judge(12, false, (1, 12)), None);
+    assert_eq!(judge(0, false, (1, 10)), None, "nothing is known here yet");
+    assert_eq!(judge(1, false, (2, 12)), None, "this node may be behind");
+    let text = judge(1, true, (2, 12)).expect("refused");
     assert!(text.contains("needs 2"), "{text}");
+}
+
+#[test]
+fn a_release_below_the_floor_is_refused_for_a_reason_that_does_not_stop_it() {
+    let mut old = node(2, 1);
+    old.levels.newest = levels::OLDEST_SERVED - 1;
+    let as_member = judge_hello(&node(1, 2), &member_list(), None, None, &old);
+    assert_eq!(reason(as_member), Some(RefusalReason::ProtocolTooOld));
+    let as_link = judge_protocol(&node(1, 2), &old).expect_err("refused");
+    assert!(as_link.text.contains("upgrade to release 0.8.0 first"));
 }
 
 #[test]

@@ -54,12 +54,6 @@ impl FeatureLevels {
         newest: kv::FEATURE_LEVEL,
     };
 
-    /// The levels of the first release. Nodes that report no levels are assumed to run it.
-    pub const OF_FIRST_RELEASE: FeatureLevels = FeatureLevels {
-        least: 1,
-        newest: 1,
-    };
-
     /// Returns an error if this program does not support `level`. Level 0 is always accepted: it
     /// means that the log has no level yet.
     pub fn check(self, level: u32) -> Result<(), FeatureLevelError> {

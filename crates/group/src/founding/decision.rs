@@ -50,19 +50,11 @@ impl Founding {
         if !self.plan.founders.contains_key(&self.plan.node) {
             return Ok(Decision::Join);
         }
-        if let Some((node, visitor)) = self.visitors.iter().next() {
-            return match &visitor.old_version {
-                Some(version) => Ok(Decision::Stop(format!(
-                    "node {} ({version}) belongs to a cluster and expects this node, whose data \
-                     directory is empty: mount or restore the data; if it is lost for good, {}",
-                    node.0,
-                    replace_advice(self.plan.node.0)
-                ))),
-                None => Err(Some(format!(
-                    "waiting for the answer of node {}, which belongs to a cluster",
-                    node.0
-                ))),
-            };
+        if let Some(node) = self.visitors.first() {
+            return Err(Some(format!(
+                "waiting for the answer of node {}, which belongs to a cluster",
+                node.0
+            )));
         }
         let has_no_data: BTreeSet<NodeId> = answers.iter().map(|answer| answer.node).collect();
         let founders = self.plan.founders.keys().copied();

@@ -111,9 +111,9 @@ fn a_node_alone_listens_before_it_founds() {
 
 #[test]
 fn a_member_that_looks_for_this_node_is_asked() {
-    let hello = |protocol_version| Hello {
-        protocol_version,
-        protocol_version_min: 2,
+    let hello = Hello {
+        protocol_version: crate::admission::PROTOCOL_VERSION,
+        protocol_version_min: crate::admission::PROTOCOL_VERSION_MIN,
         cluster: ClusterId(9),
         cluster_name: "orders".into(),
         node: NodeId(2),
@@ -127,13 +127,13 @@ fn a_member_that_looks_for_this_node_is_asked() {
         direct_addr: String::new(),
         peer_addr: "h2:1".into(),
         version: "0.1.0".into(),
-        levels: crate::entry::features::FeatureLevels::OF_FIRST_RELEASE,
+        levels: crate::entry::features::FeatureLevels::OF_THIS_RELEASE,
         history: 0,
         remembered: None,
     };
     let late = START + 10 * LISTEN_US;
     let mut founding = Founding::new(plan(1, &[1]), START);
-    founding.heard(&hello(PROTOCOL_VERSION_QUESTION));
+    founding.heard(&hello);
     let todo = founding.poll(late);
     assert_eq!((todo.decision, todo.ask), (None, vec!["h2:1".to_owned()]));
     founding.answered(late, "h2:1", member(2, &[1, 2, 3], &[1, 3]));
@@ -150,13 +150,9 @@ fn a_member_that_looks_for_this_node_is_asked() {
     );
 
     let mut founding = Founding::new(plan(1, &[1]), START);
-    founding.heard(&hello(PROTOCOL_VERSION_QUESTION - 1));
-    let stops = founding.poll(late).decision;
-    assert!(matches!(stops, Some(Decision::Stop(_))), "{stops:?}");
-    let mut founding = Founding::new(plan(1, &[1]), START);
     founding.heard(&Hello {
         cluster_name: "other".into(),
-        ..hello(4)
+        ..hello
     });
     assert_eq!(founding.poll(late).decision, Some(Decision::Found));
 }

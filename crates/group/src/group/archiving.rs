@@ -135,8 +135,7 @@ impl Group {
         }
         if let Some(report) = needs.report {
             for (&id, member) in &self.members {
-                let understands = member.feature_level >= levels::ARCHIVE_REPORTS;
-                if id != self.config.node && member.connected && understands {
+                if id != self.config.node && member.connected {
                     let message = PeerMessage::ArchiveReport(report.clone());
                     self.messages.push((id, message));
                 }

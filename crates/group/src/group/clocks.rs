@@ -53,11 +53,8 @@ impl Group {
             return;
         }
         let voters = &self.raft.conf().voters;
-        let members = voters.iter().filter_map(|id| self.members.get(id));
-        let answering =
-            members.filter(|member| member.connected && log_clock::answers(member.feature_level));
         clock.set_skew(self.machine.store.skew());
-        clock.decide(voters, last_ms, answering.count());
+        clock.decide(voters, last_ms);
         self.propose_skew(true);
     }
 
@@ -95,7 +92,7 @@ impl Group {
     /// As the leader, appends a new skew if the clocks have left the present one. `is_certain` skips
     /// the second reading, so that no command comes before the entry.
     fn propose_skew(&mut self, is_certain: bool) {
-        if !self.raft.is_leader() || self.machine.feature_level() < levels::SKEW {
+        if !self.raft.is_leader() {
             self.skew_change = SkewChange::default();
             return;
         }
@@ -116,9 +113,7 @@ impl Group {
 
     /// Applies an entry that advances the log's time. Its payload is empty, or the new skew.
     pub(crate) fn apply_time_entry(&mut self, payload: &[u8]) {
-        if let Some(skew) = Skew::decode(payload)
-            && self.machine.feature_level() >= levels::SKEW
-        {
+        if let Some(skew) = Skew::decode(payload) {
             self.machine.store.set_skew(skew);
             self.log_clock.set_skew(skew);
         }

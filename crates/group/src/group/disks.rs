@@ -151,10 +151,9 @@ impl Group {
             .is_some_and(|(state, _)| state.is_behind)
     }
 
-    /// Takes room for a forwarded batch. A gateway of the first release gets none, because it stops only when refused.
-    pub(super) fn admit_batch(&mut self, from: NodeId, bytes: usize) -> bool {
-        !self.consensus.disk_full
-            || (self.tells_disk(from) && self.take_room(record_bytes(bytes as u64)))
+    /// Takes room for a forwarded batch.
+    pub(super) fn admit_batch(&mut self, bytes: usize) -> bool {
+        !self.consensus.disk_full || self.take_room(record_bytes(bytes as u64))
     }
 
     /// Turns an append that does not fit into a heartbeat. The leader sends it again, at most once a heartbeat.
@@ -198,7 +197,7 @@ impl Group {
             },
         };
         for (&id, member) in &self.members {
-            if id != self.config.node && member.connected && self.tells_disk(id) {
+            if id != self.config.node && member.connected {
                 self.messages.push((id, PeerMessage::DiskState(state)));
             }
         }
@@ -251,12 +250,6 @@ impl Group {
             true => self.consensus.disk_full,
             false => self.disks.full_peers.contains_key(&id),
         }
-    }
-
-    fn tells_disk(&self, id: NodeId) -> bool {
-        self.members
-            .get(&id)
-            .is_some_and(|member| member.feature_level >= levels::DISK_STATES)
     }
 }
 

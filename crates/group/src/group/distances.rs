@@ -71,7 +71,7 @@ impl Group {
         if self
             .raft
             .leader()
-            .is_some_and(|it| self.has_announcements_with(it))
+            .is_some_and(|it| self.distances.is_far(it))
         {
             self.raft.expect_announcements();
         }
@@ -82,15 +82,9 @@ impl Group {
     /// Lets a far follower commit the batch that it has just forwarded. If it then fails, the reads that the
     /// batch can change wait until another voter has stored it. For a script, those are all reads. So all disks must be quick.
     pub(super) fn announce_sync_to(&mut self, follower: NodeId) {
-        if self.has_announcements_with(follower) && !self.distances.has_slow_voter {
+        if self.distances.is_far(follower) && !self.distances.has_slow_voter {
             self.raft.announce_sync_to(follower);
         }
-    }
-
-    fn has_announcements_with(&self, peer: NodeId) -> bool {
-        self.distances.is_far(peer)
-            && self.machine.feature_level() >= levels::NOTICES
-            && (self.members.get(&peer)).is_some_and(|it| it.feature_level >= levels::DECLINES)
     }
 
     /// As a follower, declines an announcement that has waited too long for the disk.

@@ -30,7 +30,7 @@ const KEPT_US: u64 = 3_000_000;
 /// This node's knowledge of the room for large writes on the members' disks.
 #[derive(Debug, Default)]
 pub(crate) struct LargeWrites {
-    /// The limit on a write from [`levels::LARGE_WRITES`] on, if it exceeds the configured one.
+    /// The limit on a write, if it exceeds the size of a usual entry.
     bytes_max: usize,
     /// The free bytes of the nearly full disks, each with the time of its report.
     free: BTreeMap<NodeId, (u64, u64)>,
@@ -40,17 +40,14 @@ pub(crate) struct LargeWrites {
 }
 
 impl Group {
-    /// Raises the limit on a write for the feature levels at which every node takes any entry.
+    /// Raises the limit on a write above the size of a usual entry.
     pub fn allow_large_writes(&mut self, bytes_max: usize) {
         self.large_writes.bytes_max = bytes_max;
     }
 
-    /// Returns the limit on a write at a feature level.
-    pub fn write_bytes_max(&self, feature_level: u32) -> usize {
-        match feature_level >= levels::LARGE_WRITES {
-            true => (self.config.entry_bytes_max).max(self.large_writes.bytes_max),
-            false => self.config.entry_bytes_max,
-        }
+    /// Returns the limit on a write.
+    pub fn write_bytes_max(&self) -> usize {
+        (self.config.entry_bytes_max).max(self.large_writes.bytes_max)
     }
 
     /// Returns the number of equal shares into which the gateways divide the members' spare room.
@@ -61,7 +58,7 @@ impl Group {
     /// Returns the size of the largest write that the members have memory for at this moment.
     pub fn affordable_write_bytes(&self) -> usize {
         let share_bytes = self.spare_memory_bytes() / self.share_count();
-        let bytes_max = self.write_bytes_max(self.machine.feature_level());
+        let bytes_max = self.write_bytes_max();
         (share_bytes.min(bytes_max as u64) as usize).max(self.config.entry_bytes_max)
     }
 
@@ -85,9 +82,10 @@ impl Group {
             return;
         }
         self.large_writes.next_report_us = self.now.mono_us + REPORT_INTERVAL_US;
-        let peers = self.members.iter().filter(|(id, it)| {
-            **id != self.config.node && it.connected && it.feature_level >= levels::LARGE_WRITES
-        });
+        let peers = self
+            .members
+            .iter()
+            .filter(|(id, it)| **id != self.config.node && it.connected);
         (self.messages).extend(peers.map(|(id, _)| (*id, Notice::FreeDisk(bytes).into())));
     }
 

@@ -153,9 +153,8 @@ impl Group {
     /// room between two of them.
     pub fn wants_memory_sample(&self) -> bool {
         let have_indexes_worked = self.store().have_indexes_worked();
-        self.machine.feature_level() >= MEMORY_ROOM_LEVEL
-            && (self.store().has_used_half_allowance()
-                || (self.memories.control).wants_sample(&self.situation(), have_indexes_worked))
+        self.store().has_used_half_allowance()
+            || (self.memories.control).wants_sample(&self.situation(), have_indexes_worked)
     }
 
     /// Returns true if this node's own memory is nearly full.
@@ -332,7 +331,6 @@ impl Group {
             is_listed: self.is_listed(id),
             is_connected: it.connected,
             is_alive: it.is_alive,
-            feature_level: it.feature_level,
             matched: it.matched,
             copy_delay_us: self.copy_delay_us(id),
         });
@@ -350,7 +348,6 @@ impl Group {
             commit: self.consensus.commit,
             snapshot_index: self.compaction.last().map(|it| it.last.index),
             lags_on_full_disk: self.lags_on_full_disk(),
-            feature_level: store.feature_level(),
             data_bytes: store.data_bytes(),
             evictable_bytes: store.evictable_bytes(),
             maxmemory: store.setting(&MAXMEMORY),

@@ -125,7 +125,7 @@ impl Group {
         let unreached = (self.members.iter()).filter(|(id, it)| **id != own && !it.connected);
         let unreached = Vec::from_iter(unreached.map(|(id, _)| *id));
         for (&id, member) in &self.members {
-            if id != own && member.connected && member.feature_level >= levels::NOTICES {
+            if id != own && member.connected {
                 let notice = Notice::Placement(placement.clone(), unreached.clone());
                 self.messages.push((id, notice.into()));
             }

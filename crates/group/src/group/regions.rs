@@ -260,14 +260,10 @@ impl Group {
         if self.now.mono_us >= self.announced_regions.next_us {
             self.announced_regions.next_us = self.now.mono_us + ANNOUNCEMENT_INTERVAL_US;
             let notice = Notice::Lineage(self.lineage());
-            let peers = self.changes.handshakes.iter();
-            let peers = peers.filter(|(_, it)| it.feature_level >= levels::REGIONS);
-            (self.messages).extend(peers.map(|(id, _)| (*id, notice.clone().into())));
+            let peers = self.changes.handshakes.keys();
+            (self.messages).extend(peers.map(|id| (*id, notice.clone().into())));
         }
-        if self.raft.is_leader()
-            && self.machine.feature_level() >= levels::REGIONS
-            && self.is_settled()
-        {
+        if self.raft.is_leader() && self.has_reached_floor() && self.is_settled() {
             self.write_regions();
         }
     }

@@ -152,8 +152,7 @@ impl Group {
             &self.machine.store,
         );
         // A small snapshot is written sooner than the others hear of it.
-        let takes_turns = store.data_bytes() >= self.config.snapshot_log_bytes_min / 4
-            && store.feature_level() >= levels::SNAPSHOT_TURNS;
+        let takes_turns = store.data_bytes() >= self.config.snapshot_log_bytes_min / 4;
         self.compaction.turns.rank = voters
             .iter()
             .position(|it| takes_turns && *it == own)

@@ -59,10 +59,10 @@ impl Group {
     /// Returns true if the removal of this node is committed, and only its last step is missing.
     pub fn is_being_removed(&self) -> bool {
         let own = self.config.node;
-        // A recovery can take a removal back, and so could a promotion before level 8.
+        // A recovery can take a removal back, and so can a promotion in an old log.
         self.machine.roster.intent(own) == Intent::Leave
             && !self.raft.conf().is_voter(own)
-            && self.machine.feature_level() >= levels::DRAIN
+            && self.has_reached_floor()
     }
 
     /// Returns true if a member takes clients, and has not said that it stops.

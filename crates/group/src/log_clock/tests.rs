@@ -17,8 +17,6 @@ struct Member {
     off_ms: i64,
     /// The drift of both clocks, in parts per million.
     drift_ppm: i64,
-    /// It runs a release that answers questions.
-    answers: bool,
     is_up: bool,
 }
 
@@ -61,7 +59,6 @@ impl Cluster {
             clock: LogClock::new(NodeId(id), Now::default()),
             off_ms: *off_ms,
             drift_ppm: 0,
-            answers: true,
             is_up: true,
         };
         Cluster {
@@ -94,8 +91,6 @@ impl Cluster {
 
     fn tick(&mut self, index: usize) {
         let (real_us, is_leader) = (self.real_us, index == self.leader);
-        let answering = self.members.iter().filter(|it| it.is_up && it.answers);
-        let answering = answering.count();
         let member = &mut self.members[index];
         if !member.is_up {
             return;
@@ -110,7 +105,7 @@ impl Cluster {
         }
         clock.steer(&self.voters);
         if is_leader {
-            clock.decide(&self.voters, self.last_ms, answering);
+            clock.decide(&self.voters, self.last_ms);
             self.last_ms = self.last_ms.max(clock.time_ms().unwrap_or(0));
             if let Some(skew) = clock.new_skew(&self.voters) {
                 (self.skew, self.skew_count) = (skew, self.skew_count + 1);
@@ -126,7 +121,7 @@ impl Cluster {
         let (asked_us, latency_us) = (self.real_us, self.latency_us);
         for index in 0..self.members.len() {
             let other = &mut self.members[index];
-            if index == asker || !other.is_up || !other.answers {
+            if index == asker || !other.is_up {
                 continue;
             }
             let now = other.now(asked_us + latency_us);
@@ -337,16 +332,6 @@ fn one_skew_holds_until_it_ends_although_the_clocks_drift() {
 }
 
 #[test]
-fn members_of_the_release_before_are_not_waited_for() {
-    let mut cluster = Cluster::start(&[0, 0, 0]);
-    cluster.members[1].answers = false;
-    cluster.members[2].answers = false;
-    cluster.run_ms(10);
-    assert!(cluster.ahead_ms().abs() <= 5);
-    cluster.lasts_ms(10_000, |it| it.members[0].off_ms = HOUR_MS);
-}
-
-#[test]
 fn drift_does_no_harm() {
     let mut cluster = Cluster::start(&[0, 0, 0, 0, 0]);
     for (member, drift_ppm) in cluster.members.iter_mut().zip([-200, 100, 0, 50, -100]) {
@@ -446,7 +431,7 @@ fn jumps_for_other_shards_gain_at_most_ten_milliseconds_on_steering() {
         mono_us: real_ms * 1_000,
     };
     let mut clock = LogClock::new(NodeId(1), now(0, 0));
-    clock.decide(&voters, 0, 1);
+    clock.decide(&voters, 0);
     // The wall clock has jumped ahead, so it stops no jump of the log's time.
     let mut jump_count = 0;
     for real_ms in (10..=2_000).step_by(10) {

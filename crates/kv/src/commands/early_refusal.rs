@@ -7,10 +7,11 @@ use crate::runtime::{CommandSpec, FEATURE_LEVEL};
 use crate::syntax::errors;
 
 /// Returns the error reply, if the handler would refuse the arguments. The caller has checked the arity.
-pub(crate) fn early_refusal(level: u32, spec: &CommandSpec, args: &[&[u8]]) -> Option<Vec<u8>> {
-    let is_login = || level >= levels::FOLLOWING && sources::is_login(&args[2..]);
+pub fn early_refusal(spec: &CommandSpec, args: &[&[u8]]) -> Option<Vec<u8>> {
     match (spec.container, spec.name) {
-        ("config" | "quorate", "set") if is_login() => sources::parse_login(&args[2..]).err(),
+        ("config" | "quorate", "set") if sources::is_login(&args[2..]) => {
+            sources::parse_login(&args[2..]).err()
+        }
         ("quorate", "set") if !args.len().is_multiple_of(2) => Some(errors::SYNTAX.into()),
         // The log decides about the level, because this node may lag.
         ("quorate", "set") => settings::parse(&args[2..], FEATURE_LEVEL).err(),

@@ -64,7 +64,7 @@ use crate::runtime::{CommandId, CommandSpec, CommandTable, WriteHandler};
 use crate::types::{bitmap, bloom, geo, hash, hyperloglog, json, list, set, stream, string, zset};
 
 pub use self::common::{SHARD_COMMON, changes_common_state};
-pub(crate) use self::early_refusal::early_refusal;
+pub use self::early_refusal::early_refusal;
 pub use self::feeds::SHARD_FEED;
 pub(crate) use self::feeds::adopt_feeds;
 pub use self::migrate::{MIGRATE_DELETE, MIGRATE_READ};

@@ -55,11 +55,6 @@ impl Store {
         self.state.check_user(user, spec, 0, args)
     }
 
-    /// Returns the error for a malformed request that may hold a password. Such a request must stay out of the log.
-    pub fn early_refusal(&self, spec: &CommandSpec, args: &[&[u8]]) -> Option<Vec<u8>> {
-        crate::commands::early_refusal(self.feature_level(), spec, args)
-    }
-
     /// Takes the refusals that the last command has met while it ran: those of its script, or of its search index.
     #[inline]
     pub fn take_script_denials(&self) -> Vec<Denial> {

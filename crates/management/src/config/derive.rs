@@ -29,7 +29,7 @@ words! {
 }
 
 impl Config {
-    /// Returns the size of the writes that a node takes at every feature level. Its buffers and
+    /// Returns the size of the writes for which a node always has room. Its buffers and
     /// timeouts follow from this size.
     pub fn usual_entry_size(&self) -> ByteSize {
         match self.origin("max-entry-size") {

@@ -230,7 +230,7 @@ settings! {
     "retry-exit-code" retry_exit_code: u32, "CODE", "2";
 
     /// Maximum size of a write or transaction that this node accepts from its clients, up to 512MiB.
-    /// Below feature level 10, the default is 16MiB. If you set more than 32MiB, the defaults of
+    /// If you set more than 32MiB, the defaults of
     /// `election-timeout`, `request-timeout` and `wal-segment-size` grow with it.
     "max-entry-size" max_entry_size: ByteSize, "SIZE", "160MiB";
 

@@ -31,7 +31,7 @@ pub(super) fn to_toml(config: &Config) -> String {
             continue;
         }
         let line = match (setting.read)(config) {
-            // As a setting of the file, it would hold below feature level 10 too.
+            // As a setting of the file, it would also raise the timeouts and the size of segments.
             Some(value) if setting.key == "max-entry-size" && *origin == Origin::Default => {
                 format!("# {} = {value}", setting.key)
             }

@@ -104,7 +104,6 @@ impl Status {
             problems.extend(refused_setting(node));
             problems.extend(failed_audit_log(node));
             problems.extend(open_fallback(node));
-            problems.extend(early_users(node));
             problems.extend(optional_tls(node));
             problems.extend(refused_peer(node));
             problems.extend(self.certificate_problems(node));
@@ -408,18 +407,6 @@ fn open_fallback(node: &NodeInfo) -> Option<Problem> {
         ),
         "Give the default user a password",
         "quorate cli config set requirepass PASSWORD",
-    ))
-}
-
-fn early_users(node: &NodeInfo) -> Option<Problem> {
-    node.status.has_early_users?;
-    Some(Severity::Warning.problem(
-        format!(
-            "the acl-file of node {} is not in force, because a rule needs a higher feature level",
-            node.id
-        ),
-        "Remove the rule that its log names, or end the upgrade",
-        "quorate finish-upgrade",
     ))
 }
 

@@ -72,29 +72,6 @@ impl<'a> Nodes<'a> {
         {}
         ask_view(address, self.console).is_ok_and(|it| it.is_sharded())
     }
-
-    /// Finds the direct port, the links and the old leader of a node of release 0.6.0, whose report lacks them.
-    fn complete(&self, report: &mut RegionReport, address: &Address) {
-        if ask_view(address, self.console).is_ok_and(|it| it.is_sharded()) {
-            let reply = (self.console).call(address, &["CLUSTER", "NODES"], NODE_TIMEOUT);
-            let text = reply.as_ref().ok().and_then(Value::as_bytes);
-            let listed = topology::parse(&String::from_utf8_lossy(text.unwrap_or_default()));
-            report.lacks_port = listed.iter().any(|it| it.is_myself && it.address.is_none());
-        }
-        let reply = (self.console).call(address, &["QUORATE", "MEMBERS"], NODE_TIMEOUT);
-        let Some(list) = reply.ok().as_ref().and_then(Members::parse) else {
-            return;
-        };
-        let linked = || list.members.iter().filter(|it| it.is_alive);
-        report.links = Some(linked().map(|it| it.id).collect());
-        if report.awaits_commit() {
-            let far = linked().filter(|it| !report.nodes.contains(&it.id));
-            let mut far =
-                far.filter_map(|it| step(it.client_addr.as_ref()?, self.console, "STATE").ok());
-            let leader = far.find(|it| it.leader == Some(it.node) && it.era < report.era);
-            report.old_leader = leader.map(|it| (it.node, it.era));
-        }
-    }
 }
 
 impl Region for Nodes<'_> {
@@ -106,10 +83,7 @@ impl Region for Nodes<'_> {
         let address = self.addresses.get(&id).and_then(Option::as_ref);
         let address =
             address.ok_or("its address is unknown, so start it, or add it to --cluster")?;
-        let mut report = step(address, self.console, words)?;
-        if report.links.is_none() && words == "STATE" {
-            self.complete(&mut report, address);
-        }
+        let report = step(address, self.console, words)?;
         if report.leader.is_some() && report.committed_era() == report.era {
             self.led = Some(address.clone());
         }

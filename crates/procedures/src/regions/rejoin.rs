@@ -138,7 +138,7 @@ fn rejoin(
     let (token, level) = (TOKEN_BASE.wrapping_add(node.id), node.known_feature_level());
     let mut request = format!(
         "QUORATE JOIN {peer_addr} {token:x} LEVELS {} {level}",
-        levels::REGIONS
+        levels::OLDEST_SERVED
     );
     let region = node.region().map_or("", |it| &it.configured);
     let needs_vote = leader

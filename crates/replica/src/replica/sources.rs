@@ -14,11 +14,12 @@ impl Replica {
         }
     }
 
-    /// Returns true if a full copy may go on without the data of modules. A cluster that cannot have
-    /// that setting yet always goes on.
+    /// Returns true if a full copy may go on without the data of modules.
     pub fn source_allows_skipped(&self) -> bool {
-        let (store, setting) = (self.group.store(), &kv::following::FOLLOW_ALLOW_SKIPPED);
-        store.setting(setting) != 0 || store.feature_level() < setting.feature_level
+        self.group
+            .store()
+            .setting(&kv::following::FOLLOW_ALLOW_SKIPPED)
+            != 0
     }
 
     /// Returns true if this node should run the links: it leads, and knows their latest positions.

@@ -17,14 +17,12 @@ const LACKED: [&str; 3] = ["ft.synupdate", "ft.dictadd", "ft.dictdel"];
 pub(super) struct ModuleRules {
     /// The setting `follow-allow-skipped`.
     allows_skipped: bool,
-    feature_level: u64,
 }
 
 impl ModuleRules {
     pub(super) fn of(replica: &Replica) -> ModuleRules {
         ModuleRules {
             allows_skipped: replica.source_allows_skipped(),
-            feature_level: replica.metrics().feature_level,
         }
     }
 
@@ -48,10 +46,6 @@ impl ModuleRules {
             return Ok(true);
         }
         let title = SearchIndex::title(name);
-        // Only a definition has arguments that need a higher level than search itself.
-        let options = if is(command, "ft.create") { args } else { &[] };
-        let has_level = (COMMANDS.lookup(b"ft.create"))
-            .is_some_and(|it| u64::from(it.level_of(options)) <= self.feature_level);
         let (what, reason) = match check_definition(args) {
             _ if LACKED.iter().any(|it| is(bare, it)) => {
                 let what = format!("the data of {} {}", shown(command), shown(name));
@@ -62,7 +56,6 @@ impl ModuleRules {
                 format!("a change of {title}"),
                 "only a new full copy can bring".to_owned(),
             ),
-            _ if !has_level => (title, "needs a higher feature level".to_owned()),
             Ok(_) => return Ok(true),
             Err(reason) if is(command, "ft.alter") => (
                 format!("new fields of {title}"),

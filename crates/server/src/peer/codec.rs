@@ -699,12 +699,9 @@ fn hello_from_wire(hello: wire::Hello) -> Result<Hello, DecodeError> {
         direct_addr: printable(hello.direct_addr),
         peer_addr: printable(hello.peer_addr),
         version: printable(hello.version),
-        levels: match hello.feature_level_max {
-            0 => FeatureLevels::OF_FIRST_RELEASE,
-            newest => FeatureLevels {
-                least: hello.feature_level_min,
-                newest,
-            },
+        levels: FeatureLevels {
+            least: hello.feature_level_min,
+            newest: hello.feature_level_max,
         },
         history: hello.history,
         remembered: hello.remembered.map(|run| PeerRun {

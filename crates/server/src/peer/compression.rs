@@ -13,9 +13,6 @@ use super::codec::DecodeError;
 use super::wire::Body;
 use crate::config::PeerCompression;
 
-/// The first peer protocol with compressed batches.
-const PROTOCOL_VERSION_COMPRESSION: u32 = 5;
-
 /// The most bytes to which the compressed batches of one message expand.
 const MESSAGE_BYTES_MAX: usize = INPUT_BYTES_MAX;
 
@@ -42,16 +39,10 @@ pub(super) enum LinkPolicy {
 }
 
 impl LinkPolicy {
-    /// Chooses the policy after the handshake, in which the peer has named its `protocol_version`.
-    pub(super) fn new(
-        setting: PeerCompression,
-        protocol_version: u32,
-        own: IpAddr,
-        peer: IpAddr,
-    ) -> LinkPolicy {
+    /// Chooses the policy for a connection between two addresses.
+    pub(super) fn new(setting: PeerCompression, own: IpAddr, peer: IpAddr) -> LinkPolicy {
         let is_local = peer == own || peer.to_canonical().is_loopback();
         match setting {
-            _ if protocol_version < PROTOCOL_VERSION_COMPRESSION => LinkPolicy::Never,
             PeerCompression::Yes => LinkPolicy::Always,
             PeerCompression::Auto if !is_local => LinkPolicy::IfDistant {
                 long_round_trips: 0,
@@ -173,24 +164,22 @@ mod tests {
     #[test]
     fn the_setting_the_protocol_and_the_distance_decide() {
         use PeerCompression::{Auto, No, Yes};
-        let compresses = |setting, version, peer: &str, round_trips: &[u64]| {
+        let compresses = |setting, peer: &str, round_trips: &[u64]| {
             let peer = peer.parse().expect("an address");
-            let mut policy = LinkPolicy::new(setting, version, [192, 0, 2, 1].into(), peer);
+            let mut policy = LinkPolicy::new(setting, [192, 0, 2, 1].into(), peer);
             for round_trip_us in round_trips {
                 policy.note_round_trip(*round_trip_us);
             }
             policy.compresses()
         };
-        assert!(compresses(Yes, 5, "127.0.0.1", &[10]));
-        assert!(compresses(Auto, 5, "192.0.2.2", &[900; 4]));
-        assert!(!compresses(Auto, 5, "192.0.2.2", &[900; 3]));
-        assert!(!compresses(Auto, 5, "192.0.2.2", &[90, 900, 900, 900, 900]));
-        assert!(!compresses(Auto, 5, "192.0.2.2", &[900, 900, 900, 900, 90]));
-        for (setting, version) in [(No, 5), (Yes, 4), (Auto, 4)] {
-            assert!(!compresses(setting, version, "192.0.2.2", &[900; 4]));
-        }
+        assert!(compresses(Yes, "127.0.0.1", &[10]));
+        assert!(compresses(Auto, "192.0.2.2", &[900; 4]));
+        assert!(!compresses(Auto, "192.0.2.2", &[900; 3]));
+        assert!(!compresses(Auto, "192.0.2.2", &[90, 900, 900, 900, 900]));
+        assert!(!compresses(Auto, "192.0.2.2", &[900, 900, 900, 900, 90]));
+        assert!(!compresses(No, "192.0.2.2", &[900; 4]));
         for local in ["127.0.0.2", "::1", "::ffff:127.0.0.1", "192.0.2.1"] {
-            assert!(!compresses(Auto, 5, local, &[900; 4]), "{local}");
+            assert!(!compresses(Auto, local, &[900; 4]), "{local}");
         }
     }
 

@@ -15,14 +15,6 @@ pub use group::admission::{
 /// of the handshake itself, which is meant never to change; everything else is negotiated inside.
 pub const MAGIC: [u8; 8] = *b"QUORATE\x01";
 
-/// The first protocol version with snapshot connections. Their `Hello` requires it, so that an
-/// older node refuses them instead of expecting messages.
-pub const PROTOCOL_VERSION_SNAPSHOT: u32 = 2;
-
-/// The first protocol version with links. An older node closes the connection at their `Hello`,
-/// because it does not know the purpose.
-pub const PROTOCOL_VERSION_LINK: u32 = 6;
-
 /// The largest handshake frame, which limits the memory for an unidentified peer.
 pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 
@@ -30,7 +22,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 pub const TEXT_BYTES_MAX: usize = 256;
 
 /// Returns true if a greeting asks for a snapshot: it is the question of a node that has a data
-/// directory. Releases before 0.5.0 answer it like any question, which changes nothing there.
+/// directory.
 pub(crate) fn asks_for_snapshot(hello: &Hello) -> bool {
     hello.purpose == Purpose::Question && hello.incarnation > 0
 }

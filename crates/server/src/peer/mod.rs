@@ -67,9 +67,7 @@ use crate::os::descriptors;
 
 use self::codec::Scope;
 use self::compression::BatchCompressor;
-use self::handshake::{
-    Hello, MemberList, PROTOCOL_VERSION_SNAPSHOT, Purpose, RefusalReason, Refused,
-};
+use self::handshake::{Hello, MemberList, Purpose, RefusalReason, Refused};
 use self::history::History;
 use self::inbound::Inbound;
 use self::links::ShardLinks;
@@ -606,7 +604,6 @@ impl Peers {
             hello: Hello {
                 target: node,
                 purpose: Purpose::Snapshot,
-                protocol_version_min: PROTOCOL_VERSION_SNAPSHOT,
                 ..self.context.hello.clone()
             },
             members: self.context.members.clone(),

@@ -303,8 +303,7 @@ impl Outbound {
                 stream.reader.set_body_bytes_max(FRAME_BYTES_MAX);
                 let socket = stream.transport.socket();
                 let (own, peer) = (socket.local_addr()?.ip(), socket.peer_addr()?.ip());
-                self.compression =
-                    LinkPolicy::new(context.compression, hello.protocol_version, own, peer);
+                self.compression = LinkPolicy::new(context.compression, own, peer);
                 self.dialler.set_up();
                 self.last_heard_us = now_us;
                 self.last_ping_us = now_us;

@@ -36,7 +36,7 @@ fn hello(node: u64, target: u64) -> Hello {
         direct_addr: String::new(),
         peer_addr: String::new(),
         version: "0.0.0".into(),
-        levels: FeatureLevels::OF_FIRST_RELEASE,
+        levels: FeatureLevels::OF_THIS_RELEASE,
         history: 0,
         remembered: None,
     }

@@ -62,7 +62,7 @@ impl Connection {
             Ok(Greeting::Refused(refused)) => Err(io::Error::other(refused.text)),
             Ok(_) => Err(io::Error::other("it gave no answer")),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(io::Error::other(
-                "it does not answer such questions: is it an older release?",
+                "it closed the connection without an answer",
             )),
             Err(error) => Err(error),
         }

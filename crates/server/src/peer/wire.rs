@@ -71,7 +71,7 @@ pub(crate) struct Hello {
     /// Empty if unknown.
     #[prost(string, tag = "13")]
     pub(crate) peer_addr: String,
-    /// The supported feature levels, since protocol 3. Absent means those of the first release.
+    /// The supported feature levels.
     #[prost(uint32, tag = "14")]
     pub(crate) feature_level_min: u32,
     #[prost(uint32, tag = "15")]

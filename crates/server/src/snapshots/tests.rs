@@ -90,7 +90,7 @@ fn target(node: NodeId) -> SnapshotTarget {
         direct_addr: String::new(),
         peer_addr: String::new(),
         version: "0.0.0".into(),
-        levels: FeatureLevels::OF_FIRST_RELEASE,
+        levels: FeatureLevels::OF_THIS_RELEASE,
         history: 0,
         remembered: None,
     };

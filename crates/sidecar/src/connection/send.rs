@@ -51,15 +51,12 @@ impl Connection {
         }
         let requests = || self.requests.range(places.clone());
         let first = self.requests[places.start];
-        if !is_attached && first.effect != Effect::Opaque && requests().any(Request::needs_session)
+        if !is_attached
+            && may_open
+            && first.effect != Effect::Opaque
+            && requests().any(Request::needs_session)
         {
-            // The request would only wait at the node, and become uncertain if that fails.
-            if context.nodes.is_level_in_doubt() {
-                return false;
-            }
-            if may_open {
-                return sent.count == 0 && self.get_session(context);
-            }
+            return sent.count == 0 && self.get_session(context);
         }
         // These change the session, or end it.
         if link.attachment == Attachment::Asked && first.runs_alone() {

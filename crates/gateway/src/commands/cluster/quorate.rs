@@ -198,8 +198,7 @@ fn add(peer_addr: String, mut options: &[&[u8]]) -> Result<MemberChange, String>
     })
 }
 
-/// `QUORATE JOIN peer-address token [REPLACE id] [LEARNER] [LEVELS least newest]`. Without LEVELS,
-/// the first release is assumed.
+/// `QUORATE JOIN peer-address token [REPLACE id] [LEARNER] [LEVELS least newest]`.
 fn join(args: &[&[u8]]) -> Result<MemberChange, String> {
     let token = std::str::from_utf8(args[3]).ok();
     let token = token.and_then(|digits| u64::from_str_radix(digits, 16).ok());
@@ -207,7 +206,7 @@ fn join(args: &[&[u8]]) -> Result<MemberChange, String> {
         return Err("ERR the token is a hexadecimal number, and not 0".to_owned());
     };
     let (mut replaces, mut is_learner) = (None, false);
-    let mut levels = FeatureLevels::OF_FIRST_RELEASE;
+    let mut levels = None;
     let mut options = &args[4..];
     while let [option, rest @ ..] = options {
         options = match rest {
@@ -221,7 +220,7 @@ fn join(args: &[&[u8]]) -> Result<MemberChange, String> {
             }
             [least, newest, rest @ ..] if is(option, "levels") => {
                 let (least, newest) = (level(least)?, level(newest)?);
-                levels = FeatureLevels { least, newest };
+                levels = Some(FeatureLevels { least, newest });
                 rest
             }
             _ => return Err(SYNTAX.to_owned()),
@@ -237,7 +236,7 @@ fn join(args: &[&[u8]]) -> Result<MemberChange, String> {
         replaces,
         is_learner,
         is_join: true,
-        levels: Some(levels),
+        levels,
     })
 }
 
@@ -352,7 +351,7 @@ mod tests {
                 replaces: Some(NodeId(2)),
                 is_learner: false,
                 is_join: true,
-                levels: Some(FeatureLevels::OF_FIRST_RELEASE),
+                levels: None,
             })
         );
         let levels = |line| match parse(line) {

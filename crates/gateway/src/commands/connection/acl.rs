@@ -176,7 +176,7 @@ fn cat(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>
         return wrong_arguments(out, args);
     }
     let Some(name) = args.get(2) else {
-        return bulks(out, modules::categories(node).redis_names());
+        return bulks(out, AclCategories::all().redis_names());
     };
     let Some(category) = AclCategories::by_redis_name(name) else {
         return error_about(out, "ERR Unknown category '", name, "'");

@@ -2,7 +2,7 @@
 
 use resp::Protocol;
 
-use crate::commands::facts::{is_leader, is_plain, is_standalone, mode, redis_version};
+use crate::commands::facts::{REDIS_VERSION, is_leader, is_plain, is_standalone, mode};
 use crate::commands::modules;
 use crate::commands::prelude::*;
 use crate::commands::replication::sentinel::{self, access::excludes_users};
@@ -243,7 +243,7 @@ fn greet(node: &Node, id: u64, is_sentinel: bool, is_direct: bool, out: &mut Enc
     let zone = node.group.zone(node.gateway.config.node);
     out.map(if is_sentinel { 6 } else { 7 } + usize::from(!zone.is_empty()));
     text_field(out, "server", b"redis");
-    text_field(out, "version", redis_version(node));
+    text_field(out, "version", REDIS_VERSION);
     key(out, "proto");
     out.integer(match out.protocol() {
         Protocol::Resp2 => 2,
@@ -264,7 +264,7 @@ fn greet(node: &Node, id: u64, is_sentinel: bool, is_direct: bool, out: &mut Enc
     key(out, "modules");
     match is_sentinel {
         true => out.array(0),
-        false => modules::list(node, out),
+        false => modules::list(out),
     }
     if !zone.is_empty() {
         text_field(out, "availability_zone", zone);

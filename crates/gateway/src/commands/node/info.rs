@@ -44,7 +44,7 @@ static SECTIONS: &[Section] = &[
     ("Replication", true, role::info),
     ("CPU", true, cpu),
     ("Modules", true, |node, fields| {
-        for module in modules::info(node) {
+        for module in modules::info() {
             fields.add("module", module);
         }
     }),

@@ -432,7 +432,9 @@ pub(super) static PARAMETERS: &[Parameter] = &[
             Ok(())
         },
     ),
-    fixed("max-entry-size", |node| number(node.write_bytes_max())),
+    fixed("max-entry-size", |node| {
+        number(node.group.write_bytes_max())
+    }),
     shared(&kv::MAXMEMORY),
     settable(
         "maxmemory-clients",

@@ -37,7 +37,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .flags(&[ADMIN, NOSCRIPT])
                 .tips(&["nondeterministic_output_order"])
                 .docs("Lists the loaded modules.", "O(1)", "")
-                .facts(&UNAUDITED.session(&in_place(|node, _, _, out| modules::list(node, out)))),
+                .facts(&UNAUDITED.session(&in_place(|_, _, _, out| modules::list(out)))),
             subcommand(444, "module", "load", -3)
                 .in_group(Group::Server, "4.0.0")
                 .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])

@@ -12,7 +12,7 @@ use raft::{NodeId, Role};
 
 use super::activity::{AttachedReport, FeedReport, FlushReport, PauseReport, SourceReport};
 use crate::accounts::MemoryReport;
-use crate::commands::facts::{client_addr, is_plain, mode, redis_version, uptime_seconds};
+use crate::commands::facts::{REDIS_VERSION, client_addr, is_plain, mode, uptime_seconds};
 use crate::commands::reply::Fields;
 use crate::commands::{RegionReport, StandbyReport};
 use crate::node::{Gateway, Node};
@@ -30,7 +30,7 @@ record! {
     #[derive(Default)]
     pub struct ServerReport;
     fn of(node: &Node, info: &group::NodeInfo, is_direct: bool);
-    "redis_version" redis_version: String = redis_version(node).into();
+    "redis_version" redis_version: String = REDIS_VERSION.into();
     "server_name" server_name: String = "quorate".into();
     "quorate_version" pub version: String = info.version.clone();
     /// The commit that the program is built from; empty if it reports none.
@@ -164,7 +164,6 @@ record! {
     "setting_waits_" pub waiting_settings: BTreeMap<u64, String> = numbered(node.gateway.duties.configured.waiting(node.group));
     /// True if a certificate without a user gets all rights.
     "certificate_fallback_open" pub has_open_fallback: Option<bool> = node.has_open_fallback().then_some(true);
-    "acl_file_awaits_level" pub has_early_users: Option<bool> = node.gateway.access.sources.awaits_level().then_some(true);
     /// `None` without regions.
     "region" pub region: Option<RegionReport> =
         node.group.has_regions().then(|| RegionReport::of(node.group, node.gateway.config.node));

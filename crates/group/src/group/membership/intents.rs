@@ -50,8 +50,7 @@ impl Group {
 
     /// Returns true if another member may have clients, and would send them away before its removal.
     pub(super) fn can_drain(&self, id: NodeId) -> bool {
-        self.machine.feature_level() >= levels::DRAIN
-            && id != self.config.node
+        id != self.config.node
             && self.serves(id)
             && self.members.get(&id).is_some_and(|it| it.is_alive)
     }

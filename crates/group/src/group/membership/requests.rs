@@ -46,12 +46,7 @@ impl Group {
 
     /// Like [`MemberChange::Transfer`], but a follower passes the request on to its leader.
     pub fn ask_for_transfer(&mut self, to: NodeId) -> Result<Begun, String> {
-        let takes_requests = |id: &NodeId| {
-            let member = self.members.get(id);
-            *id != self.config.node
-                && member.is_some_and(|it| it.feature_level >= levels::ASKED_TRANSFER)
-        };
-        let Some(leader) = self.raft.leader().filter(takes_requests) else {
+        let Some(leader) = self.raft.leader().filter(|id| *id != self.config.node) else {
             return self.change_members(&MemberChange::Transfer(to));
         };
         self.send(leader, PeerMessage::AskTransfer(to));
@@ -61,10 +56,7 @@ impl Group {
     /// Takes a [`PeerMessage::AskTransfer`]. Its sender sees the outcome by itself. It cannot know that a member lags,
     /// so this leader then chooses another.
     pub fn on_ask_transfer(&mut self, from: NodeId, to: NodeId) {
-        let is_binding =
-            (self.members.get(&from)).is_none_or(|it| it.feature_level < levels::ANY_SUCCESSOR);
-        let to =
-            Some(to).filter(|it| is_binding || (self.is_alive(*it) && self.copies_promptly(*it)));
+        let to = (self.is_alive(to) && self.copies_promptly(to)).then_some(to);
         if let Err(error) = self.raft.transfer_leadership(to) {
             tracing::warn!("node {} has asked for a failover in vain: {error}", from.0);
         }

@@ -73,16 +73,14 @@ impl Control {
         }
         (self.announced, self.next_announcement_us) = (own, situation.now_us + SAMPLE_INTERVAL_US);
         for peer in situation.connected_peers() {
-            if peer.feature_level >= levels::CAPACITY {
-                (orders.messages).push((peer.id, Notice::Capacity(own).into()));
-            }
+            (orders.messages).push((peer.id, Notice::Capacity(own).into()));
         }
     }
 
     /// As the leader, returns a spill room that must replace the one in the log. It is half of the
     /// space that a majority has free.
     pub(super) fn changed_spill_room(&self, situation: &Situation) -> Option<Option<u64>> {
-        if !situation.spills || situation.feature_level < levels::CAPACITY {
+        if !situation.spills {
             return None;
         }
         self.last.filter(|it| it.sample.is_in_force())?;
@@ -105,8 +103,7 @@ impl Control {
     pub(super) fn disk_limit(&self, situation: &Situation) -> Option<Outlook> {
         self.outlook.filter(|own| {
             let ample_bytes = own.room_bytes + situation.data_bytes / AMPLE_PARTS;
-            situation.feature_level >= levels::CAPACITY
-                && !self.conduct.is_aside
+            !self.conduct.is_aside
                 && !situation.lags_on_full_disk
                 && !self.is_short_alone(situation, |it| it.data_room_bytes > ample_bytes)
         })
@@ -155,10 +152,9 @@ impl Control {
 
     /// Returns true if this node cannot tell yet whether its disks are worse than the others'.
     pub(super) fn awaits_capacities(&self, situation: &Situation) -> bool {
-        let announces = |it: &Role| it.is_connected && it.feature_level >= levels::CAPACITY;
         let is_awaited = |id: &NodeId| {
             *id != situation.node
-                && situation.role(*id).is_some_and(announces)
+                && situation.role(*id).is_some_and(|it| it.is_connected)
                 && self.reports.of(*id, situation).capacity.is_none()
         };
         situation.spills && situation.voters.iter().any(is_awaited)

@@ -222,9 +222,7 @@ impl Control {
             };
             self.report(situation, bytes, demand, orders);
         }
-        if situation.feature_level >= levels::RELIEF {
-            self.announce_capacity(situation, readings, orders);
-        }
+        self.announce_capacity(situation, readings, orders);
         self.report_overfull(situation, readings, orders);
     }
 
@@ -282,17 +280,13 @@ impl Control {
         let Some(leader) = situation.leader else {
             return;
         };
-        let demand = (situation.feature_level >= levels::RELIEF).then_some(demand);
         if leader != situation.node {
-            // At this feature level every member knows the message.
             (orders.messages).push((leader, PeerMessage::MemoryRoom(bytes)));
-            (orders.messages).extend(demand.map(|it| (leader, Notice::Demand(it).into())));
+            (orders.messages).push((leader, Notice::Demand(demand).into()));
             return;
         }
         self.on_room(situation, leader, bytes);
-        if let Some(demand) = demand {
-            self.on_demand(situation, leader, demand);
-        }
+        self.on_demand(situation, leader, demand);
     }
 
     fn on_notice(
@@ -373,7 +367,7 @@ impl Control {
         };
         let leading = self.leading.filter(|(led, _)| *led == term);
         let (_, since_us) = *(self.leading).insert(leading.unwrap_or((term, situation.now_us)));
-        if situation.feature_level < MEMORY_ROOM_LEVEL || !situation.has_applied_term {
+        if !situation.has_applied_term {
             return Limits::default();
         }
         let may_ease = situation.since_us(since_us) >= REPORTS_AWAITED_US

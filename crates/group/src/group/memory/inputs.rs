@@ -48,7 +48,6 @@ pub(super) struct Situation {
     pub(super) snapshot_index: Option<LogIndex>,
     /// True if this node misses committed entries because its data disk is full.
     pub(super) lags_on_full_disk: bool,
-    pub(super) feature_level: u32,
     pub(super) data_bytes: u64,
     /// The part of the data that the policy may evict. `None` without a policy.
     pub(super) evictable_bytes: Option<u64>,
@@ -71,8 +70,6 @@ pub(super) struct Role {
     pub(super) is_connected: bool,
     /// True if the leader has heard from the member recently. Always true on other nodes.
     pub(super) is_alive: bool,
-    /// The highest level that the member supports.
-    pub(super) feature_level: u32,
     /// On the leader, the last index in the member's log, and the time that entries take to get there.
     pub(super) matched: u64,
     pub(super) copy_delay_us: u64,
@@ -165,10 +162,7 @@ impl Situation {
             let end_bytes = room.data_bytes.saturating_add(room.bytes);
             room.bytes > 0 && limit.is_none_or(|bytes| bytes >= end_bytes)
         };
-        self.evictable_bytes.is_some()
-            && !self.spills
-            && self.feature_level >= levels::RELIEF
-            && self.room.is_some_and(ends_first)
+        self.evictable_bytes.is_some() && !self.spills && self.room.is_some_and(ends_first)
     }
 
     /// Returns true if producers must wait for a new room. Spilling or eviction renews it, so no

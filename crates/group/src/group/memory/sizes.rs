@@ -86,11 +86,9 @@ impl Control {
         }
     }
 
-    /// Returns `None` if no size is known, or the feature level has no announcements.
+    /// Returns `None` if no size is known.
     pub(super) fn voter_sizes(&self, situation: &Situation) -> Option<VoterSizes> {
-        let own = self
-            .last
-            .filter(|_| situation.feature_level >= levels::RELIEF)?;
+        let own = self.last?;
         let size = |id: NodeId| {
             let bytes = match id == situation.node {
                 true => own.sample.total_bytes,

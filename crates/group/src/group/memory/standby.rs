@@ -57,10 +57,9 @@ impl Control {
             return;
         }
         shortage.next_report_us = now_us + REPORT_INTERVAL_US;
-        let leader = situation.leader.and_then(|id| situation.role(id));
-        if let Some(leader) = leader.filter(|it| it.feature_level >= levels::OVERFULL) {
+        if let Some(leader) = situation.leader {
             let bytes = holdable_bytes(sample, situation.data_bytes);
-            (orders.messages).push((leader.id, Notice::Overfull(bytes).into()));
+            (orders.messages).push((leader, Notice::Overfull(bytes).into()));
         }
     }
 

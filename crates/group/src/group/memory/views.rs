@@ -171,10 +171,7 @@ impl Views {
             return;
         };
         self.next_announcement_us = situation.now_us + SAMPLE_INTERVAL_US / 2;
-        // Every release with this level skips a notice that it does not know.
-        let peers = situation.members.iter().filter(|it| {
-            it.id != situation.node && it.is_connected && it.feature_level >= levels::CAPACITY
-        });
+        let peers = situation.connected_peers();
         (orders.messages).extend(peers.map(|it| (it.id, Notice::ViewPace(pace).into())));
     }
 }

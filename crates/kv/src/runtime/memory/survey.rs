@@ -58,7 +58,7 @@ impl Survey {
         let rest_ms = check_interval_ms(state) * (INTERVAL_MARKS - self.spare_marks) as u64
             / INTERVAL_MARKS as u64;
         let is_due = now_ms.abs_diff(self.stepped_ms) >= self.pause_ms.max(rest_ms);
-        if !is_due || state.feature_level() < levels::HEAT || state.follows() {
+        if !is_due || state.follows() {
             return None;
         }
         let seen = (policy, usage.change_count(), evicted_count);

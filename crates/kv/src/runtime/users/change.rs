@@ -21,7 +21,7 @@ use resp::Encoder;
 
 use super::file::UsersFile;
 use super::password::Sha256;
-use super::user::{RuleError, User, join_selectors, level_of};
+use super::user::{RuleError, User, join_selectors};
 use super::{DEFAULT_NAME, UserId, Users, digests_of, is_one_word, names_of};
 use crate::runtime::row::flag::{ADMIN, NOSCRIPT, SKIP_MONITOR, WRITE};
 use crate::runtime::row::subcommand;
@@ -218,12 +218,8 @@ impl State {
 ///
 /// # Errors
 /// Returns the error reply if a rule is invalid for every user. The rule stays out of the log,
-/// because it may be a mistyped password. So does a rule that needs more than `feature_level`.
-pub fn hide_passwords(
-    table: &CommandTable,
-    feature_level: u32,
-    args: &[&[u8]],
-) -> Result<Vec<Vec<u8>>, Vec<u8>> {
+/// because it may be a mistyped password.
+pub fn hide_passwords(table: &CommandTable, args: &[&[u8]]) -> Result<Vec<Vec<u8>>, Vec<u8>> {
     let (head, words) = args.split_at(3);
     if !is_one_word(head[2]) {
         return Err(b"ERR Usernames can't contain spaces or null characters".into());
@@ -234,12 +230,6 @@ pub fn hide_passwords(
         match scratch.apply(table, &rule) {
             Ok(()) | Err(RuleError::NoSuchPassword) => {}
             Err(error) => return Err(rule_reply(&rule, error)),
-        }
-        let needed = level_of(&rule);
-        if needed > feature_level {
-            let reason =
-                format!("it needs feature level {needed}, this cluster runs at {feature_level}");
-            return Err(modifier_reply(&rule, reason));
         }
         hidden.push(match rule.split_first() {
             Some((b'>', password)) => format!("#{}", Sha256::of(password)).into(),

@@ -1,8 +1,6 @@
 //! Edits of a node's `acl-file`. The files of the nodes may differ, so only the edited parts of a file count.
 //!
-//! From [`levels::FILE_EDITS`] on, the log holds both versions of each edited line, and every replica merges them into
-//! its users. Below that level, the node merges them itself, and sends the result as a whole file. That result undoes
-//! a change of the same users that enters the log while it is on its way.
+//! The log holds both versions of each edited line, and every replica merges them into its users.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +24,6 @@ impl Users {
     pub fn file_edit<'a>(
         &self,
         (before, after): (&'a UsersFile, &'a UsersFile),
-        feature_level: u32,
     ) -> (BTreeSet<&'a [u8]>, Vec<Vec<u8>>) {
         let record = |file: &UsersFile, name| file.user(name).map(User::encode).unwrap_or_default();
         let names = before.names().chain(after.names());
@@ -34,24 +31,10 @@ impl Users {
             BTreeSet::from_iter(names.filter(|it| record(before, *it) != record(after, *it)));
         // The log takes a known version only in the place of its newest one. So a second copy of this change is skipped.
         let newest = self.files.last().map_or(&[][..], |it| it.as_bytes());
-        let merges_in_log = feature_level >= levels::FILE_EDITS;
-        let verb = if merges_in_log { b"edit" } else { b"file" };
         let digest = after.digest();
-        let mut args = Vec::from([b"node", verb, newest, digest.as_bytes()].map(<[u8]>::to_vec));
-        if merges_in_log {
-            for name in &names {
-                args.extend([name.to_vec(), record(before, name), record(after, name)]);
-            }
-            return (names, args);
-        }
-        let mut listed = BTreeSet::from_iter(self.file_names.iter().map(Vec::as_slice));
-        listed.extend(&names);
-        for name in listed {
-            let user = match names.contains(name) {
-                true => (after.user(name)).map(|it| self.merged(before.user(name), it)),
-                false => self.named(name).map(|it| User::clone(it)),
-            };
-            args.extend(user.into_iter().flat_map(|it| [name.to_vec(), it.encode()]));
+        let mut args = Vec::from([b"node", b"edit", newest, digest.as_bytes()].map(<[u8]>::to_vec));
+        for name in &names {
+            args.extend([name.to_vec(), record(before, name), record(after, name)]);
         }
         (names, args)
     }

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::password::Sha256;
 use super::selector::Selector;
-use super::user::{RuleError, User, join_selectors, level_of, parts_of};
+use super::user::{RuleError, User, join_selectors, parts_of};
 use super::{DEFAULT_NAME, is_one_word};
 use crate::runtime::CommandTable;
 
@@ -21,8 +21,6 @@ const KEYWORD_STEMS: [&str; 8] = ["all", "cle", "noc", "nop", "res", "san", "ski
 pub struct UsersFile {
     users: BTreeMap<Vec<u8>, User>,
     digest: Sha256,
-    /// The first line with a rule that old nodes cannot read, and the feature level that it needs.
-    later_rule: Option<(usize, u32)>,
 }
 
 /// The first fault of a file. It quotes no word that may be a password.
@@ -49,7 +47,7 @@ impl UsersFile {
     /// # Errors
     /// If any line is wrong.
     pub fn parse(table: &CommandTable, text: &[u8]) -> Result<UsersFile, FileError> {
-        let (mut users, mut later_rule) = (BTreeMap::new(), None);
+        let mut users = BTreeMap::new();
         for (number, line) in (1..).zip(text.split(|&byte| byte == b'\n')) {
             let words = line.split(u8::is_ascii_whitespace);
             let words: Vec<&[u8]> = words.filter(|word| !word.is_empty()).collect();
@@ -63,8 +61,6 @@ impl UsersFile {
                 user.apply(table, &rule).map_err(|error| {
                     FileError::Rule(number, describe(table, place, &rule, error))
                 })?;
-                let level = level_of(&rule);
-                later_rule = later_rule.or((level > 0).then_some((number, level)));
             }
             if users.insert(name.to_vec(), user).is_some() {
                 return Err(FileError::Duplicate(number));
@@ -75,7 +71,6 @@ impl UsersFile {
             false => Ok(UsersFile {
                 users,
                 digest: Sha256::of(text),
-                later_rule,
             }),
         }
     }
@@ -113,16 +108,7 @@ impl UsersFile {
         Some(UsersFile {
             users: users.chunks_exact(2).map(user).collect(),
             digest: Sha256::from_bytes(digest)?,
-            later_rule: None,
         })
-    }
-
-    /// Returns the reason why a cluster at this feature level cannot take the file, if there is one.
-    pub fn refusal_at(&self, feature_level: u32) -> Option<String> {
-        let (line, needed) = self.later_rule.filter(|(_, it)| *it > feature_level)?;
-        Some(format!(
-            "line {line} of acl-file needs feature level {needed}, this cluster runs at {feature_level}"
-        ))
     }
 
     /// Returns true if the file keeps clients without a password out.

@@ -7,7 +7,7 @@ use super::databases::HiddenDatabases;
 use super::denial::{Denial, Reason};
 use super::password::Sha256;
 use super::selector::Selector;
-use super::{DEFAULT_NAME, UserId, databases, later_names, request, supplied};
+use super::{DEFAULT_NAME, UserId, databases, request, supplied};
 use crate::runtime::{CommandSpec, CommandTable, FEED_COMMAND};
 use crate::system::{FeedDefinition, digest_of_source};
 
@@ -530,19 +530,6 @@ pub(super) fn parts_of(rule: &[u8]) -> Vec<Vec<u8>> {
     match rule {
         [b'(', inner @ .., b')'] => resp::split_args(inner).unwrap_or_default(),
         _ => vec![rule.to_vec()],
-    }
-}
-
-/// Returns the feature level from which all nodes can read a valid rule.
-pub(super) fn level_of(rule: &[u8]) -> u32 {
-    let is_later = |part: &Vec<u8>| match &part[..] {
-        [b'+' | b'-', name @ ..] => later_names::is_later(name),
-        word => word.eq_ignore_ascii_case(b"alldbs"),
-    };
-    match parts_of(rule) {
-        parts if parts.iter().any(|it| databases::is_limit(it)) => levels::DATABASE_RULES,
-        parts if parts.iter().any(is_later) => levels::LATER_NAMES,
-        _ => 0,
     }
 }
 

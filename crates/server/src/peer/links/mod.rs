@@ -32,7 +32,7 @@ use crate::os::descriptors;
 use self::accepted::Accepted;
 use self::dialled::Dialled;
 use super::frame::FRAME_BYTES_MAX;
-use super::handshake::{Hello, PROTOCOL_VERSION_LINK, Purpose, TEXT_BYTES_MAX};
+use super::handshake::{Hello, Purpose, TEXT_BYTES_MAX};
 use super::stream::Stream;
 use super::{PeerContext, PeerEvent};
 
@@ -312,7 +312,6 @@ impl ShardLinks {
 /// Returns this node's greeting on a link. It omits the node's run, which only members may know.
 fn greeting(context: &PeerContext) -> Hello {
     Hello {
-        protocol_version_min: PROTOCOL_VERSION_LINK,
         target: NodeId(0),
         purpose: Purpose::Link,
         incarnation: 0,

@@ -6,7 +6,7 @@ use raft::NodeId;
 
 use crate::client::ClientPort;
 use crate::commands::facts::{
-    endpoint, is_leader, node_name, peers, redis_version, slot_owner, uptime_seconds,
+    REDIS_VERSION, endpoint, is_leader, node_name, peers, slot_owner, uptime_seconds,
 };
 use crate::commands::prelude::*;
 
@@ -204,7 +204,7 @@ pub(in crate::commands) fn role(node: &Node, out: &mut Encoder<'_>) {
 /// The section `server` of INFO for a Sentinel client, which may have given no password.
 pub(in crate::commands) fn server_section(node: &Node, fields: &mut Fields) {
     let gateway = &node.gateway;
-    fields.add("redis_version", redis_version(node));
+    fields.add("redis_version", REDIS_VERSION);
     fields.add("server_name", "quorate");
     fields.add("redis_mode", "sentinel");
     fields.add("run_id", node_name(node, gateway.config.node));

@@ -303,7 +303,6 @@ impl Cluster {
             is_listed: true,
             is_connected: !self.nodes[it].is_down,
             is_alive: true,
-            feature_level: levels::NEWEST,
             matched: 0,
             copy_delay_us: 0,
         };
@@ -321,7 +320,6 @@ impl Cluster {
             commit: LogIndex(self.commit() as u64),
             snapshot_index: None,
             lags_on_full_disk: false,
-            feature_level: levels::NEWEST,
             data_bytes: state.data_bytes,
             evictable_bytes: Some(state.data_bytes),
             maxmemory: self.maxmemory,
