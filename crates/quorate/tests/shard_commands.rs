@@ -199,24 +199,6 @@ fn an_empty_shard_replaces_the_lost_first_one_only_with_consent() {
 }
 
 #[test]
-fn a_feed_that_would_miss_changes_stops_the_first_shard() {
-    let mut shards = Shards::start(&Plan::of(1).set("feature-level-max", "5"));
-    let mut client = shards.node((1, 1)).connect();
-    assert!(
-        client
-            .call(&["QUORATE", "FEED", "CREATE", "changes"])
-            .is_ok()
-    );
-    let second = shards.start_group();
-    let refused = run(&shards, 1, &["add-shard", &shards.peer_address(second)]);
-    let reason = "the feed 'changes' would lack the changes of the new shard";
-    assert!(
-        refused.code == 2 && refused.stderr.contains(reason),
-        "{refused:?}"
-    );
-}
-
-#[test]
 fn shards_that_cannot_become_even_end_the_wait_for_balance() {
     let mut shards = Shards::start(&Plan::of(1));
     let mut client = shards.node_mut((1, 1)).connect();

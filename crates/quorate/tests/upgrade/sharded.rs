@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -13,17 +12,11 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use harness::{Cluster, Connection, Node, Plan, Shards, encode, poll, text, wait_until};
+use harness::{Connection, Node, Plan, Shards, encode, text, wait_until};
 use kv::FEATURE_LEVEL;
 use resp::Value;
 
 use super::{await_level, make_new, old_program, restart, set_lease};
-
-/// The first feature level with shards.
-const SHARDS_LEVEL: u32 = 5;
-
-/// The first feature level at which shards lend keys.
-const LOANS_LEVEL: u32 = 6;
 
 /// The nodes in the order of their upgrade. Shard 2 rises before the first shard, and shard 3 after it.
 #[rustfmt::skip]
@@ -56,25 +49,14 @@ struct Client {
 }
 
 #[test]
-fn clients_of_the_other_nodes_see_only_pauses() {
-    upgrade_from(SHARDS_LEVEL);
-}
-
-#[test]
 fn clients_that_borrow_keys_see_only_pauses() {
-    upgrade_from(LOANS_LEVEL);
-}
-
-fn upgrade_from(level: u32) {
-    let mut shards = Shards::of(3, &old_plan(level));
+    let mut shards = Shards::of(3, &old_plan());
     set_lease(shards.node((1, 1)), "200ms");
     let tags = [1, 2, 3].map(|group| tag_of(shards.node((group, 1))));
     let start = |shards: &Shards, (group, id), release: &str| {
         let name = format!("{release}-{group}.{id}");
         let mut clients = Clients::start(shards.node((group, id)), &name, &tags);
-        if level >= LOANS_LEVEL {
-            clients.start_borrowers(shards.node((group, id)), &name, &tags);
-        }
+        clients.start_borrowers(shards.node((group, id)), &name, &tags);
         clients
     };
     let mut clients = BTreeMap::from(ORDER.map(|node| (node, start(&shards, node, "old"))));
@@ -83,9 +65,6 @@ fn upgrade_from(level: u32) {
     let rounds = if old_program().is_some() { 5 } else { 2 };
     for node @ (group, id) in ORDER {
         await_rounds(&clients, rounds);
-        if level < LOANS_LEVEL {
-            assert_nothing_is_lent(&shards, &tags);
-        }
         let own = clients.remove(&node).expect("each node has clients");
         own.stop(&mut results);
         println!("upgrading node {id} of shard {group}");
@@ -98,15 +77,8 @@ fn upgrade_from(level: u32) {
     }
     for (at, node) in ORDER.into_iter().enumerate() {
         let [near, far] = [0, 2].map(|shard| format!("{}both{at}", tags[shard]));
-        wait_until("the node borrows keys", || {
-            let reply = shards.node(node).ask(&["MSETNX", &near, "1", &far, "1"]);
-            let is_done = reply == Value::Integer(1);
-            assert!(
-                is_done || text(&reply).starts_with("CROSSSLOT"),
-                "{reply:?}"
-            );
-            is_done
-        });
+        let reply = shards.node(node).ask(&["MSETNX", &near, "1", &far, "1"]);
+        assert_eq!(reply, Value::Integer(1), "node {node:?}");
     }
     await_rounds(&clients, 4 * rounds);
     for own in clients.into_values() {
@@ -115,19 +87,10 @@ fn upgrade_from(level: u32) {
     results.check(&mut shards.node((1, 1)).connect());
 }
 
-/// This release poses as one of `level`, unless the older program has shards of the same kind.
-fn old_plan(level: u32) -> Plan {
-    let fits = |program: &PathBuf| {
-        let probe = Cluster::start(&Plan {
-            program: Some(program.clone()),
-            ..Plan::of(1)
-        });
-        let info = poll("the older program answers", || probe.node(1).info());
-        let known: u32 = info.fields["feature_level_known"].parse().expect("a level");
-        known.min(LOANS_LEVEL) == level
-    };
-    match old_program().filter(fits) {
-        None => Plan::of(3).set("test-feature-level", &level.to_string()),
+/// This release poses as the last one, unless the test has that program.
+fn old_plan() -> Plan {
+    match old_program() {
+        None => Plan::of(3).set("test-feature-level", &(FEATURE_LEVEL - 1).to_string()),
         program => Plan {
             program,
             ..Plan::of(3)
@@ -141,24 +104,6 @@ fn tag_of(node: &Node) -> String {
     let mut tags = (0..1_000).map(|number| format!("{{{number}}}"));
     let is_served = |tag: &String| direct.ask(&["GET", tag]).expect("a reply") == Value::Null;
     tags.find(is_served).expect("the shard has slots")
-}
-
-/// Checks that no node lets the first two shards exchange keys. An older node of the third could not follow them.
-fn assert_nothing_is_lent(shards: &Shards, tags: &[String]) {
-    let [near, far] = [0, 1].map(|shard| format!("{}apart", tags[shard]));
-    for node in ORDER {
-        let mut connection = shards.node(node).connect();
-        let reply = connection.ask(&["MSETNX", &near, "1", &far, "1"]);
-        let reply = text(&reply.expect("a reply"));
-        assert!(reply.starts_with("CROSSSLOT"), "node {node:?}: {reply}");
-        connection.call(&["MSET", &near, "1", &far, "1"]);
-    }
-    let mut first = Connection::open(shards.node((1, 1)).direct_port()).expect("a connection");
-    let found = first.call(&["KEYS", "*apart"]);
-    assert_eq!(
-        Vec::from_iter(found.as_slice().into_iter().flatten().map(text)),
-        [near]
-    );
 }
 
 fn await_rounds<Name>(clients: &BTreeMap<Name, Clients>, count: u64) {

@@ -5,7 +5,6 @@ use kv::{CommandFlags, CommandSpec, Group};
 
 use super::rows_of;
 use super::subjects::{Node, Subject, Who};
-use crate::shards::Shards;
 
 /// The rows that Redis lacks, and that need no equivalent. The commands of modules and most of SENTINEL are Redis's too.
 const WITHOUT_EQUIVALENT: &[&str] = &[
@@ -21,7 +20,7 @@ const WITHOUT_EQUIVALENT: &[&str] = &[
 ];
 
 /// Returns a request that has the arity of a row.
-pub(super) fn request_of(spec: &CommandSpec) -> String {
+fn request_of(spec: &CommandSpec) -> String {
     let name = spec.full_name().replace('|', " ");
     let count = spec.arity.unsigned_abs() as usize - name.split(' ').count();
     name + &" 1".repeat(count)
@@ -138,19 +137,4 @@ fn lists_that_were_written_for_redis_keep_their_meaning() {
     );
     node.grant("+config|set");
     assert_eq!(node.ask(Who::App, "CONFIG SET maxmemory 1gb"), "OK");
-}
-
-#[test]
-fn level_5_keeps_its_rights_and_its_stored_rules() {
-    let mut node = Node::of(Shards::new(1, |config| config.feature_level_max = 5), 1);
-    node.grant("~* +@all +move -config -select +quorate|set");
-    let listed = node.ask(Who::Admin, "ACL LIST");
-    assert!(listed.contains("+@all -config -select user"), "{listed}");
-    let requests = "QUORATE SET maxmemory 1gb;SWAPDB 0 1";
-    assert_eq!(node.ask(Who::App, requests), "OK;OK");
-    assert_eq!(node.ask(Who::Admin, "CONFIG SET feature-level-max 6"), "OK");
-    node.shards.run_until("level 6", |it| {
-        it.group(1).replica(1).metrics().feature_level >= 6
-    });
-    assert_eq!(node.ask(Who::App, requests).matches("-NOPERM").count(), 2);
 }

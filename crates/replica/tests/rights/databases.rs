@@ -148,30 +148,17 @@ fn the_keys_of_a_slot_are_those_of_the_users_databases() {
     let script = format!("EVAL return(redis.call('cluster','countkeysinslot',{slot})) 0");
     let requests =
         format!("CLUSTER GETKEYSINSLOT {slot} 9;CLUSTER COUNTKEYSINSLOT {slot};{script}");
-    let at_level_8 = Node::of(Shards::new(1, |it| it.feature_level_max = 8), 1);
-    // At level 8, a script must get the same reply as in release 0.6.0.
-    for (mut node, in_script) in [(Node::unsharded(), 2), (at_level_8, 3)] {
-        node.ask(
-            Who::Admin,
-            "SET {t}0 v;SELECT 1;SET {t}1 v;SELECT 2;SET {t}2 v",
-        );
-        let limited = format!("[{{t}}0 {{t}}2];2;{in_script}");
-        for (rules, expected) in [
-            ("+@all ~* db=0,2", &limited[..]),
-            ("(+@all ~* db=0,2)", &limited[..]),
-            ("+@all ~*", "[{t}0 {t}1 {t}2];3;3"),
-        ] {
-            node.grant(rules);
-            assert_eq!(node.ask(Who::App, &requests), expected, "{rules}");
-        }
-    }
-}
-
-#[test]
-fn the_rules_wait_for_feature_level_8() {
-    let mut node = Node::of(Shards::new(1, |it| it.feature_level_max = 7), 1);
-    for rule in ["db=1", "RESETDBS", "(db=1)"] {
-        let reply = node.ask(Who::Admin, &format!("ACL SETUSER app {rule}"));
-        assert!(reply.contains("it needs feature level 8"), "{reply}");
+    let mut node = Node::unsharded();
+    node.ask(
+        Who::Admin,
+        "SET {t}0 v;SELECT 1;SET {t}1 v;SELECT 2;SET {t}2 v",
+    );
+    for (rules, expected) in [
+        ("+@all ~* db=0,2", "[{t}0 {t}2];2;2"),
+        ("(+@all ~* db=0,2)", "[{t}0 {t}2];2;2"),
+        ("+@all ~*", "[{t}0 {t}1 {t}2];3;3"),
+    ] {
+        node.grant(rules);
+        assert_eq!(node.ask(Who::App, &requests), expected, "{rules}");
     }
 }

@@ -1,7 +1,6 @@
 //! A feed shows no database that its creator may not select.
 
 use super::subjects::{Node, Subject, Who};
-use crate::shards::Shards;
 
 const CREATE: &str = "QUORATE FEED CREATE {t}feed VALUES 1kb";
 
@@ -60,33 +59,4 @@ fn another_user_limits_a_feed_only_by_replacing_it() {
         "OK"
     );
     assert_eq!(shown(&mut node), [0]);
-}
-
-#[test]
-fn an_equal_create_limits_a_feed_from_an_earlier_level() {
-    for (level, shard_count) in [(6, 1), (6, 2), (5, 2)] {
-        let shards = match level {
-            5 => Shards::new(1, |config| config.feature_level_max = 5),
-            _ => Shards::new(1, |config| config.feature_level_max = 6),
-        };
-        let mut node = Node::of(shards, 1);
-        node.grant("~* +@all -select");
-        assert_eq!(node.ask(Who::App, CREATE), "OK");
-        assert_eq!(shown(&mut node), [0, 1, 2]);
-        if shard_count == 2 {
-            node.shards.add();
-            node.shards.rest();
-        }
-        (1..=shard_count).for_each(|group| node.shards.raise(group, 7));
-        assert_eq!(
-            [Who::Admin, Who::App].map(|who| node.ask(who, CREATE)),
-            ["OK"; 2]
-        );
-        if (level, shard_count) == (6, 2) {
-            // An equal CREATE of a feed of all shards must work while some are not upgraded.
-            assert_eq!(shown(&mut node), [0, 1, 2]);
-            node.ask(Who::App, &format!("{CREATE} MAXLEN 99 REPLACE"));
-        }
-        assert_eq!(shown(&mut node), [0]);
-    }
 }

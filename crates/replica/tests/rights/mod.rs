@@ -9,7 +9,6 @@ mod indexes;
 mod requests;
 mod secrets;
 mod subjects;
-mod upgrade;
 
 use kv::CommandSpec;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Shards;
-use super::loans::{await_returns, keys, store};
+use super::loans::{keys, store};
 use super::plain::{Plain, lines};
 use crate::common::show;
 
@@ -217,27 +217,6 @@ fn a_count_fails_while_the_holder_of_a_lent_key_is_down() {
     let count = format!("CLUSTER COUNTKEYSINSLOT {}", kv::key_slot(b.as_bytes()));
     let refusal = plain.ask(&mut shards, &count);
     assert!(refusal.starts_with("-CLUSTERDOWN shard 1 "), "{refusal}");
-}
-
-/// A shard at level 6 answers as release 0.4.0 does.
-#[test]
-fn lent_keys_count_once_while_only_some_shards_have_level_7() {
-    for raised in [&[][..], &[1], &[2], &[2, 3], &[1, 2]] {
-        let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-        (0..2).for_each(|_| _ = shards.add());
-        shards.rest();
-        raised.iter().for_each(|group| shards.raise(*group, 7));
-        let (all, plain) = (keys::<3>(&mut shards, "k"), Plain::new(&mut shards, 3));
-        let write = format!("MSET {} 1", all.join(" 1 "));
-        let lend = |shards: &mut Shards| assert_eq!(plain.ask(shards, &write), "OK");
-        lend(&mut shards);
-        assert!(loans(&mut shards).0 > 0);
-        assert_eq!(plain.ask(&mut shards, "DBSIZE"), "3", "{raised:?}");
-        lend(&mut shards);
-        assert_eq!(list(&mut shards, plain, "KEYS *"), sorted(&all));
-        assert_eq!(scan(&mut shards, plain, "COUNT 1", lend), sorted(&all));
-        await_returns(&mut shards, &[1, 2, 3]);
-    }
 }
 
 #[test]

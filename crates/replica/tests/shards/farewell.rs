@@ -1,6 +1,5 @@
 //! A removed shard learns of its removal and of later changes, although the nodes that it knows are gone.
 
-use group::Config;
 use shards::{Route, ShardId, ShardView, Standing, Status};
 
 use super::Shards;
@@ -10,10 +9,8 @@ use crate::common::{TICK_MS, show};
 const REMOVE: &str = "QUORATE SHARD REMOVE 2";
 
 /// Removes shard 2 of two, and moves the first shard to host 3 before shard 2 has heard of either.
-fn stranded(config: fn(&mut Config), moved: fn(&mut Config)) -> Shards {
-    let mut shards = Shards::new(1, config);
-    shards.add();
-    shards.rest();
+fn stranded() -> Shards {
+    let mut shards = Shards::resting(2, 1);
     let spare = shards.start_group();
     assert_eq!(shards.show(1, REMOVE), "2");
     shards.run_until("it is removed", |it| {
@@ -21,7 +18,7 @@ fn stranded(config: fn(&mut Config), moved: fn(&mut Config)) -> Shards {
     });
     assert_eq!(shards.state(2).standing(), Standing::Open);
     shards.group(2).crash(1);
-    shards.relocate(1, spare, moved);
+    shards.relocate(1, spare, at::<3, 0>);
     shards.run_ms(5_000);
     shards.group(2).start(1);
     shards
@@ -37,7 +34,7 @@ impl Shards {
 
 #[test]
 fn a_shard_that_knows_no_living_node_learns_of_its_removal() {
-    let mut shards = stranded(|_| {}, at::<3, 0>);
+    let mut shards = stranded();
     shards.await_retirement(2);
     shards.run_ms(500);
     // No later leader dials the removed shard.
@@ -52,14 +49,11 @@ fn a_shard_that_knows_no_living_node_learns_of_its_removal() {
 
 #[test]
 fn a_repeated_removal_tells_the_shard_again() {
-    // This level sends no farewells by itself.
-    let mut shards = stranded(
-        |config| config.feature_level_max = 5,
-        |config| {
-            at::<3, 0>(config);
-            config.feature_level_max = 5;
-        },
-    );
+    let mut shards = stranded();
+    // The first shard ends its farewells after ten minutes.
+    shards.group(2).crash(1);
+    shards.run_ms(600_000);
+    shards.group(2).start(1);
     shards.run_ms(10_000);
     assert_eq!(shards.state(2).standing(), Standing::Open);
     assert_eq!(shards.show(3, REMOVE), "2");

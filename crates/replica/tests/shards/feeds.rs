@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use resp::Value;
-use shards::{Route, Standing};
+use shards::Standing;
 
 use super::Shards;
 use crate::common::show;
@@ -69,12 +69,13 @@ impl Reader {
 
 #[test]
 fn a_reader_sees_each_change_once_and_in_order_while_a_shard_comes_and_goes() {
-    let mut shards = Shards::new(1, |config| {
-        config.shard_limits.range_keys = 2;
-        config.feature_level_max = 5;
-    });
-    // The slot of this name would go to the second shard.
+    let mut shards = Shards::new(1, |config| config.shard_limits.range_keys = 2);
+    shards.add();
+    // The first shard keeps all slots until it has the feed.
+    shards.cut.insert((1, 2));
+    shards.run_ms(100);
     assert_eq!(shards.show(1, "QUORATE FEED CREATE a VALUES 1kb"), "OK");
+    let first = streams(&mut shards, 1).concat();
     let mut counts = BTreeMap::<String, Vec<String>>::new();
     let mut count = |shards: &mut Shards| {
         for key in (0..8).map(|number| format!("key{number}")) {
@@ -86,7 +87,7 @@ fn a_reader_sees_each_change_once_and_in_order_while_a_shard_comes_and_goes() {
         }
     };
     count(&mut shards);
-    shards.add();
+    shards.cut.clear();
     shards.run_until("half has moved", |it| {
         count(it);
         it.run_ms(40);
@@ -94,8 +95,8 @@ fn a_reader_sees_each_change_once_and_in_order_while_a_shard_comes_and_goes() {
     });
     shards.rest();
     count(&mut shards);
-    assert_eq!(shards.state(1).route(kv::key_slot(b"a")), Route::Here);
-    assert_eq!(streams(&mut shards, 1), ["a"]);
+    assert_eq!(shards.owner(&first), 1);
+    assert_eq!(streams(&mut shards, 1).concat(), first);
     let second = streams(&mut shards, 2).concat();
     assert_eq!(
         Some(kv::key_slot(second.as_bytes())),
@@ -112,7 +113,7 @@ fn a_reader_sees_each_change_once_and_in_order_while_a_shard_comes_and_goes() {
             .any(|(_, it)| it["event"] == "incrby")
     );
     let mut reader = Reader::default();
-    reader.read(&mut shards, "a", u64::MAX);
+    reader.read(&mut shards, &first, u64::MAX);
     assert_eq!(reader.values, counts);
 }
 

@@ -75,15 +75,13 @@ fn evicted_by_loan(mut shards: Shards, policy: &str, fuller: usize) -> usize {
 }
 
 #[test]
-fn a_loan_evicts_no_key_and_fills_no_shard_from_level_7() {
+fn a_loan_evicts_no_key_and_fills_no_shard() {
     for policy in ["volatile-lru", "allkeys-random", "noeviction"] {
         for fuller in [1, 2] {
             let count = evicted_by_loan(Shards::new(1, |_| {}), policy, fuller);
             assert_eq!(count, 0, "{policy} {fuller}");
         }
     }
-    let old = Shards::new(1, |config| config.feature_level_max = 6);
-    assert!(evicted_by_loan(old, "volatile-lru", 1) >= 50);
 }
 
 #[test]

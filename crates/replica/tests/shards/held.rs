@@ -53,16 +53,16 @@ fn a_new_shard_takes_the_held_level_and_rises_with_the_first_shard() {
 
 #[test]
 fn a_replacement_whose_shard_of_is_down_gets_the_level_at_its_enrolment() {
-    let mut shards = Shards::held();
+    let mut shards = Shards::new(1, |_| {});
     let lost = shards.add();
     shards.rest();
     shards.lose(lost);
     let heir = shards.start_with(at::<3, 2>);
     shards.run_ms(1_000);
-    assert!(shards.level(heir) < LAST);
+    assert!(shards.level(heir) < FEATURE_LEVEL);
     assert_eq!(shards.replace(lost, heir), "2");
     shards.rest();
-    assert_eq!([shards.level(1), shards.level(heir)], [LAST; 2]);
+    assert_eq!([shards.level(1), shards.level(heir)], [FEATURE_LEVEL; 2]);
 }
 
 #[test]

@@ -538,36 +538,3 @@ fn the_setting_splits_commands_and_transactions_by_slot() {
     }
     assert_eq!(plain.ask(&mut shards, &format!("GET {b}")), "8");
 }
-
-#[test]
-fn shards_that_skip_level_6_go_on_splitting_commands_unless_the_operator_has_chosen() {
-    let cases: [(&[(usize, u32)], &str); 4] = [
-        (&[(1, 7), (2, 7)], "outside-multi"),
-        (&[(2, 7), (1, 7)], "outside-multi"),
-        (&[(1, 6), (2, 6), (1, 7), (2, 7)], "no"),
-        (&[(1, 7)], "no"),
-    ];
-    for (rises, expected) in cases {
-        let mut shards = Shards::new(1, |config| config.feature_level_max = 5);
-        shards.add();
-        shards.rest();
-        for (group, level) in rises {
-            shards.raise(*group, *level);
-        }
-        if rises.len() == 1 {
-            shards.show(1, "CONFIG SET split-commands no");
-            shards.raise(2, 7);
-        }
-        let [a, b] = [1, 2].map(|group| key_of(&mut shards, group));
-        let clients = [1, 2].map(|group| Plain::new(&mut shards, group));
-        for plain in clients {
-            let text = format!("CONFIG GET split-commands;MSET {a} 1 {b} 2;DEL {a} {b}");
-            let replies = plain.ask(&mut shards, &text);
-            assert_eq!(replies, format!("[split-commands {expected}];OK;2"));
-        }
-        assert_eq!(loan_count(&mut shards) > 0, expected == "no");
-        let text = format!("MULTI;INCR {a};INCR {b};EXEC");
-        assert!(clients[1].ask(&mut shards, &text).ends_with("[1 1]"));
-        assert!(loan_count(&mut shards) > 0);
-    }
-}

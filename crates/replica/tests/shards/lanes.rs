@@ -479,24 +479,3 @@ fn every_replica_frees_the_replies_that_the_relay_has() {
     );
     shards.run_until("they are freed", |it| kept_bytes(it) == [0; 3]);
 }
-
-#[test]
-fn a_shard_below_the_level_of_lanes_runs_writes_in_sessions_until_it_rises() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 5);
-    shards.add();
-    shards.rest();
-    let (plain, key) = (Plain::new(&mut shards, 1), key_of(&mut shards, 2));
-    let sent_count = |it: &mut Shards| it.group(1).replica(1).metrics().relay_batches_sent;
-    assert_eq!(
-        plain.ask(&mut shards, &format!("INCR {key};WATCH {key}")),
-        "1;OK"
-    );
-    assert_eq!(sent_count(&mut shards), 0);
-    assert_eq!(shards.show(2, "CONFIG SET feature-level-max 6"), "OK");
-    shards.run_until("the level rises", |it| {
-        it.group(2).replica(1).metrics().feature_level == 6
-    });
-    shards.run_ms(100);
-    let replies = plain.ask(&mut shards, &format!("MULTI;INCR {key};EXEC;INCR {key}"));
-    assert_eq!((&*replies, sent_count(&mut shards)), ("OK;QUEUED;[2];3", 1));
-}

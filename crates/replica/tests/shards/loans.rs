@@ -6,7 +6,7 @@ use resp::Value;
 use super::Shards;
 use super::common::{await_open, back_up, restore};
 use super::plain::{Plain, lines, named_key_of};
-use crate::common::{TICK_MS, show};
+use crate::common::show;
 
 /// A flush calls all lent keys home before it reads its option. So this one deletes nothing, and gets [`RECALLED`].
 pub(super) const RECALL: &str = "FLUSHDB NOTHING";
@@ -55,37 +55,6 @@ fn a_command_borrows_its_keys_and_they_return_whole() {
     assert_eq!(shards.show(3, &format!("SCARD {c}")), "3");
     let left: u64 = shards.show(3, &format!("TTL {c}")).parse().expect("a time");
     assert!((90..100).contains(&left), "{left}");
-}
-
-#[test]
-fn counts_without_a_pause_take_turns_with_the_loans_of_all_homes_at_level_6() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-    (0..2).for_each(|_| _ = shards.add());
-    shards.rest();
-    let [_, b, c] = keys(&mut shards, "k");
-    let write = format!("MSET {b} 1 {c} 1");
-    let requests = [(&write[..], "OK"), ("DBSIZE", "2"), ("DBSIZE", "2")];
-    let clients = requests.map(|_| Plain::new(&mut shards, 1));
-    assert_eq!(clients[0].ask(&mut shards, &write), "OK");
-    for (client, (request, _)) in clients.iter().zip(requests) {
-        client.send(&mut shards, request);
-    }
-    let (mut lent_ms, mut turn_count, mut reply_counts) = (0, 0, [0; 3]);
-    shards.run_until("the loans and the counts have had turns", |shards| {
-        for (at, (request, expected)) in requests.into_iter().enumerate() {
-            if let Some(reply) = shards.group(1).reply(clients[at].1) {
-                assert_eq!(show(&reply), expected);
-                reply_counts[at] += 1;
-                clients[at].send(shards, request);
-            }
-        }
-        lent_ms = match store(shards, 1).loaned_keys().count() {
-            2 => lent_ms + TICK_MS,
-            _ => 0,
-        };
-        turn_count += usize::from(lent_ms == 150);
-        turn_count >= 5 && reply_counts.iter().all(|it| *it >= 10)
-    });
 }
 
 #[test]
@@ -578,64 +547,6 @@ fn a_restore_of_all_shards_keeps_the_total_at_every_step_of_a_loan() {
 }
 
 #[test]
-fn nothing_is_lent_before_all_shards_have_the_level() {
-    let mut shards = Shards::new(3, |config| config.feature_level_max = 5);
-    shards.add();
-    shards.add();
-    shards.rest();
-    let [a, b, _] = keys(&mut shards, "k");
-    let raise = |shards: &mut Shards, group| {
-        for id in 1..=3 {
-            let admin = Plain(group, shards.client(group, id));
-            assert_eq!(admin.ask(shards, "CONFIG SET feature-level-max 6"), "OK");
-        }
-        shards.run_until("the level rises", |it| {
-            store(it, group).feature_level() == 6
-        });
-    };
-    (1..=2).for_each(|group| raise(&mut shards, group));
-    // The new leader never hears of the old shard.
-    shards.cut.insert((3, 1));
-    let old = shards.leader(1);
-    shards.group(1).crash(old);
-    let new = shards.leader(1);
-    shards.run_ms(3_000);
-    let plain = Plain(1, shards.group(1).client(new));
-    let text = format!("MSET {a} 1 {b} 2;COPY {a} {b} REPLACE");
-    let replies = plain.ask(&mut shards, &text);
-    assert!(replies.starts_with("OK;-CROSSSLOT"), "{replies}");
-    shards.cut.clear();
-    raise(&mut shards, 3);
-    shards.run_until("keys are lent", |it| plain.ask(it, &text) == "OK;1");
-}
-
-#[test]
-fn at_level_6_no_key_goes_to_a_shard_whose_time_is_far_behind() {
-    for early in [1, 2] {
-        let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-        shards.add();
-        shards.rest();
-        let [a, b] = keys(&mut shards, "k");
-        let world = shards.group(early);
-        world.crash(1);
-        world.node(1).clock_offset_ms = 3_600_000;
-        world.now.wall_ms += 3_600_000;
-        world.start(1);
-        world.now.wall_ms -= 3_600_000;
-        let plain = Plain::new(&mut shards, 1);
-        plain.ask(&mut shards, &format!("SET {b} 1"));
-        shards.run_ms(3_000);
-        let reply = plain.ask(&mut shards, &format!("COPY {b} {a}"));
-        assert!(
-            reply.starts_with(["1", "-CLUSTERDOWN"][early - 1]),
-            "{reply}"
-        );
-        shards.run_ms(3_000);
-        assert_eq!(plain.ask(&mut shards, &format!("GET {b}")), "1");
-    }
-}
-
-#[test]
 fn scripts_that_number_their_keys_seldom_miss() {
     let mut shards = Shards::resting(3, 1);
     let ([counter, list, _], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
@@ -650,18 +561,4 @@ fn scripts_that_number_their_keys_seldom_miss() {
         plain.ask(&mut shards, &format!("GET {counter};DBSIZE")),
         "600;601"
     );
-}
-
-#[test]
-fn at_level_6_an_operation_with_too_many_keys_borrows_none() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-    shards.add();
-    shards.rest();
-    let keys = lines(100_001, |at| at.to_string()).replace(';', " ");
-    let reply = Plain::new(&mut shards, 1).ask(&mut shards, &format!("DEL {keys}"));
-    assert!(
-        reply.starts_with("-CROSSSLOT an operation may use 100000 keys"),
-        "{reply}"
-    );
-    assert_eq!(store(&mut shards, 2).loan_figures().begun_count, 0);
 }

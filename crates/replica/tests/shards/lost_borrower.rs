@@ -171,28 +171,3 @@ fn the_returns_of_a_restored_home_do_not_hide_a_loan_that_it_has_forgotten() {
     await_returns(&mut shards, &[1, 3, new]);
     assert_eq!(plain.ask(&mut shards, &format!("GET {}", counters[1])), "1");
 }
-
-#[test]
-fn a_restored_shard_does_not_wait_for_one_that_is_too_old_to_borrow() {
-    for lost in [1, 2] {
-        let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-        (0..2).for_each(|_| _ = shards.add());
-        shards.rest();
-        (1..=2).for_each(|group| shards.raise(group, 7));
-        let (keys, plain) = (keys::<3>(&mut shards, "k"), Plain::new(&mut shards, 3));
-        let (own, far) = (&keys[lost - 1], &keys[2]);
-        plain.ask(&mut shards, &format!("SET {own} 1"));
-        let backup = back_up(&mut shards, lost);
-        shards.group(lost).crash(1);
-        let new = restore(&mut shards, &backup, true);
-        replace(&mut shards, lost, "");
-        await_open(&mut shards, new);
-        assert_eq!(plain.ask(&mut shards, &format!("GET {own}")), "1");
-
-        shards.raise(3, 7);
-        fill(&mut shards, plain, far, 100);
-        let text = format!("MULTI;LLEN {far};INCR {own};EXEC");
-        assert!(plain.ask(&mut shards, &text).ends_with("[100 2]"));
-        assert!(store(&mut shards, 3).loaned_keys().eq([own.as_bytes()]));
-    }
-}

@@ -402,35 +402,3 @@ fn a_key_of_another_shard_keeps_its_name() {
     }
     create(&mut shards, 1, ON_SECOND);
 }
-
-#[test]
-fn streams_from_below_the_level_stay_and_the_ordinary_port_says_so() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 5);
-    create(&mut shards, 1, ON_FIRST);
-    shards.add();
-    shards.rest();
-    create(&mut shards, 1, ON_FIRST);
-    for group in [1, 2] {
-        let reply = ask(&mut shards, 1, "QUORATE FEED CREATE new");
-        assert!(
-            reply.contains(&format!("shard {group} is below")),
-            "{reply}"
-        );
-        shards.show(group, "CONFIG SET feature-level-max 0");
-        shards.run_ms(2_000);
-    }
-    create(&mut shards, 1, "new");
-    (1..=2).for_each(|group| create(&mut shards, group, ON_FIRST));
-    let reply = ask(&mut shards, 2, "QUORATE FEED CREATE b MAXLEN 9 REPLACE");
-    assert!(reply.contains("a stream on each shard"), "{reply}");
-    assert_eq!(shards.show(2, "QUORATE FEED CREATE b"), "OK");
-    let key = key_of(&mut shards, 2);
-    shards.show(2, &format!("SET {key} 1"));
-    await_lines(&mut shards, "new", 1, &[]);
-    let list = call(&mut shards, 1, "QUORATE FEED LIST");
-    let mut names = items(&list).iter().map(|it| fields(it)["name"].clone());
-    let own = names.find(|it| it.starts_with("b{")).expect("one");
-    let last = entries(&mut shards, &own).pop().expect("an entry");
-    assert_eq!(last.1["key"], key);
-    assert!(entries(&mut shards, ON_FIRST).is_empty());
-}

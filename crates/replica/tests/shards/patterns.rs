@@ -61,25 +61,3 @@ fn a_large_sort_finds_the_keys_of_its_patterns() {
         await_returns(&mut shards, &[1, 2, 3]);
     }
 }
-
-#[test]
-fn a_first_shard_below_level_7_refuses_counts_and_large_sorts() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-    shards.add();
-    shards.rest();
-    shards.raise(2, 7);
-    let ([_, b], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
-    fill_list(&mut shards, plain);
-    for (command, error) in [
-        ("DBSIZE", "allows no command on all"),
-        (
-            "EVAL return(redis.call('randomkey')) 0",
-            "allows no command on all",
-        ),
-        ("SORT list BY w*", "patterns of SORT need"),
-    ] {
-        let reply = exec(&mut shards, plain, &format!("INCR {b};{command}"));
-        assert!(reply.starts_with('-') && reply.contains(error), "{reply}");
-        assert_eq!(plain.ask(&mut shards, &format!("GET {b}")), "nil");
-    }
-}

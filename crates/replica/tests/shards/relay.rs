@@ -37,25 +37,15 @@ fn any_node_serves_any_key_in_the_order_of_a_pipeline() {
 }
 
 #[test]
-fn below_the_level_of_loans_commands_on_many_keys_are_split_or_refused() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 5);
-    shards.add();
-    shards.add();
-    shards.rest();
+fn a_split_command_joins_its_parts_and_is_uncertain_if_one_fails() {
+    let mut shards = Shards::resting(3, 1);
     let plain = Plain::new(&mut shards, 3);
+    assert_eq!(
+        plain.ask(&mut shards, "CONFIG SET split-commands yes"),
+        "OK"
+    );
     let split = "MSET a 1 b 2 c 3 a 4;MGET c x a b a;EXISTS a a b x;DEL a c x;TOUCH a b";
     assert_eq!(plain.ask(&mut shards, split), "OK;[3 nil 4 2 4];3;2;1");
-    for line in [
-        "RENAME b c",
-        "MSETNX a 1 b 2",
-        "MULTI;DEL a b",
-        "DISCARD;MULTI;DEL a;DEL b;EXEC",
-    ] {
-        assert!(
-            plain.ask(&mut shards, line).contains("-CROSSSLOT"),
-            "{line}"
-        );
-    }
     let refusal = plain.ask(&mut shards, "DEBUG DIGEST");
     assert!(refusal.contains("direct port, such as 127.0.0.3:9001"));
     shards.cut.insert((3, 2));

@@ -134,16 +134,6 @@ fn a_removal_that_has_run_out_of_room_is_taken_back() {
 }
 
 #[test]
-fn level_5_takes_no_removal_back() {
-    let mut shards = filled(|config| config.feature_level_max = 5, 200, &["1"]);
-    assert_eq!(shards.show(1, REMOVE), "2");
-    let reply = shards.show(1, STAY);
-    assert!(reply.contains("needs feature level 6"), "{reply}");
-    shards.run_until("it retires", has_retired);
-    assert_eq!(key_count(&mut shards, 1), 200);
-}
-
-#[test]
 fn a_full_cache_takes_every_write_while_slots_arrive() {
     for policy in ["allkeys-lru", "volatile-random"] {
         // One piece has more keys than an entry may evict.

@@ -115,26 +115,6 @@ fn any_source_keeps_its_digest_on_its_way_to_a_new_shard() {
 }
 
 #[test]
-fn a_flush_works_at_each_step_of_an_upgrade() {
-    for order in [[1, 2], [2, 1]] {
-        let mut shards = Shards::new(1, |config| config.feature_level_max = 7);
-        shards.add();
-        shards.rest();
-        let [a, b] = keys(&mut shards, "k");
-        for (group, flush_count) in order.into_iter().zip([0, 2]) {
-            shards.raise(group, 8);
-            for plain in [1, 2].map(|group| Plain::new(&mut shards, group)) {
-                evaluate(&mut shards, plain, &a);
-                assert_eq!(found_count(&mut shards, plain, &b), 3);
-                assert_eq!(plain.ask(&mut shards, "SCRIPT FLUSH"), "OK");
-                assert_eq!(found_count(&mut shards, plain, &b), 0);
-            }
-            assert_eq!(store(&mut shards, 2).script_flush_count(), flush_count);
-        }
-    }
-}
-
-#[test]
 fn the_last_shard_flushes_in_a_transaction() {
     let mut shards = Shards::resting(2, 1);
     shards.show(1, "QUORATE SHARD REMOVE 2");

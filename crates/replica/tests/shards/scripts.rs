@@ -159,17 +159,6 @@ fn members_that_are_too_long_for_a_miss_follow_the_seed() {
 }
 
 #[test]
-fn a_script_with_a_listing_reaches_a_first_shard_below_the_level_of_draws() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-    shards.add();
-    shards.rest();
-    shards.raise(2, 7);
-    let ([a, b], plain) = (keys(&mut shards, "job"), Plain::new(&mut shards, 2));
-    let text = format!("SET {a} 1;SET {b} 1;EVAL return#redis.call('keys','job*') 0");
-    assert_eq!(plain.ask(&mut shards, &text), "OK;OK;2");
-}
-
-#[test]
 fn a_script_exists_on_every_node_after_one_eval_and_then_runs_in_any_shard() {
     let mut shards = Shards::resting(3, 1);
     let [a, b, c] = keys(&mut shards, "k");

@@ -134,8 +134,8 @@ fn a_shard_sends_only_the_top_rows_of_an_aggregation() {
 }
 
 #[test]
-fn shards_send_the_totals_of_their_groups_once_all_have_the_level() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 7);
+fn shards_send_the_totals_of_their_groups() {
+    let mut shards = Shards::new(1, |_| {});
     let expected = prepare(&mut shards);
     assert_eq!(shards.show(1, "CONFIG SET command-bytes-max 1mb"), "OK");
     shards.add();
@@ -147,13 +147,10 @@ fn shards_send_the_totals_of_their_groups_once_all_have_the_level() {
     }
     // The rows of all documents exceed the budget.
     let count = "FT.AGGREGATE idx * LOAD 1 large GROUPBY 1 @large REDUCE COUNT 0 AS count";
-    for (group, wanted) in [(2, "command-bytes-max"), (1, "x count 60]]")] {
-        shards.raise(group, 8);
-        for plain in clients {
-            assert_eq!(plain.ask(&mut shards, FACETS), expected[1]);
-            let reply = plain.ask(&mut shards, count);
-            assert!(reply.contains(wanted), "{reply:.200}");
-        }
+    for plain in clients {
+        assert_eq!(plain.ask(&mut shards, FACETS), expected[1]);
+        let reply = plain.ask(&mut shards, count);
+        assert!(reply.contains("x count 60]]"), "{reply:.200}");
     }
 }
 
@@ -552,20 +549,4 @@ fn writes_go_on_while_a_thread_has_the_shares() {
     assert_eq!(shards.group(2).reply(plain.1), None);
     shards.group(2).node(1).search_jobs_left = usize::MAX;
     assert_eq!(plain.reply(&mut shards), expected[0]);
-}
-
-#[test]
-fn an_index_needs_the_feature_level_in_all_shards() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 5);
-    shards.add();
-    shards.rest();
-    let plain = Plain::new(&mut shards, 1);
-    for (group, error) in [(1, "needs feature level 6"), (2, "shard 2 is below it")] {
-        let reply = plain.ask(&mut shards, CREATE);
-        assert!(reply.contains(error), "{reply}");
-        assert_eq!(plain.ask(&mut shards, "FLUSHALL"), "OK");
-        shards.show(group, "CONFIG SET feature-level-max 0");
-        shards.run_ms(2_000);
-    }
-    assert_eq!(plain.ask(&mut shards, CREATE), "OK");
 }

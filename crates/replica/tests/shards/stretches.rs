@@ -299,56 +299,16 @@ fn pipelines_of_different_shards_with_the_same_keys_meet() {
 }
 
 #[test]
-fn transactions_run_alone_in_shards_of_an_older_level() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 7);
-    shards.add();
-    shards.rest();
-    let plain = Plain::new(&mut shards, 1);
-    assert!(entry_count(&mut shards, plain, &numbered(40, "MULTI;INCR n;EXEC")) >= 40);
-    assert!(entry_count(&mut shards, plain, &numbered(200, "ZADD z# 1 a")) < 30);
-}
-
-fn three_shards_at_level_8() -> Shards {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 8);
-    shards.add();
-    shards.add();
-    shards.rest();
-    shards
-}
-
-#[test]
-fn at_level_8_a_key_that_a_short_request_makes_large_grows_at_its_home() {
-    let mut shards = three_shards_at_level_8();
-    let plain = Plain::new(&mut shards, 3);
-    for template in [
-        "SETBIT a# 80000 1;PUBLISH done #",
-        "MULTI;SETRANGE b# 9000 x;EXEC",
-        "MULTI;BF.RESERVE c# 0.01 9000;EXEC",
-    ] {
-        assert!(
-            !plain
-                .ask(&mut shards, &numbered(60, template))
-                .contains('-')
-        );
-    }
-    assert_eq!(loan_count(&mut shards), 0);
-}
-
-#[test]
 fn writes_that_would_fill_their_borrower_run_once_at_home() {
     let script = "EVAL return(redis.call('setbit',KEYS[1],3200000,1)) 1 k#";
-    for (level, template, replies) in [
-        (8, script, "0"),
-        (9, script, "0"),
-        (9, "SETBIT k# 3200000 1;PUBLISH done #", "0;0"),
-        (9, "MULTI;SETBIT k# 3200000 1;EXEC", "OK;QUEUED;[0]"),
-        (9, "BF.RESERVE k# 0.01 300000;PUBLISH done #", "OK;0"),
+    for (template, replies) in [
+        (script, "0"),
+        ("SETBIT k# 3200000 1;PUBLISH done #", "0;0"),
+        ("MULTI;SETBIT k# 3200000 1;EXEC", "OK;QUEUED;[0]"),
+        ("BF.RESERVE k# 0.01 300000;PUBLISH done #", "OK;0"),
     ] {
         for policy in ["noeviction", "allkeys-lru"] {
-            let mut shards = match level {
-                8 => three_shards_at_level_8(),
-                _ => three_shards(),
-            };
+            let mut shards = three_shards();
             let plain = Plain::new(&mut shards, 3);
             let line = format!("CONFIG SET maxmemory 12mb maxmemory-policy {policy}");
             assert_eq!(plain.ask(&mut shards, &line), "OK");

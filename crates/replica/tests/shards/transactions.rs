@@ -65,17 +65,6 @@ fn a_read_stays_read_only_in_a_transaction_that_writes() {
 }
 
 #[test]
-fn below_level_7_a_read_that_finds_a_far_key_undoes_nothing() {
-    let mut shards = Shards::new(1, |config| config.feature_level_max = 6);
-    shards.add();
-    shards.rest();
-    let ([near, far], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 2));
-    let text = format!("INCR {near};EVAL_RO return(redis.call('get','{far}')) 0");
-    let reply = exec(&mut shards, plain, &text);
-    assert!(reply.starts_with("[1 -ELSEWHERE"), "{reply}");
-}
-
-#[test]
 fn session_commands_answer_as_without_shards() {
     let transcript = |shards: &mut Shards| {
         let (plain, listener) = (Plain::new(shards, 1), Plain::new(shards, 1));

@@ -104,29 +104,6 @@ fn waits_of_a_departing_slot_are_redirected_and_others_keep_their_turn() {
 }
 
 #[test]
-fn sharding_below_the_level_of_loans_ends_the_waits_over_several_slots() {
-    let mut shards = Shards::new(3, |config| config.feature_level_max = 5);
-    let node = shards.group(1).follower();
-    let lines = [
-        "BLMOVE {b} {a} LEFT LEFT 0",
-        "BLPOP {a} {b} 0",
-        "XREAD BLOCK 0 STREAMS {a}s {b}s $ $",
-    ];
-    let clients = lines.map(|line| begin(&mut shards, node, line));
-    lose_batches(&mut shards, node);
-    shards.show(1, "RPUSH {b} 1 2 3");
-    shards.add();
-    shards.rest();
-    heal(&mut shards);
-    for client in clients {
-        let reply = replies(&mut shards, client);
-        assert!(reply.starts_with("-CROSSSLOT"), "{reply}");
-    }
-    assert_eq!(shards.show(1, "LRANGE {b} 0 -1"), "[1 2 3]");
-    assert_eq!(shards.show(2, "LLEN {a}"), "0");
-}
-
-#[test]
 fn unclaimed_elements_move_with_their_key_and_only_once() {
     for is_by_snapshot in [false, true] {
         let mut shards = before_the_move();
