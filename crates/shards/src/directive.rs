@@ -13,12 +13,11 @@ const TAG: u8 = 0x81;
 pub enum Directive {
     /// A relay asks a shard to pass keys on. A home lends them, and another borrower returns them.
     Gather(Request),
-    /// Records that all shards have reported [`levels::DIRECTIVES`].
+    /// Records that no serving shard lacks [`levels::DIRECTIVES`].
     Begin,
-    /// Ends a restored home's wait for a shard that is too old to have borrowed anything.
+    /// Ends a restored home's wait for a shard that is too old to have borrowed anything. Only old logs have it.
     Trust(ShardId),
-    /// A [`Directive::Gather`] for a wait that keeps losing its keys. They gain the anchor's whole weight. Below
-    /// [`levels::KEY_TURNS`], any such operation sends it.
+    /// A [`Directive::Gather`] for a wait that keeps losing its keys. They gain the anchor's whole weight.
     Insist(Request),
     /// Returns all keys of a shard, and keeps the present pieces for it until [`Directive::DropAside`]. They count
     /// towards no limit, and later pieces may be dropped before them.

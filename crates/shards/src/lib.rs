@@ -96,9 +96,6 @@ pub use state::{
 };
 pub use terms::{ArchiveTerms, Protection, Terms};
 
-/// The feature level that sharding needs.
-pub const LEVEL: u32 = levels::SHARDS;
-
 fn encode(value: &impl borsh::BorshSerialize) -> Vec<u8> {
     borsh::to_vec(value).expect("a vector takes all bytes")
 }

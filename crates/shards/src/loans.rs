@@ -22,9 +22,8 @@
 //!
 //! # Feature levels
 //!
-//! Each shard raises its level alone, and an older node cannot follow a lent key. So a shard that was upgraded asks
-//! for no loan before [`Entry::Begin`]. Until [`Directive::Begin`], it asks with [`Entry::Lend`]. Such a loan goes to the
-//! first shard, allows everything, and leaves no copy.
+//! A relay asks for no loan before its shard has logged [`Entry::Begin`] and [`Directive::Begin`]. Old logs have
+//! [`Entry::Lend`] between the two. Such a loan goes to the first shard, allows everything, and leaves no copy.
 //!
 //! # A lost shard
 //!
@@ -49,9 +48,6 @@ pub use crate::credit::Credit;
 pub use crate::directive::Turn;
 pub use crate::directive::{Access, Anchor, Directive, Request};
 
-/// The feature level that loans need.
-pub const LEVEL: u32 = levels::LOANS;
-
 /// The most bytes in a piece. It fits into an entry of the lowest `max-entry-size`.
 pub const PIECE_BYTES_MAX: usize = 4 << 10;
 
@@ -66,7 +62,7 @@ const COUNT_BITS: u32 = 44;
 
 /// The loans of a shard, as its agent reads them.
 pub trait Stored {
-    /// Returns true if all shards have the feature level of loans.
+    /// Returns true after [`Entry::Begin`].
     fn has_begun(&self) -> bool;
 
     /// Returns the shards with which this one has exchanged pieces.
@@ -154,9 +150,9 @@ pub enum Entry {
     Take(Shipment),
     /// Drops the pieces that a shard has taken.
     Confirm(ShardId, Receipt),
-    /// Ends a restored home's wait for a first shard that is too old to have borrowed anything.
+    /// Ends a restored home's wait for a first shard that is too old to have borrowed anything. Only old logs have it.
     Trust,
-    /// Records that all shards have reported the feature level of loans.
+    /// Records that no serving shard lacks the feature level of loans.
     Begin,
 }
 
@@ -401,14 +397,14 @@ impl Reach {
 pub(crate) enum Note {
     Shipment(Shipment),
     Receipt(Receipt),
-    /// A borrower states its [`Credit::bytes_max`] and [`Credit::growth_bytes_max`], to a home that has [`levels::CREDITS`].
+    /// A borrower states its [`Credit::bytes_max`] and [`Credit::growth_bytes_max`] to a home.
     Room([u64; 2]),
     /// A home names the slots in which replaced shards may have lost changes, for the roster with this hash.
     Lost(u64, SlotSet),
     /// A replacement that waits for its slots tells a home how far its exchange reaches. `None` says that its data
-    /// is empty or from an earlier moment. Releases before 0.6.0 drop it.
+    /// is empty or from an earlier moment.
     Recovered(Option<Reach>),
-    /// Asks for the reach that a failover of the receiver would keep. Releases before 0.7.0 drop it.
+    /// Asks for the reach that a failover of the receiver would keep.
     AskLasting,
     /// Answers with that reach, and with the last made piece that has settled.
     Lasting(Reach, u64),

@@ -1,7 +1,7 @@
 //! The messages between shards. Each names its sender, so links need no state of their own.
 //!
 //! A shard may return at the old address of another. So a message that concerns only one shard ends with
-//! a *seal*: the identity of that shard. Releases before [`levels::SEALS`] drop a sealed message.
+//! a *seal*: the identity of that shard.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -60,9 +60,8 @@ pub(crate) enum Body {
     Common(Note),
     /// Between any two nodes of different shards.
     Broadcast(Packet),
-    /// The same for the messages of SPUBLISH. Releases before feature level 6 drop it.
+    /// The same for the messages of SPUBLISH.
     ShardBroadcast(Packet),
-    /// A node below feature level 6 drops it as malformed.
     Feed(crate::feeds::Note),
     /// Asks any node for its [`Body::Terms`].
     AskTerms {
@@ -76,11 +75,9 @@ pub(crate) enum Body {
     },
     Offer(Offer),
     Search(Search),
-    /// Releases before feature level 6 drop it.
     Removal(Removal),
-    /// Releases before feature level 6 drop it.
     Loan(crate::loans::Note),
-    /// Asks a group to rise to this feature level for its enrolment. Releases before 0.7.0 drop it, and the next two.
+    /// Asks a group to rise to this feature level for its enrolment.
     Level(u32),
     /// The term and the index of an entry that the sender's shard has committed.
     Committed((u64, u64)),

@@ -22,7 +22,8 @@ pub struct Overview {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ShardView {
     pub number: ShardId,
-    /// The age of the report. A leader sends one each second.
+    /// The age of the report. A leader sends one each second. A shard below [`levels::OLDEST_SERVED`] always
+    /// counts as silent.
     pub silent_ms: u64,
     pub key_count: u64,
     pub bytes: u64,

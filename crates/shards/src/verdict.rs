@@ -52,10 +52,8 @@ pub(crate) fn decide<'a>(
         let (_, granted) = grants.iter_mut().find(|(number, _)| *number == heir)?;
         granted.extend(free.ranges().iter().copied());
     } else {
-        let has_level = |it: &Report| it.figures.level >= levels::DIRECTIVES;
-        let is_told = state.number().and_then(&report_of).is_some_and(has_level);
         for (home, report) in &reports {
-            if is_told && has_level(report) && report.standing == Standing::Open {
+            if report.standing == Standing::Open {
                 free.extend(lost_by(*home)?.ranges().iter().copied());
             }
         }

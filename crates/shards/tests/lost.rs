@@ -197,3 +197,24 @@ fn a_shard_that_may_be_removed_does_not_replace_the_first() {
         .expect_err("its roster may be old");
     assert!(refusal.contains("is being removed"), "{refusal}");
 }
+
+#[test]
+fn a_shard_below_the_oldest_served_level_counts_as_down_until_it_rises() {
+    let mut model = Model::new(1, spread(64, 100_000));
+    model.add();
+    model.rest();
+    model.groups[1].level = levels::OLDEST_SERVED - 1;
+    model.run_ms(2_000);
+    let view = model.overview(0).expect("it leads").shards[1];
+    assert!(
+        view.level < levels::OLDEST_SERVED && !view.is_heard(),
+        "{view:?}"
+    );
+    model.add();
+    model.run_ms(5_000);
+    assert!(model.groups[2].disk.state.slots().is_empty());
+
+    model.groups[1].level = levels::OLDEST_SERVED;
+    model.rest();
+    assert!(!model.groups[2].disk.state.slots().is_empty());
+}

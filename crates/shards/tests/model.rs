@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use shards::common::{Ledger, Records, Stored};
+use shards::loans::{self, Pair, Piece};
 use shards::{
     Agent, Chunk, Contact, Digest, Effect, Facts, Figures, Host, Limits, Local, Member, Output,
     Record, Request, Route, SLOT_COUNT, ShardId, SlotRange, SlotSize, Standing, State, Status,
@@ -14,7 +15,6 @@ use shards::{
 };
 
 const TICK_US: u64 = 10_000;
-const LEVEL: u32 = 6;
 
 /// The counter of each slot that has one. It stands for as many bytes.
 pub type Counters = BTreeMap<u16, u64>;
@@ -35,6 +35,7 @@ pub struct Group {
     pub is_current: bool,
     pub clock_off_ms: u64,
     pub room_bytes: u64,
+    pub level: u32,
     pub term: u64,
     pub time_ms: u64,
     address: String,
@@ -60,8 +61,8 @@ impl Host for Group {
             key_count: self.disk.keys.len() as u64,
             bytes: self.disk.keys.values().sum(),
             room_bytes: self.room_bytes,
-            level: LEVEL,
-            level_max: LEVEL,
+            level: self.level,
+            level_max: self.level,
             common_version: 1,
         };
         let leads_in = self.is_current.then_some(self.term);
@@ -128,6 +129,47 @@ impl Stored for Group {
     }
 
     fn copied_bytes(&self, _: u64) -> u64 {
+        0
+    }
+}
+
+/// The loans of a shard that never lends.
+struct NoLoans;
+
+impl loans::Stored for NoLoans {
+    fn has_begun(&self) -> bool {
+        true
+    }
+
+    fn peers(&self) -> Vec<ShardId> {
+        Vec::new()
+    }
+
+    fn pair(&self, _: ShardId) -> Option<&Pair> {
+        None
+    }
+
+    fn pieces(&self, _: ShardId, _: u64) -> Box<dyn Iterator<Item = Piece> + '_> {
+        Box::new(std::iter::empty())
+    }
+
+    fn oldest(&self, _: ShardId) -> Option<u64> {
+        None
+    }
+
+    fn is_reconciling(&self, _: ShardId) -> bool {
+        false
+    }
+
+    fn is_congested(&self, _: ShardId) -> bool {
+        false
+    }
+
+    fn idle_keys(&self, _: &[ShardId], _: u64, _: usize) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    fn return_count(&self) -> u64 {
         0
     }
 }
@@ -260,6 +302,7 @@ impl Model {
             clock_off_ms: 0,
             room_bytes: u64::MAX,
             address: index.to_string(),
+            level: levels::OLDEST_SERVED,
             term: 1,
             time_ms: 0,
             log: VecDeque::new(),
@@ -417,6 +460,10 @@ impl Model {
             }
         }
         self.agents[index].poll(&self.groups[index], self.now_us);
+        // A replacement opens only after each home has said which of its loans are lost.
+        if !self.groups[index].disk.state.roster().is_settled() {
+            self.agents[index].poll_loans(&self.groups[index], &NoLoans, self.now_us);
+        }
         for output in self.agents[index].take_outputs() {
             match output {
                 Output::Send { address, bytes } => {

@@ -65,9 +65,7 @@ impl Comparison {
             .retain(|number, it| state.roster().is_current(*number, it.rank.0));
         for (number, _) in state.roster().shards() {
             let heard = peers.get(state, number);
-            let can_answer = heard.is_some_and(|it| {
-                it.is_recent(turn.now_us) && it.report.figures.level_max >= levels::TERMS
-            });
+            let can_answer = heard.is_some_and(|it| it.is_recent(turn.now_us));
             if Some(number) == state.number() {
                 self.record(number, state.life(), self.own);
             } else if can_answer && self.known.get(&number).is_none_or(|it| !it.has_answered) {

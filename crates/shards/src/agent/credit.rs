@@ -55,8 +55,7 @@ impl RoomNotes {
             .resend
             .take_due(bytes.map(u64::checked_ilog2), REPEAT_US, turn.now_us)
         {
-            let level = |home| peers.report(state, home).map(|it| it.figures.level);
-            for home in homes().filter(|it| level(*it) >= Some(levels::CREDITS)) {
+            for home in homes().filter(|it| peers.report(state, *it).is_some()) {
                 peers.send(turn, home, Body::Loan(Note::Room(bytes)));
             }
         }

@@ -69,9 +69,7 @@ pub(super) fn confirm(turn: &mut Turn<'_, impl Host>, sender: Sender, search: &S
 }
 
 fn may_dismiss(turn: &Turn<'_, impl Host>) -> bool {
-    turn.state.is_first()
-        && turn.local.leads_in.is_some()
-        && turn.local.figures.level >= levels::LASTING_NOTICES
+    turn.state.is_first() && turn.local.leads_in.is_some()
 }
 
 /// The side of the removed shard's leader.
@@ -109,11 +107,9 @@ pub(super) fn follow(turn: &mut Turn<'_, impl Host>, catalog: Catalog) {
     }
 }
 
-/// Returns true if this node leads a removed shard whose log takes news.
+/// Returns true if this node leads a removed shard.
 pub(super) fn is_following(turn: &Turn<'_, impl Host>) -> bool {
-    turn.state.is_removed()
-        && turn.local.leads_in.is_some()
-        && turn.local.figures.level >= levels::LASTING_NOTICES
+    turn.state.is_removed() && turn.local.leads_in.is_some()
 }
 
 fn addresses(shard: &Shard) -> impl Iterator<Item = &str> {

@@ -182,13 +182,17 @@ pub(super) fn overview(state: &State, peers: &Peers, losses: &Losses, now_us: u6
         shard.status == Status::Leaving && report.is_some_and(|it| it.declined_weight > 0)
     });
     for (number, shard) in state.roster().shards() {
-        let Some(heard) = peers.get(state, number) else {
+        let Some(heard) = peers.last(state, number) else {
             continue;
         };
         let figures = heard.report.figures;
+        let age_ms = now_us.saturating_sub(heard.at_us) / 1_000;
         overview.shards.push(ShardView {
             number,
-            silent_ms: now_us.saturating_sub(heard.at_us) / 1_000,
+            silent_ms: match heard.is_outdated() {
+                true => age_ms.max(ShardView::SILENT_MS_MAX + 1),
+                false => age_ms,
+            },
             key_count: figures.key_count,
             bytes: figures.bytes,
             has_room: figures.room_bytes > 0

@@ -5,8 +5,6 @@
 //!
 //! - It keeps its pieces until they last at their receiver, so it can send them again after a failover.
 //! - `WAIT` counts its standbys only for entries whose taken pieces have *settled*: they last at their senders.
-//!   Below level 9, a home also takes the return of a loan that it has ended. So its loans settle only when all earlier
-//!   returns last at their borrowers.
 //!
 //! No write waits for any of that. If the kept pieces grow large, the leader returns the peer's keys and
 //! [sets the pieces aside](Directive::SetAside). They hold every confirmed write, so later ones are dropped as usual.
@@ -23,10 +21,8 @@ use super::peers::Peers;
 use super::resend::Resend;
 use super::{POLL_US, Turn};
 
-/// The size up to which a shard keeps pieces for all peers together: in full shipments, and at least in bytes while
-/// it cannot set any aside.
+/// The size up to which a shard keeps pieces for all peers together, in full shipments.
 const KEPT_SHIPMENTS_MAX: usize = 64;
-const KEPT_BYTES_MIN: usize = 16 << 20;
 
 /// After this time without news, a leader asks less often.
 const EAGER_US: u64 = 1_000_000;
@@ -40,17 +36,13 @@ const MOMENTS_MAX: usize = 256;
 pub(super) struct Lasting {
     /// The peer's last answer.
     theirs: Option<(Reach, u64)>,
-    /// True if the peer has a node of a release that gives no answer.
-    is_old: bool,
     /// The time of the last news, or the last at which nothing was awaited.
     news_us: u64,
     question: Resend,
-    /// The taken pieces that do not last at the peer yet, and those that have not settled there.
-    unlasting: Awaited,
+    /// The taken pieces that have not settled at the peer.
     unsettled: Awaited,
-    /// The two parts of this shard's answer.
+    /// The source of this shard's answer.
     lasting: History,
-    settled: History,
     /// Its subject is the number up to which pieces are aside.
     directive: Resend<u64>,
 }
@@ -70,11 +62,11 @@ struct History {
 }
 
 impl Lasting {
-    /// Returns the answer to [`Note::AskLasting`]. Only loans up to `settled_index` can have settled.
-    pub(super) fn answer(&mut self, host: &impl Host, present: Reach, settled_index: u64) -> Note {
-        let (present, lasts) = ((host.applied(), present), |it| host.survives_failover(it));
-        let settled = (self.settled).advance(present, |it| it <= settled_index && lasts(it));
-        Note::Lasting(self.lasting.advance(present, lasts), settled.made)
+    /// Returns the answer to [`Note::AskLasting`].
+    pub(super) fn answer(&mut self, host: &impl Host, present: Reach) -> Note {
+        let reach =
+            (self.lasting).advance((host.applied(), present), |it| host.survives_failover(it));
+        Note::Lasting(reach, reach.made)
     }
 
     pub(super) fn hear(&mut self, reach: Reach, settled: u64, now_us: u64) {
@@ -95,12 +87,7 @@ impl Lasting {
         if !has_standbys(turn.host) {
             return;
         }
-        let report = peers.report(turn.state, peer);
-        self.is_old = self.theirs.is_none()
-            && report.is_some_and(|it| it.figures.level_max < levels::LASTING_LOANS);
         let (own, (theirs, settled)) = (Reach::of(stored, peer), self.theirs.unwrap_or_default());
-        self.unlasting
-            .follow(own.taken, theirs.made, turn.host.applied());
         self.unsettled
             .follow(own.taken, settled, turn.host.applied());
         if own.taken <= settled && own.made <= theirs.taken {
@@ -122,19 +109,9 @@ impl Lasting {
         let (theirs, settled) = self.theirs.unwrap_or_default();
         let dropped = kept.oldest.map_or(own.made, |it| it - 1);
         match () {
-            () if self.is_old => u64::MAX,
             () if kept.aside != 0 || dropped > theirs.taken => 0,
             () if own.taken <= settled => u64::MAX,
             () => self.unsettled.index(),
-        }
-    }
-
-    /// Returns the last index up to which this shard's loans may settle, as far as this pair limits that.
-    pub(super) fn settled_index(&self, turn: &Turn<'_, impl Host>) -> u64 {
-        let takes_old_loans = turn.local.figures.level < levels::LASTING_LOANS;
-        match takes_old_loans && has_standbys(turn.host) && !self.is_old {
-            true => self.unlasting.index(),
-            false => u64::MAX,
         }
     }
 
@@ -147,19 +124,13 @@ impl Lasting {
         confirmed: u64,
         (shipment_bytes, peer_count): (usize, usize),
     ) -> (u64, Option<Directive>) {
-        let lasting = match has_standbys(turn.host) && !self.is_old {
+        let lasting = match has_standbys(turn.host) {
             true => self.theirs.map_or(0, |it| it.0.taken).min(confirmed),
             false => confirmed,
         };
         let kept = stored.kept(peer);
         let exceeds = |bytes_max: usize| lasting < confirmed && kept.bytes > bytes_max / peer_count;
         let (number, directive) = match kept.aside {
-            0 if turn.local.figures.level < levels::LASTING_LOANS => {
-                match exceeds(KEPT_BYTES_MIN) {
-                    true => (confirmed, None),
-                    false => (lasting, None),
-                }
-            }
             0 => {
                 let is_large = exceeds(KEPT_SHIPMENTS_MAX * shipment_bytes);
                 (lasting, is_large.then_some(Directive::SetAside(peer)))

@@ -95,7 +95,7 @@ pub(super) fn fits(
         )),
         Ordering::Less if !is_late => Ok(false),
         // A failover needs only a majority of the standbys, and a rise needs all.
-        Ordering::Less if has_data && theirs >= levels::REGIONS => Ok(true),
+        Ordering::Less if has_data && theirs >= levels::OLDEST_SERVED => Ok(true),
         Ordering::Less => Err(format!(
             "stays at feature level {theirs}, and this shard runs at {own}; start all its nodes, with this release and \
              without feature-level-max, and repeat the command"

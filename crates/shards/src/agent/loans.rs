@@ -41,7 +41,7 @@ pub(super) struct Loans {
     room_notes: RoomNotes,
     ratings: Resend,
     search: Resend,
-    levels: Resend,
+    beginning: Resend,
     /// Its subject is the count of returns before the proposed one.
     returning: Resend<u64>,
 }
@@ -90,9 +90,8 @@ impl<C: Default> Agent<C> {
         if let Some(leader) = &mut self.leader {
             leader.losses.poll(turn, &leader.peers, stored);
         }
-        let is_able =
-            turn.state.standing() == Standing::Open && turn.local.figures.level >= levels::LOANS;
-        let leader = self.leader.as_ref().filter(|_| is_able);
+        let is_open = turn.state.standing() == Standing::Open;
+        let leader = self.leader.as_ref().filter(|_| is_open);
         let (term, inbox) = (leader.map(|it| it.term), std::mem::take(&mut loans.inbox));
         if loans.term != term {
             *loans = Loans {
@@ -145,8 +144,7 @@ impl Loans {
             .retain(|peer, it| roster.is_current(*peer, it.life));
         let senders = inbox.iter().map(|(sender, _)| sender.number);
         let (own, now_us) = (duty.turn.state.number(), duty.turn.now_us);
-        let rates = duty.turn.local.figures.level >= levels::CREDITS
-            && self.ratings.take_due((), REST_US, now_us);
+        let rates = self.ratings.take_due((), REST_US, now_us);
         let borrowers = roster.shards().take_while(|_| rates).map(|(it, _)| it);
         for peer in
             (peers.into_iter().chain(senders).chain(borrowers)).filter(|it| Some(*it) != own)
@@ -158,13 +156,9 @@ impl Loans {
                 });
             }
         }
-        let exchanges = self.exchanges.values().take_while(|_| !inbox.is_empty());
-        let settled_index = exchanges
-            .map(|it| it.lasting.settled_index(duty.turn))
-            .min();
         for (sender, note) in inbox {
             if let Some(exchange) = self.exchanges.get_mut(&sender.number) {
-                exchange.hear(duty, (sender, note), settled_index.unwrap_or(0));
+                exchange.hear(duty, (sender, note));
             }
         }
         let peer_count = self.exchanges.len();
@@ -183,8 +177,8 @@ impl Loans {
         if rates {
             self.room_notes.poll(duty.turn, duty.peers, duty.stored);
         }
-        if let Some(entry) = duty.entry_about_levels()
-            && self.levels.take_due((), REPEAT_US, now_us)
+        if let Some(entry) = missing_beginning(duty.stored)
+            && self.beginning.take_due((), REPEAT_US, now_us)
         {
             duty.entries.push(entry);
         }
@@ -214,47 +208,24 @@ impl Loans {
     }
 }
 
-impl<H: Host> Duty<'_, '_, H> {
-    fn entry_about_levels(&self) -> Option<Vec<u8>> {
-        let shards = || self.turn.state.roster().shards().map(|(number, _)| number);
-        let all_have = |level| shards().all(|it| self.has_level(it, level) == Some(true));
-        let is_doubted = |peer: &ShardId| self.stored.pair(*peer).is_some_and(|it| it.is_in_doubt);
-        for peer in shards().filter(is_doubted) {
-            let (level, entry) = match peer {
-                ShardId::FIRST => (levels::LOANS, Entry::Trust.encode()),
-                _ => (levels::DIRECTIVES, Directive::Trust(peer).encode()),
-            };
-            if self.has_level(peer, level) == Some(false) {
-                return Some(entry);
-            }
-        }
-        match (self.stored.has_begun(), self.stored.may_any_borrow()) {
-            (false, _) => all_have(levels::LOANS).then(|| Entry::Begin.encode()),
-            (_, false) => all_have(levels::DIRECTIVES).then(|| Directive::Begin.encode()),
-            _ => None,
-        }
-    }
-
-    /// Returns `None` until the shard has reported.
-    fn has_level(&self, shard: ShardId, level: u32) -> Option<bool> {
-        Some(self.peers.report(self.turn.state, shard)?.figures.level >= level)
+/// Returns the next of the two entries for which this shard's relays wait.
+fn missing_beginning(stored: &dyn Stored) -> Option<Vec<u8>> {
+    match (stored.has_begun(), stored.may_any_borrow()) {
+        (false, _) => Some(Entry::Begin.encode()),
+        (_, false) => Some(Directive::Begin.encode()),
+        _ => None,
     }
 }
 
 impl Exchange {
-    fn hear(
-        &mut self,
-        duty: &mut Duty<'_, '_, impl Host>,
-        (sender, note): (Sender, Note),
-        settled_index: u64,
-    ) {
+    fn hear(&mut self, duty: &mut Duty<'_, '_, impl Host>, (sender, note): (Sender, Note)) {
         match note {
             _ if sender.life != self.life => {}
             Note::Room(bytes) => self.rating.room_bytes = Some(bytes),
             Note::Lost(..) | Note::Recovered(_) => {}
             Note::AskLasting => {
                 let reach = Reach::of(duty.stored, sender.number);
-                let answer = Body::Loan(self.lasting.answer(duty.turn.host, reach, settled_index));
+                let answer = Body::Loan(self.lasting.answer(duty.turn.host, reach));
                 duty.peers.send(duty.turn, sender.number, answer);
             }
             Note::Lasting(reach, settled) => self.lasting.hear(reach, settled, duty.turn.now_us),
@@ -335,10 +306,6 @@ impl Exchange {
         let (Some(mut oldest), Some(from)) = (duty.stored.oldest(peer), state.number()) else {
             return;
         };
-        let has_first = from == ShardId::FIRST || peer == ShardId::FIRST;
-        if !has_first && duty.has_level(peer, levels::DIRECTIVES) == Some(false) {
-            return;
-        }
         let heard = duty.peers.get(state, peer);
         self.window.take_lost(heard, REPEAT_US, now_us);
         while self.window.has_room(WINDOW, duty.shipment_bytes) {

@@ -18,9 +18,6 @@ use super::resend::Resend;
 
 const REPEAT_US: u64 = 100_000;
 
-/// The time for which a home waits for the word of a replacement that reports. An older release gives none.
-const PATIENCE_US: u64 = 3_000_000;
-
 /// A leader's knowledge while a replaced shard waits for its slots.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
@@ -28,8 +25,6 @@ pub(super) struct Losses {
     slots: BTreeMap<ShardId, (u64, SlotSet)>,
     /// The words of replacements, by their identities.
     reaches: BTreeMap<u64, Option<Reach>>,
-    /// The time since which this home has waited for each of those words.
-    awaited_us: BTreeMap<u64, u64>,
     resend: Resend<u64>,
 }
 
@@ -51,7 +46,6 @@ impl Losses {
         let (state, hash) = (turn.state, turn.state.roster_hash());
         if state.roster().is_settled()
             || !state.is_member()
-            || turn.local.figures.level < levels::DIRECTIVES
             || !self.resend.take_due(hash, REPEAT_US, turn.now_us)
         {
             return;
@@ -64,7 +58,7 @@ impl Losses {
             }
             return;
         }
-        let Some(lost) = self.own_losses(state, peers, stored, turn.now_us) else {
+        let Some(lost) = self.own_losses(state, stored) else {
             return;
         };
         for (shard, _) in state.roster().shards() {
@@ -82,13 +76,7 @@ impl Losses {
     }
 
     /// Returns the slots in which this home may have lost changes, or `None` while it waits for a replacement.
-    fn own_losses(
-        &mut self,
-        state: &State,
-        peers: &Peers,
-        stored: &dyn Stored,
-        now_us: u64,
-    ) -> Option<SlotSet> {
+    fn own_losses(&self, state: &State, stored: &dyn Stored) -> Option<SlotSet> {
         let mut lost = SlotSet::default();
         for (borrower, shard) in state.roster().shards() {
             if shard.status != Status::Pending {
@@ -97,13 +85,7 @@ impl Losses {
             let at_risk = stored.slots_at_risk(borrower);
             match self.reaches.get(&shard.identity) {
                 Some(Some(reach)) if !reach.is_behind(stored, borrower) => continue,
-                None if !at_risk.is_empty() => {
-                    peers.report(state, borrower)?;
-                    let since_us = self.awaited_us.entry(shard.identity).or_insert(now_us);
-                    if now_us < *since_us + PATIENCE_US {
-                        return None;
-                    }
-                }
+                None if !at_risk.is_empty() => return None,
                 _ => {}
             }
             lost.extend(at_risk.ranges().iter().copied());

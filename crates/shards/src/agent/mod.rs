@@ -468,9 +468,7 @@ fn follow_term<C: Default>(
     turn: &Turn<'_, impl Host>,
     terms: Terms,
 ) -> bool {
-    let figures = turn.local.figures;
-    let is_able = figures.time_ms != 0 && figures.level >= levels::SHARDS;
-    let is_able = is_able && turn.state.standing() != Standing::Retired;
+    let is_able = turn.local.figures.time_ms != 0 && turn.state.standing() != Standing::Retired;
     let term = turn.local.leads_in.filter(|_| is_able);
     let is_new = leader.as_ref().map(|it| it.term) != term;
     if is_new {

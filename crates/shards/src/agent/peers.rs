@@ -2,6 +2,8 @@
 //!
 //! Leaders report to each other once a second, and sooner after a change. So clients follow a failover or
 //! a move without the first shard.
+//!
+//! A shard below [`levels::OLDEST_SERVED`] counts as silent. Only the overview shows its report, for the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,6 +50,10 @@ pub(super) struct Heard {
 impl Heard {
     pub(super) fn is_recent(&self, now_us: u64) -> bool {
         now_us.saturating_sub(self.at_us) <= ShardView::SILENT_MS_MAX * 1_000
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.report.figures.level < levels::OLDEST_SERVED
     }
 }
 
@@ -97,8 +103,13 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Returns the last report of a shard's current life.
+    /// Returns the last report of a shard's current life, unless its level is too low.
     pub(super) fn get(&self, state: &State, shard: ShardId) -> Option<&Heard> {
+        self.last(state, shard).filter(|it| !it.is_outdated())
+    }
+
+    /// Returns that report at any level.
+    pub(super) fn last(&self, state: &State, shard: ShardId) -> Option<&Heard> {
         let heard = self.heard.get(&shard);
         heard.filter(|heard| state.roster().is_current(shard, heard.life))
     }
@@ -117,11 +128,8 @@ impl Peers {
         let members = shard.contact.members.iter().filter(|_| leader.is_none());
         let addresses = members.map(|it| it.peer_address.as_str());
         let addresses = addresses.chain(leader.map(|it| it.address.as_str()));
-        // A report names its addressee, and a catalog suits any shard. Both must reach a shard whose
-        // release is still unknown.
-        let is_open = matches!(body, Body::Report(..) | Body::Catalog(_))
-            || heard.is_some_and(|it| it.report.figures.level_max < levels::SEALS);
-        match is_open {
+        // A report names its addressee, and a catalog suits any shard.
+        match matches!(body, Body::Report(..) | Body::Catalog(_)) {
             true => turn.send(addresses, body),
             false => (turn.outbox).send_sealed(turn.host, addresses, body, shard.identity),
         }
@@ -133,7 +141,7 @@ impl Peers {
             return;
         };
         let from = message.sender.number;
-        let known = self.get(turn.state, from);
+        let known = self.last(turn.state, from);
         let is_misdirected = Some(addressee.number) != turn.state.number();
         if is_misdirected || known.is_some_and(|known| known.report.version > report.version) {
             return;

@@ -16,7 +16,7 @@ use super::resend::Resend;
 
 const ASK_US: u64 = 200_000;
 
-/// The time after which the last report stands in for a shard's answer. The shard is down, or of an older release.
+/// The time after which the last report stands in for a shard's answer. The shard is down.
 const PATIENCE_US: u64 = 2_000_000;
 
 /// The answers for one removal.
@@ -100,30 +100,13 @@ fn refusal(shard: ShardId, has_company: bool, shortage: Shortage, evicts: bool) 
     )
 }
 
-/// Returns the step that takes the removal of a listed shard back, or `None` while the shards' levels are unknown.
-pub(super) fn stay(
-    state: &State,
-    overview: Option<&Overview>,
-    shard: ShardId,
-) -> Result<Option<Step>, String> {
+/// Returns the step that takes the removal of a listed shard back.
+pub(super) fn stay(state: &State, shard: ShardId) -> Result<Step, String> {
     let listed = state.roster().get(shard);
-    let Some(listed) = listed.filter(|it| it.status == Status::Leaving) else {
-        return Err(too_late(shard));
-    };
-    let Some(overview) = overview else {
-        return Ok(None);
-    };
-    // A shard of a lower level could not read the roster. A silent one follows once it is upgraded.
-    let mut views = overview.shards.iter();
-    if let Some(view) = views.find(|it| it.level < levels::LASTING_NOTICES) {
-        return Err(format!(
-            "taking a removal back needs feature level {}, and shard {} runs at {}; upgrade all nodes",
-            levels::LASTING_NOTICES,
-            view.number,
-            view.level
-        ));
+    match listed.filter(|it| it.status == Status::Leaving) {
+        Some(listed) => Ok(Step::restage(shard, listed, Status::Active)),
+        None => Err(too_late(shard)),
     }
-    Ok(Some(Step::restage(shard, listed, Status::Active)))
 }
 
 /// Returns the reason why the removal of a drained shard cannot be taken back.

@@ -1,6 +1,5 @@
 //! Carries out the operator's requests, on any node of a shard.
 
-use crate::LEVEL;
 use crate::message::{Body, Introduction, Sender};
 use crate::overview::Overview;
 use crate::roster::{Contact, ShardId, Status};
@@ -193,7 +192,7 @@ impl Open {
             return Ok(Vec::new());
         };
         let (state, own_contact) = (turn.state, turn.contact());
-        check_own(state, &own_contact, turn.local.figures.level, replaces)?;
+        check_own(state, &own_contact, replaces)?;
         let is_due = self.ask.take_due((), ASK_US, turn.now_us);
         if is_due {
             let token = self.token;
@@ -220,7 +219,7 @@ impl Open {
         if let Some(number) = known {
             match (replaces, state.roster().status(number)) {
                 (None, Some(Status::Leaving | Status::Drained)) => {
-                    return removal::stay(state, overview, number).map(Vec::from_iter);
+                    return removal::stay(state, number).map(|step| vec![step]);
                 }
                 (Some(lost), _) if lost != number => {
                     return Err(format!(
@@ -309,17 +308,7 @@ fn removal(state: &State, shard: ShardId) -> Result<Step, String> {
     Ok(Step::restage(shard, listed, Status::Leaving))
 }
 
-fn check_own(
-    state: &State,
-    contact: &Contact,
-    level: u32,
-    replaces: Option<ShardId>,
-) -> Result<(), String> {
-    if level < LEVEL {
-        return Err(format!(
-            "shards need feature level {LEVEL}, and this cluster runs at {level}; upgrade all its nodes"
-        ));
-    }
+fn check_own(state: &State, contact: &Contact, replaces: Option<ShardId>) -> Result<(), String> {
     if let Some(lost) = replaces
         && state.roster().shards().all(|(number, _)| number != lost)
     {

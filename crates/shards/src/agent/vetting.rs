@@ -66,7 +66,7 @@ impl Vetting {
             return Ok(true);
         }
         let Some((terms, shard_of)) = &self.theirs else {
-            return Ok(about.level < levels::TERMS);
+            return Ok(false);
         };
         if !self.names_this_cluster(turn, shard_of.as_deref(), is_late)? {
             return Ok(false);

@@ -31,9 +31,6 @@ use crate::state::{Route, Standing, State, Transfer};
 
 pub use self::collector::{Collector, Taken};
 
-/// The feature level that merged feeds need.
-pub const LEVEL: u32 = levels::MERGED_FEEDS;
-
 /// The identity of a feed: the version of the common state that first had it.
 pub type FeedId = u64;
 
