@@ -62,7 +62,7 @@ pub struct Place<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Packet {
     pub(crate) is_for_endpoint: bool,
-    /// The cluster's identity. An endpoint adds that of its shard by XOR, except in release 295166c.
+    /// The cluster's identity. An endpoint adds that of its shard by XOR.
     pub(crate) cluster: u64,
     /// The sender's peer address.
     pub(crate) address: String,
@@ -95,7 +95,7 @@ impl Packet {
 
     /// Returns true if an endpoint's packet may come from the shard with this identity.
     pub(crate) fn may_be_from(&self, place: &Place<'_>, identity: u64) -> bool {
-        [identity, 0].contains(&(self.cluster ^ place.state.cluster()))
+        self.cluster == (place.state.cluster() ^ identity)
     }
 
     /// Makes a packet that ends a channel. Give it a segment to continue the channel instead.
@@ -118,13 +118,6 @@ pub(crate) struct Segment {
     ack: u64,
     offset: u64,
     bytes: Vec<u8>,
-}
-
-impl Segment {
-    /// Returns true if the sender has pushed no frame yet.
-    pub(crate) fn shows_empty_stream(&self) -> bool {
-        self.offset == 0 && self.bytes.is_empty()
-    }
 }
 
 /// The part of a client's session that its requests depend on.
@@ -161,9 +154,9 @@ pub(crate) enum Control {
     /// The endpoint's node stops. It has ended all connections cleanly, also those that it has not seen yet.
     Bye,
     /// Follows [`Control::Open`]. The relay marks the scripts whose source it [supplies](kv::users::supplied), and
-    /// the endpoint marks the errors that are [a script's own](crate::SCRIPT_ERROR). Earlier releases do neither.
+    /// the endpoint marks the errors that are [a script's own](crate::SCRIPT_ERROR).
     UseMarks,
-    /// Concerns the whole channel. Release 295166c knows neither this frame nor the following ones.
+    /// Concerns the whole channel.
     Offer(Offer),
     ToIntake(ToIntake),
     ToLane(ToLane),
@@ -183,12 +176,11 @@ pub(crate) enum Control {
     Confirm(Vec<u32>),
     /// Makes the session answer its next query with a [`kv::Share`] for those of these keys that it serves.
     Share(kv::Extent),
-    /// Follows [`Control::Cover`], and asks for a [`kv::CoverNote`] on this extent instead. A shard below feature
-    /// level 7 ignores it, and recalls its lent keys.
+    /// Follows [`Control::Cover`], and asks for a [`kv::CoverNote`] on this extent instead.
     Follow(kv::Extent),
-    /// The zone of the endpoint's node, if it has one. It follows the first offer, and earlier releases skip it.
+    /// The zone of the endpoint's node, if it has one. It follows the first offer.
     Zone(String),
-    /// The size of the largest batch that the endpoint's shard has memory for. Earlier releases skip it.
+    /// The size of the largest batch that the endpoint's shard has memory for.
     BatchLimit(u64),
     /// A reading of the endpoint's monotonic clock. The first comes before the first offer.
     Clock(u64),

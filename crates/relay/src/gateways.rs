@@ -55,8 +55,6 @@ pub(crate) struct Outbound {
     /// Its last limit on a batch.
     pub(crate) batch_bytes_max: u64,
     pub(crate) clock: Option<PeerClock>,
-    /// True if the endpoint has answered without an offer.
-    pub(crate) is_of_old_release: bool,
     /// True if caches depend on the channel, so that its silence must end it soon.
     pub(crate) has_tracking: bool,
     address: String,
@@ -95,6 +93,8 @@ pub(crate) struct Gateways {
     channels: BTreeMap<u64, Outbound>,
     /// The peer addresses of nodes that have failed, each with the end of its time.
     avoided: BTreeMap<String, u64>,
+    /// The shards that are known to be below [`levels::OLDEST_SERVED`]. They get no requests.
+    pub(crate) outdated: Vec<ShardId>,
     /// The relay's zone, or empty.
     pub(crate) zone: String,
     /// The size of the largest reply for which the relay's node has memory.
@@ -115,6 +115,7 @@ impl Gateways {
             reply_bytes_max: usize::MAX,
             channels: BTreeMap::new(),
             avoided: BTreeMap::new(),
+            outdated: Vec::new(),
             zone: String::new(),
             far: BTreeMap::new(),
             chosen: BTreeMap::new(),
@@ -156,6 +157,9 @@ impl Gateways {
 
     /// Returns the id of the channel for new connections to a shard, and opens it if needed.
     pub(crate) fn choose(&mut self, place: &Place<'_>, shard: ShardId) -> Option<u64> {
+        if self.outdated.contains(&shard) {
+            return None;
+        }
         if place.now_us >= self.chosen_us + CHOICE_US {
             self.chosen.clear();
             self.avoided.retain(|_, until_us| place.now_us < *until_us);
@@ -233,7 +237,6 @@ impl Gateways {
                 offer: None,
                 batch_bytes_max: u64::MAX,
                 clock: None,
-                is_of_old_release: false,
                 has_tracking: false,
                 address: address.to_owned(),
                 identity,
@@ -301,7 +304,6 @@ impl Gateways {
                     known.channel.hurry();
                 }
                 (known.token, known.is_fit) = (packet.token, packet.is_fit);
-                known.is_of_old_release |= segment.shows_empty_stream();
                 return Ok(known.channel.take(segment, place.now_us));
             }
             (Some(_), None) => return Err(self.end(packet.id, place.now_us)),

@@ -12,16 +12,6 @@ use crate::gateways::Gateways;
 use crate::lane::{Lane, Outcomes, Ticket};
 use crate::wire::Offer;
 
-/// The way in which a shard takes writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
-    Lane,
-    /// The shard is below the feature level of lanes, so inner sessions run the writes.
-    Sessions,
-    /// No node of the shard has said it yet.
-    Unknown,
-}
-
 #[derive(Debug)]
 pub(crate) struct Lanes<K> {
     /// This node's id and incarnation.
@@ -42,26 +32,28 @@ impl<K: Copy + Ord> Lanes<K> {
         }
     }
 
-    /// Returns the way to a shard, and opens its lane if that is possible.
+    /// Opens the lane to a shard if needed. Returns false if no node of the shard has offered one yet.
     #[inline]
-    pub(crate) fn way(&mut self, place: &Place<'_>, far: &mut Gateways, shard: ShardId) -> Way {
-        match self.open.contains_key(&shard) {
-            true => Way::Lane,
-            false => self.find_way(place, far, shard),
-        }
+    pub(crate) fn try_open(
+        &mut self,
+        place: &Place<'_>,
+        far: &mut Gateways,
+        shard: ShardId,
+    ) -> bool {
+        !far.outdated.contains(&shard)
+            && (self.open.contains_key(&shard) || self.open_new(place, far, shard))
     }
 
-    fn find_way(&mut self, place: &Place<'_>, far: &mut Gateways, shard: ShardId) -> Way {
+    fn open_new(&mut self, place: &Place<'_>, far: &mut Gateways, shard: ShardId) -> bool {
         let (node, incarnation) = self.node;
         let outbound = far.choose(place, shard).and_then(|id| far.get(id));
-        match outbound.map(|it| (it.offer, it.is_of_old_release)) {
-            Some((Some(Offer::Lane(terms)), _)) if is_listed(place, shard, terms.identity) => {
+        match outbound.and_then(|it| it.offer) {
+            Some(Offer::Lane(terms)) if is_listed(place, shard, terms.identity) => {
                 let gateway = gateway_id(place.state.identity(), node, terms.identity);
                 (self.open).insert(shard, Lane::new(shard, terms, gateway, incarnation));
-                Way::Lane
+                true
             }
-            Some((Some(Offer::Sessions), _) | (None, true)) => Way::Sessions,
-            _ => Way::Unknown,
+            _ => false,
         }
     }
 
@@ -130,7 +122,7 @@ impl<K: Copy + Ord> Lanes<K> {
                 .extend(returns.into_iter().filter(|_| is_removed));
         }
         if !self.orphans.is_empty()
-            && self.way(place, far, ShardId::FIRST) == Way::Lane
+            && self.try_open(place, far, ShardId::FIRST)
             && let Some(lane) = self.open.get_mut(&ShardId::FIRST)
         {
             for note in self.orphans.drain(..) {

@@ -21,8 +21,9 @@
 //! - **Bounds.** Each client has a window of requests, and each inner connection one of replies. So a slow client
 //!   or shard holds up nobody else. Large replies to reads wait at their shard until the client has read earlier ones.
 //!
-//! MIGRATE, and all writes to a shard below feature level 6, use inner connections. If the far node dies, such a
-//! write gets `UNCERTAIN`. The client is then disconnected, because its next write could overtake that one.
+//! MIGRATE, and a transaction with a search, use inner connections. If the far node dies, such a write gets
+//! `UNCERTAIN`. The client is then disconnected, because its next write could overtake that one. If the far node
+//! itself answers `UNCERTAIN`, the client's later writes and watches stay on that connection, for the same reason.
 //!
 //! # What goes where
 //!

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{PopId, UnblockReply, WaitNote};
-use shards::loans::BEHIND_MS_MAX;
-use shards::{Overview, ShardId, ShardView};
+use shards::{Overview, ShardId};
 
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
 use crate::client::{Client, Shared};
@@ -12,7 +11,7 @@ use crate::gateways::{Ended, Gateways, row_of};
 use crate::heard::HeardShards;
 use crate::job::Job;
 use crate::lane::PopEvent;
-use crate::lanes::{Lanes, Way};
+use crate::lanes::Lanes;
 use crate::lent::LentKeys;
 use crate::request::{Pipelining, Request};
 use crate::routes::Routes;
@@ -126,16 +125,14 @@ impl<K: Copy + Ord> Relay<K> {
                 origins: BTreeMap::new(),
                 lent: LentKeys::default(),
                 successors: Successors::default(),
-                early_homes: Vec::new(),
                 heard: HeardShards::default(),
                 silent: Vec::new(),
                 is_backed_up: false,
-                may_any_borrow: false,
+                may_borrow: false,
                 may_stretch: false,
                 favoured: None,
                 chain_count: 0,
                 scripts: Scripts::default(),
-                wants_totals: false,
                 lanes: Lanes::new(node, incarnation),
                 redirect_count: 0,
                 crossing_count: 0,
@@ -166,36 +163,22 @@ impl<K: Copy + Ord> Relay<K> {
         self
     }
 
-    /// Takes the shards' clocks. A home without a credit is asked for no loan while the borrower is far behind it.
-    pub fn follow_clocks(&mut self, overview: Option<&Overview>) {
+    /// Learns which shards are silent, and which are below [`levels::OLDEST_SERVED`].
+    pub fn follow_overview(&mut self, overview: Option<&Overview>) {
         let shards = overview.map_or(&[][..], |it| &it.shards);
-        let borrower = shards.iter().find(|it| it.number == ShardId::FIRST);
-        let is_early = |home: &&ShardView| {
-            home.level < levels::CREDITS
-                && borrower.is_some_and(|it| {
-                    home.clock_off_ms.saturating_sub(it.clock_off_ms) > BEHIND_MS_MAX
-                })
-        };
-        let has_credits = overview.is_some() && shards.iter().all(|it| it.level >= levels::CREDITS);
-        let silent = shards
-            .iter()
-            .filter(|it| !it.is_heard())
-            .map(|it| it.number);
-        let unknown = borrower.is_none().then_some(ShardId::FIRST);
-        self.shared.silent = silent.chain(unknown).filter(|_| has_credits).collect();
+        let silent = shards.iter().filter(|it| !it.is_heard());
+        let lacks_first = overview.is_some() && shards.iter().all(|it| it.number != ShardId::FIRST);
+        let unknown = lacks_first.then_some(ShardId::FIRST);
+        self.shared.silent = silent.map(|it| it.number).chain(unknown).collect();
         self.shared.heard = HeardShards::of(shards);
-        self.shared.early_homes = shards.iter().filter(is_early).map(|it| it.number).collect();
+        let outdated = shards.iter().filter(|it| it.level < levels::OLDEST_SERVED);
+        self.shared.gateways.outdated = outdated.map(|it| it.number).collect();
     }
 
-    /// Says whether all shards can borrow. Until then, only the first one does.
+    /// Says whether the relay may ask for loans. Until then, the operations that need them wait.
     #[inline]
-    pub fn let_any_borrow(&mut self, may_any_borrow: bool) {
-        self.shared.may_any_borrow = may_any_borrow;
-    }
-
-    /// Says whether all shards can reduce their own groups. Call it before a search.
-    pub fn want_totals(&mut self, wants_totals: bool) {
-        self.shared.wants_totals = wants_totals;
+    pub fn let_borrow(&mut self, may_borrow: bool) {
+        self.shared.may_borrow = may_borrow;
     }
 
     /// Takes the number of flushes of scripts that this node has applied. Call it before a request with a script.
@@ -278,7 +261,7 @@ impl<K: Copy + Ord> Relay<K> {
         let (row, client) = self
             .clients
             .find_or_insert(key, |row| Client::new(key, row));
-        if !client.may_start((shared, place), &request, pipelining.runs_alone) {
+        if !client.may_start(&request, pipelining.runs_alone) {
             return false;
         }
         self.request_count += 1;
@@ -397,12 +380,12 @@ impl<K: Copy + Ord> Relay<K> {
         let Shared {
             lanes, gateways, ..
         } = &mut self.shared;
-        let way = lanes.way(place, gateways, shard);
+        let has_lane = lanes.try_open(place, gateways, shard);
         if let Some(lane) = lanes.open.get_mut(&shard) {
             // Any first batch does that.
             lane.push_note(WaitNote::Forget(kv::WaitId(0)));
         }
-        way != Way::Unknown
+        has_lane
     }
 
     /// Notes that a client has read all its replies, so that more may come.

@@ -31,7 +31,7 @@ pub struct Request<'a> {
 pub struct Pipelining {
     pub order: PipelineOrder,
     /// Replaces [`Request::runs_alone`]. It may also be false for a command that is a joint read, and for a write
-    /// transaction that has no watches and names all its keys. All shards then need [`levels::CHAINED_TRANSACTIONS`].
+    /// transaction that has no watches and names all its keys.
     pub runs_alone: bool,
     /// True if its keys may be lent only to save rounds.
     pub may_move: bool,

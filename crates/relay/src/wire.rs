@@ -10,7 +10,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 pub(crate) enum Offer {
     /// The node is catching up, or its shard has no users yet.
     Wait,
-    /// The shard is below the feature level of lanes.
+    /// Release 0.8.0 offers this below [`levels::RELAYED_BATCHES`]. The relay treats it as [`Offer::Wait`].
     Sessions,
     Lane(Terms),
 }

@@ -9,8 +9,8 @@ use super::Runner;
 impl Runner<'_> {
     /// Returns the slots or keys for which a relay wants the current read.
     #[inline]
-    pub(super) fn wanted_cover(&self, spec: &CommandSpec, store: &Store) -> Option<Arc<Extent>> {
-        if !spec.key_specs.is_empty() || !store.names_lent_keys() {
+    pub(super) fn wanted_cover(&self, spec: &CommandSpec) -> Option<Arc<Extent>> {
+        if !spec.key_specs.is_empty() {
             return None;
         }
         Some(self.connection()?.inner()?.cover.as_ref()?.wanted.clone())

@@ -91,8 +91,6 @@ impl Runner<'_> {
         let may_borrow = |script: &Command<'_>| {
             let spec = COMMANDS.by_id(script.id);
             spec.is_some_and(|it| matches!(it.bound, kv::Bound::Script))
-                && store.may_borrow()
-                && self.gateway.old_shard().is_none()
         };
         let has_left_slot = || {
             [

@@ -174,7 +174,7 @@ impl<'a> Runner<'a> {
         if let Some(connection) = self.connection() {
             (read.is_no_touch, read.is_relayed) = (connection.no_touch, connection.uses_marks());
         }
-        let wanted = self.wanted_cover(spec, group.store());
+        let wanted = self.wanted_cover(spec);
         let small_bytes_max = self
             .small_bytes_max()
             .filter(|_| self.may_start_again(spec));

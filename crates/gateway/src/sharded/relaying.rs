@@ -20,9 +20,7 @@ pub(crate) struct Relaying {
     pub(super) links: Vec<(String, Vec<u8>)>,
     /// True once the relay has this node's zone.
     knows_zone: bool,
-    /// True if all shards keep a transaction in order with the other requests of its pipeline.
-    pub(crate) chains_transactions: bool,
-    /// The time from which that, and the health of the shards, must be checked again.
+    /// The time from which the health of the shards must be checked again.
     pub(crate) next_survey_us: u64,
 }
 
@@ -37,7 +35,6 @@ impl Relaying {
             broken: Vec::new(),
             links: Vec::new(),
             knows_zone: false,
-            chains_transactions: false,
             next_survey_us: 0,
         })
     }

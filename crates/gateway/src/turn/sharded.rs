@@ -5,7 +5,7 @@ mod relay;
 mod sequels;
 
 use kv::{CommandId, SHARD_COMMON, SHARD_FEED, SHARD_LOAN, SHARD_STEP};
-use shards::{Output, ShardView};
+use shards::Output;
 
 use crate::node::{Gateway, Node};
 use crate::sharded::all_shards::ForClients;
@@ -45,12 +45,6 @@ impl Gateway {
     /// Returns the borrowed keys for which reads of several streams wait, a few times in each lease.
     pub fn take_awaited_loans(&mut self, store: &kv::Store) -> Vec<Vec<u8>> {
         self.blocked.streams.take_report(store, self.now.mono_us)
-    }
-
-    /// Returns a shard that may still have a node of an older release, as far as this node knows.
-    pub(crate) fn old_shard(&self) -> Option<&ShardView> {
-        let mut views = self.shards_overview()?.shards.iter();
-        views.find(|it| it.level < levels::CENSUS)
     }
 
     fn exchange_with_all_shards(&mut self, group: &group::Group) {

@@ -13,7 +13,7 @@ use crate::runtime::indexes::Extent;
 use crate::runtime::{Budget, CommandSpec, ReadContext, ReadEnv, ReadOutcome};
 use crate::work::{Meter, meter};
 
-/// The note behind the reply to such a command. Release 0.4.0 sends only the first two fields.
+/// The note behind the reply to such a command. That of a flush has only the first two fields.
 #[derive(Debug, Default, BorshSerialize, BorshDeserialize)]
 #[non_exhaustive]
 pub struct CoverNote {
@@ -26,11 +26,6 @@ pub struct CoverNote {
 }
 
 impl Store {
-    /// Returns true if this shard answers with a [`CoverNote`].
-    pub fn names_lent_keys(&self) -> bool {
-        self.feature_level() >= levels::COVERS
-    }
-
     /// Runs in place of a command. Lists those of some keys that this shard has, and that the command selects.
     pub fn list_held_keys(
         &self,

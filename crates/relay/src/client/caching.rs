@@ -1,7 +1,6 @@
 //! Makes a client's inner connections track its keys: see [`crate::tracking`].
 
 use crate::channel::{Control, Place};
-use crate::replies;
 use crate::tracking::{Changes, TrackedKeys, Tracking};
 
 use super::{Client, Shared};
@@ -47,28 +46,14 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    /// Returns `None` while it is unknown whether the node of a connection can track the keys of a job. Otherwise
-    /// returns the error if it cannot.
-    pub(super) fn tracking_refusal(
-        &self,
-        shared: &mut Shared<K>,
-        index: usize,
-        job: usize,
-    ) -> Option<Option<Vec<u8>>> {
+    /// Returns true if a tracked read must wait until the node of a connection has answered. A tracked connection to a
+    /// dead node would empty the client's cache.
+    pub(super) fn awaits_node(&self, shared: &mut Shared<K>, index: usize, job: usize) -> bool {
         if self.tracking.is_none() || self.jobs[job].is_write {
-            return Some(None);
+            return false;
         }
-        let connection = &self.connections[index];
-        let outbound = shared.gateways.get(connection.channel)?;
-        let error = || {
-            replies::error(format_args!(
-                "ERR a node of shard {} is too old for client-side caching on the ordinary port, nothing was \
-                 read; upgrade it, or use a cluster client on the direct port",
-                connection.shard
-            ))
-        };
-        (outbound.offer.is_some() || outbound.is_of_old_release)
-            .then(|| outbound.is_of_old_release.then(error))
+        let outbound = shared.gateways.get(self.connections[index].channel);
+        outbound.is_none_or(|it| it.offer.is_none())
     }
 
     /// Returns the frame that makes a connection track, unless it does so already or need not.

@@ -36,7 +36,7 @@ pub(super) struct Connection {
     pub(super) sent_us: u64,
     pub(super) inbox: Inbox,
     pub(super) has_context: bool,
-    /// True if its session holds watches, as it does in a shard without a lane.
+    /// True if its session holds watches, as that of a pinned connection does.
     pub(super) is_watching: bool,
     /// True if its gateway has answered `UNCERTAIN`. Only that gateway can keep later writes behind that one.
     pub(super) is_pinned: bool,
@@ -106,7 +106,7 @@ impl<K: Copy + Ord> Client<K> {
         connection.sent.push_back(self.jobs.id(at));
         connection.sent_us = place.now_us;
         if matches!(kind, Kind::Blocking(..)) && job.is_write {
-            // A shard without lanes does not report that a pop waits.
+            // A session does not report that a pop waits.
             shared.lanes.out.blocked.push(self.key);
         }
         let attempt = Attempt {

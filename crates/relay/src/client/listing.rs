@@ -9,12 +9,13 @@ use shards::{ShardId, SlotSet};
 
 use crate::channel::Place;
 use crate::lane::Ticket;
-use crate::lanes::Way;
 use crate::replies::{self, contents};
 
-use super::loans::{KEYS_MAX, too_many_keys_error};
 use super::pipeline::At;
 use super::{Client, Shared};
+
+/// The most keys of a listing.
+const KEYS_MAX: usize = 100_000;
 
 impl<K: Copy + Ord> Client<K> {
     /// Asks the owners of some slots for their keys that match a pattern. The part stays unsent.
@@ -34,7 +35,7 @@ impl<K: Copy + Ord> Client<K> {
         let (args, spec) = ([&b"KEYS"[..], &pattern], kv::lookup(b"keys"));
         let id = spec.expect("KEYS has a row").id;
         for (shard, _) in shared.routes.divide(&slots) {
-            if shared.lanes.way(place, &mut shared.gateways, shard) != Way::Lane {
+            if !shared.lanes.try_open(place, &mut shared.gateways, shard) {
                 continue;
             }
             let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
@@ -67,4 +68,11 @@ impl<K: Copy + Ord> Client<K> {
             self.hurry();
         }
     }
+}
+
+fn too_many_keys_error() -> Vec<u8> {
+    replies::error(format_args!(
+        "CROSSSLOT an operation may use {KEYS_MAX} keys of several shards, nothing was read or written; \
+         use fewer at a time, or set split-commands"
+    ))
 }

@@ -6,14 +6,13 @@
 use std::collections::BTreeMap;
 
 use kv::key_slot;
-use kv::routing::{Misses, Refusal};
+use kv::routing::Misses;
 use shards::ShardId;
-use shards::loans::{Anchor, Directive, Entry, Request};
+use shards::loans::{Anchor, Directive, Request};
 
 use crate::channel::Place;
-use crate::job::{FIRST_ANCHOR, Kind, Rank, Span, Target};
+use crate::job::{Kind, Rank, Span, Target};
 use crate::lane::{Answer, Failure, Ticket};
-use crate::lanes::Way;
 use crate::replies;
 
 use super::detour::Detour;
@@ -23,9 +22,6 @@ use super::{Client, Shared};
 
 /// The size of the names in one request for loans. It is half of the lowest `max-entry-size`.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-
-/// The most keys of a listing, and of any operation until any shard may borrow.
-pub(super) const KEYS_MAX: usize = 100_000;
 
 /// A pipeline of this length saves more rounds by optional loans than they cost.
 const LONG_PIPELINE_JOBS: usize = 8;
@@ -41,9 +37,6 @@ const CONTESTED_MISSES_MAX: u32 = 64;
 
 /// A wait [insists](Directive::Insist) once it has asked for keys for this share of its timeout.
 const PATIENCE_PERCENT: u64 = 35;
-
-/// At level 8, the pause between the attempts of a script that adds too much for its borrower, until its key has gone home.
-const OUTGROWN_PAUSE_US: u64 = 200_000;
 
 /// A blocking command that misses after this time has waited, and its keys have left since.
 pub(super) const WAITED_US: u64 = 100_000;
@@ -93,9 +86,7 @@ impl<K: Copy + Ord> Client<K> {
         at: At,
     ) -> (Anchor, bool) {
         let span = self.jobs.part(at).span.as_deref();
-        let Some(span) = span.filter(|_| shared.may_any_borrow) else {
-            return (FIRST_ANCHOR, false);
-        };
+        let span = span.expect("the part has a span");
         let own = span.anchor(&shared.routes, place.state, None);
         let is_free = |it: &ShardId| {
             at.0 > 0 && span.crosses && !span.stays_home && !shared.silent.contains(it)
@@ -123,33 +114,33 @@ impl<K: Copy + Ord> Client<K> {
             && crossing(at.0 - 1).is_some_and(|it| Some(it.shard) == self.borrower)
     }
 
-    /// Asks for the keys of a part, which stays unsent. Returns its reply if the shards cannot lend.
+    /// Asks for the keys of a part, which stays unsent.
     pub(super) fn borrow(
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         at: At,
         anchor: Anchor,
-    ) -> Option<Vec<u8>> {
-        let insists = self.insists(shared, place, (at, anchor.shard));
+    ) {
+        let insists = self.insists(place, at);
         self.claim_turn((shared, place), at, anchor.shard);
-        let (span, borrower) = (self.jobs.span_mut(at)?, anchor.shard);
-        if span.key_count() > KEYS_MAX && !shared.may_any_borrow {
-            return Some(too_many_keys_error());
-        }
+        let borrower = anchor.shard;
+        let Some(span) = self.jobs.span_mut(at) else {
+            return;
+        };
         if at.0 == 0 {
             self.pace.note_attempt(place.now_us);
             span.asking_since_us.get_or_insert(place.now_us);
         }
+        if !shared.may_borrow {
+            return;
+        }
         let sources = span.sources(&shared.routes, borrower);
         for shard in sources.iter().copied().chain([borrower]) {
             span.shard = shard;
-            match shared.lanes.way(place, &mut shared.gateways, shard) {
-                Way::Lane if shared.early_homes.contains(&shard) => return None,
-                Way::Lane => {}
-                // The homes tell the client that they lend nothing to it.
-                Way::Unknown if shard == borrower && shared.silent.contains(&shard) => {}
-                Way::Unknown => return None,
-                Way::Sessions => return Some(replies::error(Refusal::CrossSlot)),
+            // The homes tell the client that they lend nothing to it.
+            let is_silent_borrower = shard == borrower && shared.silent.contains(&shard);
+            if !shared.lanes.try_open(place, &mut shared.gateways, shard) && !is_silent_borrower {
+                return;
             }
         }
         self.borrower = Some(borrower);
@@ -165,7 +156,7 @@ impl<K: Copy + Ord> Client<K> {
         // No part waits for these answers. They tell the homes of the keys that return, and ask for the successors.
         let mut notes = BTreeMap::<(ShardId, u64), Vec<_>>::new();
         for (source, keys) in needed {
-            for key in keys.iter().take_while(|_| shared.may_any_borrow) {
+            for key in &keys {
                 let home = shared.routes.owner(key_slot(&key.0));
                 if home != source && anchor.weight > 0 {
                     notes
@@ -179,28 +170,25 @@ impl<K: Copy + Ord> Client<K> {
         }
         for key in successors {
             let home = shared.routes.owner(key_slot(&key));
-            if home != borrower && !shared.early_homes.contains(&home) {
+            if home != borrower {
                 notes.entry((home, 0)).or_default().push((key, access));
             }
         }
         for ((home, needed_count), keys) in notes {
-            if shared.lanes.way(place, &mut shared.gateways, home) == Way::Lane {
+            if shared.lanes.try_open(place, &mut shared.gateways, home) {
                 let request = (request(keys, needed_count), insists);
                 self.ask(shared, (home, None), request, place.now_us);
             }
         }
-        None
     }
 
     /// Returns true if a wait has lost its keys for so long that heavier ones must follow them. Two waits would
-    /// otherwise take a key from each other until its journeys outweigh their streams. Other parts claim a turn, if
-    /// their anchor has the level for that.
-    fn insists(&self, shared: &Shared<K>, place: &Place<'_>, (at, anchor): (At, ShardId)) -> bool {
+    /// otherwise take a key from each other until its journeys outweigh their streams. Other parts claim a turn.
+    fn insists(&self, place: &Place<'_>, at: At) -> bool {
         let is_blocking = matches!(self.jobs[at.0].kind, Kind::Blocking(..));
-        let lacks_turns = shared.heard.lacks_level(anchor, levels::KEY_TURNS);
         self.jobs.part(at).span.as_deref().is_some_and(|span| {
             (span.asking_since_us).is_some_and(|it| place.now_us >= it + patience_us(place))
-                && (is_blocking || (lacks_turns && span.miss_count > CONTESTED_MISSES_MAX / 2))
+                && is_blocking
                 && !span.is_large()
         })
     }
@@ -217,17 +205,10 @@ impl<K: Copy + Ord> Client<K> {
             Some(at) => Ticket::Loan(self.key, self.jobs.id(at)),
             None => Ticket::Note(self.key),
         };
-        let needed_count = request.needed_count;
         for keys in in_requests(request.keys, |(key, _)| key.len()) {
-            let entry = match shared.may_any_borrow {
-                true if insists && shared.heard.has_level(source, levels::SETTLING) => {
-                    Directive::Insist(Request { keys, ..request }).encode()
-                }
-                true => Directive::Gather(Request { keys, ..request }).encode(),
-                false => {
-                    let keys = keys.into_iter().map(|(key, _)| key).collect();
-                    Entry::Lend { keys, needed_count }.encode()
-                }
+            let entry = match insists {
+                true => Directive::Insist(Request { keys, ..request }).encode(),
+                false => Directive::Gather(Request { keys, ..request }).encode(),
             };
             shared.lanes.push_loan_entry(source, ticket, &entry, now_us);
             at.into_iter().for_each(|at| self.jobs.ask(at));
@@ -313,16 +294,12 @@ impl<K: Copy + Ord> Client<K> {
                 }
             }
             let (has_crossed, has_outgrown) = (span.crosses, misses.weight > 0);
-            let may_release = misses.keys.keys().any(|key| misses.is_of_pipeline(key));
             span.learn(shard, misses, &mut shared.lent, place.now_us);
-            if has_outgrown && !may_release {
-                span.paused_until_us = place.now_us + OUTGROWN_PAUSE_US;
-            }
             if has_outgrown || (span.crosses && !has_crossed) {
                 // Each such script would stop a stretch, and leave its declared keys where it cannot use them.
                 self.stretch.rest(place.now_us);
             }
-            self.stretch.must_end |= has_outgrown && may_release;
+            self.stretch.must_end |= has_outgrown;
             self.count_miss((shared, place), at, waited_us);
         }
         self.bounce(at, waited_us);
@@ -424,13 +401,6 @@ fn patience_us(place: &Place<'_>) -> u64 {
 fn may_hurry(span: &Span, is_key_kept: bool) -> bool {
     span.miss_count <= HURRIED_MISSES_MAX
         || (span.is_contested() && !is_key_kept && span.miss_count <= CONTESTED_MISSES_MAX)
-}
-
-pub(super) fn too_many_keys_error() -> Vec<u8> {
-    replies::error(format_args!(
-        "CROSSSLOT an operation may use {KEYS_MAX} keys of several shards, nothing was read or written; \
-         use fewer at a time, or set split-commands"
-    ))
 }
 
 /// Corrects the routes of the slots that a shard has denied to own.

@@ -87,15 +87,13 @@ pub(crate) struct Shared<K> {
     pub(crate) origins: BTreeMap<K, String>,
     pub(crate) lent: LentKeys,
     pub(crate) successors: Successors,
-    /// The homes whose log's time is so far ahead that their lent keys would be down for long.
-    pub(crate) early_homes: Vec<ShardId>,
     pub(crate) heard: HeardShards,
-    /// The shards that are silent, if all homes would tell a client so.
+    /// The shards that are known to be silent. A home refuses to lend to them.
     pub(crate) silent: Vec<ShardId>,
     /// See [`Clients::is_backed_up`](crate::Clients::is_backed_up).
     pub(crate) is_backed_up: bool,
-    /// False while only the first shard borrows.
-    pub(crate) may_any_borrow: bool,
+    /// See [`Relay::let_borrow`](crate::Relay::let_borrow).
+    pub(crate) may_borrow: bool,
     /// True while the shards are well enough for the loans of a [`Stretch`].
     pub(crate) may_stretch: bool,
     /// The shard in which other nodes' stretches use the same keys, and the time until which that counts.
@@ -103,8 +101,6 @@ pub(crate) struct Shared<K> {
     /// The number of clients that have got a chain.
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,
-    /// True if all shards are known to reduce their own groups of a search.
-    pub(crate) wants_totals: bool,
     pub(crate) lanes: Lanes<K>,
     pub(crate) redirect_count: u64,
     pub(crate) crossing_count: u64,
@@ -142,7 +138,7 @@ pub(crate) struct Client<K> {
     chain: u64,
     /// The shard in which its last operation over several slots has run, or will.
     borrower: Option<ShardId>,
-    /// The keys that it watches in shards that have lanes. A version is valid in all shards.
+    /// The keys that it watches, unless a pinned connection holds them. A version is valid in all shards.
     watches: Vec<Watch>,
     /// True if a watch of this client is not in force.
     has_lost_watch: bool,
@@ -259,12 +255,7 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
-    pub(crate) fn may_start(
-        &self,
-        (shared, place): (&mut Shared<K>, &Place<'_>),
-        request: &Request<'_>,
-        runs_alone: bool,
-    ) -> bool {
+    pub(crate) fn may_start(&self, request: &Request<'_>, runs_alone: bool) -> bool {
         match self.jobs.joint_read() {
             _ if self.is_doomed => false,
             _ if self.is_idle() => true,
@@ -273,7 +264,7 @@ impl<K: Copy + Ord> Client<K> {
             None => {
                 !request.is_joint_read
                     && self.has_room()
-                    && self.may_follow(shared, place, request.operation.is_write())
+                    && self.may_follow(request.operation.is_write())
             }
         }
     }
@@ -343,8 +334,6 @@ impl<K: Copy + Ord> Client<K> {
             state: place.state,
             connected: &|| self.connected_shards(),
             has_watches: request.has_watches || !request.own_watches.is_empty(),
-            has_level_7: shared.may_any_borrow,
-            wants_totals: shared.wants_totals,
             now_us: place.now_us,
         };
         let mut job = Job::new(&request.operation, request.need, setting);
@@ -362,7 +351,7 @@ impl<K: Copy + Ord> Client<K> {
             if request.crosses && job.rank != Rank::Barrier {
                 job.slots = slots_of(spec, args);
             }
-            if job.is_ranked_by_setting && job.is_plain_read() && shared.may_any_borrow {
+            if job.is_ranked_by_setting && job.is_plain_read() {
                 job.read_hash = hash_of_only_key(spec, args);
                 self.sweeps.is_collecting |= is_followed && self.is_idle();
             }

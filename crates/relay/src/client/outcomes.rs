@@ -182,12 +182,6 @@ impl<K: Copy + Ord> Client<K> {
         {
             return self.jobs.bounce(at, Some(reply));
         }
-        if lacks_memory
-            && shared.heard.lacks_level(shard, levels::PIPELINE_RETURNS)
-            && self.retry_at_home(place, at, &reply)
-        {
-            return;
-        }
         if self.jobs.counts().bounced > 0 && !lacks_memory && !self.settle_overtaken(at) {
             return self.jobs.bounce(at, None);
         }
@@ -260,7 +254,7 @@ impl<K: Copy + Ord> Client<K> {
                     Some(reply) => self.jobs.finish(at, reply),
                     None if !is_write => return false,
                     None if shares_target => self.jobs.finish(at, replies::error(OVERTAKEN)),
-                    // Only a shard without lanes gets here. It keeps the order within each slot.
+                    // Only a write on an inner connection gets here. That keeps the order within each slot.
                     None => {}
                 }
             }

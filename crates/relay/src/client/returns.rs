@@ -19,7 +19,6 @@ use smallvec::SmallVec;
 use crate::channel::Place;
 use crate::job::{Job, Kind, Stage};
 use crate::lane::{Answer, Ticket};
-use crate::lanes::Way;
 use crate::replies;
 
 use super::loans::in_requests;
@@ -109,10 +108,6 @@ impl<K: Copy + Ord> Client<K> {
         for span in
             spans.filter(|it| it.has_run && !it.crosses && (is_write || it.stretch_count > 0))
         {
-            let shard = span.shard;
-            if shared.heard.lacks_level(shard, levels::PIPELINE_RETURNS) {
-                continue;
-            }
             for (key, borrower) in span.take_pipeline_loans(&mut shared.lent) {
                 let pair = (borrower, shared.routes.owner(key_slot(&key)));
                 let returns = self.returns.get_or_insert_default();
@@ -198,15 +193,12 @@ impl<K: Copy + Ord> Client<K> {
             Answer::Reply(reply, index) => (reply, index),
             _ => Default::default(),
         };
-        // A shard below the level of these records keeps its keys for a while, as its release did.
-        let is_too_old = reply.starts_with(b"-ERR ");
         step.has_failed |= reply.is_empty() || replies::is_error(&reply);
         if step.open_count > 0 {
             return;
         }
         let numbers = piece_numbers(&reply).filter(|_| !step.has_failed);
         match (step.awaited, numbers) {
-            _ if is_too_old => _ = returns.running.remove(&pair),
             (None, Some((made, _))) => (step.awaited, step.attempt_count) = (Some(made), 0),
             (Some(awaited), Some((_, taken))) if taken >= awaited => {
                 returns.running.remove(&pair);
@@ -237,7 +229,7 @@ impl<K: Copy + Ord> Client<K> {
             }
         }
         for (borrower, keys) in loans {
-            if shared.lanes.way(place, &mut shared.gateways, borrower) == Way::Lane {
+            if shared.lanes.try_open(place, &mut shared.gateways, borrower) {
                 release((shared, place), borrower, Ticket::Note(self.key), keys);
             }
         }
@@ -270,7 +262,7 @@ impl<K: Copy + Ord> Client<K> {
                 late.push((pair, shard, (place.now_us - step.began_us) / 1_000));
                 return false;
             }
-            if shared.lanes.way(place, &mut shared.gateways, shard) != Way::Lane {
+            if !shared.lanes.try_open(place, &mut shared.gateways, shard) {
                 return true;
             }
             let ticket = Ticket::Return(self.key, pair);

@@ -9,7 +9,6 @@ use shards::{ShardId, Status};
 
 use crate::channel::Place;
 use crate::job::{Join, Kind, Path, Target, rewrite};
-use crate::lanes::Way;
 use crate::replies;
 use crate::routes::Routes;
 
@@ -59,12 +58,7 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Returns true if a request can keep its place behind those in flight.
     #[inline]
-    pub(super) fn may_follow(
-        &self,
-        shared: &mut Shared<K>,
-        place: &Place<'_>,
-        is_write: bool,
-    ) -> bool {
+    pub(super) fn may_follow(&self, is_write: bool) -> bool {
         if !is_write {
             // No session tracks the keys of a read in the log.
             let has_logged = || self.jobs.has_sent(|path| matches!(path, Path::Lane(_)));
@@ -73,9 +67,7 @@ impl<K: Copy + Ord> Client<K> {
         if self.sweeps.is_collecting || (self.tracking.is_some() && self.jobs.has_unsent()) {
             return false;
         }
-        let (lanes, far) = (&mut shared.lanes, &mut shared.gateways);
-        let mut busy = self.connections.iter().filter(|it| !it.sent.is_empty());
-        busy.all(|it| lanes.way(place, far, it.shard) == Way::Sessions)
+        self.connections.iter().all(|it| it.sent.is_empty())
     }
 
     /// Sends a waiting part if the order allows it, and its shard is not `busy` with an earlier round.
@@ -201,13 +193,13 @@ impl<K: Copy + Ord> Client<K> {
             if only.is_none() {
                 span.is_loan_optional = is_optional;
                 span.pause_if_large(place.now_us);
-                let error = self.borrow((shared, place), at, anchor);
-                return Err(error.map_or(Choice::Wait, Choice::Reply));
+                self.borrow((shared, place), at, anchor);
+                return Err(Choice::Wait);
             }
             if only != Some(anchor.shard) && self.borrower == Some(anchor.shard) {
                 span.is_loan_optional = true;
                 // Without these loans, it runs where its keys are once it is the oldest job.
-                _ = self.borrow((shared, place), at, anchor);
+                self.borrow((shared, place), at, anchor);
                 return Err(Choice::Wait);
             }
         }
@@ -243,22 +235,18 @@ impl<K: Copy + Ord> Client<K> {
         let is_logging =
             self.jobs.counts().open_writes > 0 || self.jobs.has_sent(|it| it == Path::Lane(shard));
         let wants_lane = job.is_data && (is_logging || job.selects || needs_log);
-        let way = match (wants_lane || is_watch) && !is_bound {
-            true => shared.lanes.way(place, &mut shared.gateways, shard),
-            false => Way::Sessions,
-        };
-        match way {
-            Way::Lane if !is_watch => Choice::Lane(shard),
-            _ if matches!(job.kind, Kind::Unblock) => Choice::Reply(b":0\r\n".to_vec()),
-            Way::Unknown => Choice::Wait,
-            _ if job.selects => Choice::Reply(replies::error(Refusal::TwoDatabases)),
-            _ => match self.connect(shared, place, shard) {
-                None => Choice::Wait,
-                Some(index) => match self.tracking_refusal(shared, index, job_at) {
-                    Some(None) => Choice::Connection(index, way == Way::Lane),
-                    Some(Some(error)) => Choice::Reply(error),
-                    None => Choice::Wait,
-                },
+        let needs_lane = (wants_lane || is_watch) && !is_bound;
+        let has_lane = needs_lane && shared.lanes.try_open(place, &mut shared.gateways, shard);
+        match () {
+            () if has_lane && !is_watch => Choice::Lane(shard),
+            () if matches!(job.kind, Kind::Unblock) => Choice::Reply(b":0\r\n".to_vec()),
+            () if needs_lane && !has_lane => Choice::Wait,
+            () if job.selects => Choice::Reply(replies::error(Refusal::TwoDatabases)),
+            () => match self.connect(shared, place, shard) {
+                Some(index) if !self.awaits_node(shared, index, job_at) => {
+                    Choice::Connection(index, has_lane)
+                }
+                _ => Choice::Wait,
             },
         }
     }
@@ -275,11 +263,12 @@ impl<K: Copy + Ord> Client<K> {
         match (self.watches.is_empty(), watching.next(), watching.next()) {
             _ if self.has_lost_watch => {}
             (true, Some(index), None) => return Choice::Connection(index, false),
-            (false, None, _) => match shared.lanes.way(place, &mut shared.gateways, shard) {
-                Way::Lane => return Choice::Lane(shard),
-                Way::Unknown => return Choice::Wait,
-                Way::Sessions => {}
-            },
+            (false, None, _) => {
+                return match shared.lanes.try_open(place, &mut shared.gateways, shard) {
+                    true => Choice::Lane(shard),
+                    false => Choice::Wait,
+                };
+            }
             _ => {}
         }
         let mut null = Vec::new();

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use kv::routing::Misses;
 use shards::loans::{Anchor, LARGE_KEY_COUNT};
 use shards::{ShardId, Status};
@@ -15,10 +14,8 @@ use smallvec::SmallVec;
 
 use crate::channel::Place;
 use crate::job::{Kind, Path, Rank, Stage};
-use crate::lanes::Way;
 
 use super::order::Paths;
-use super::pipeline::At;
 use super::{Client, Shared};
 
 /// The loans of a stretch must save this many rounds, and one round for each so many jobs that ask.
@@ -39,9 +36,6 @@ const FAVOUR_US: u64 = 60_000_000;
 
 /// The time without stretches for a client whose loans have done harm.
 const REST_US: u64 = 10_000_000;
-
-/// A small key is back at home after this time, because a command on one slot renews no loan.
-const RETURN_US: u64 = 2_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Stretch {
@@ -147,24 +141,8 @@ impl<K: Copy + Ord> Client<K> {
         (is_long || self.stretch.has_message) && self.may_stretch(shared, now_us)
     }
 
-    /// Bounces a part that has lacked memory at its borrower, once. It runs again when its keys are back. From
-    /// [`levels::PIPELINE_RETURNS`], a full borrower answers with a miss instead.
-    #[cold]
-    pub(super) fn retry_at_home(&mut self, place: &Place<'_>, at: At, reply: &Bytes) -> bool {
-        let span = self.jobs.span_mut(at);
-        let Some(span) = span.filter(|it| it.stretch_count > 0 && !it.crosses && it.has_loans())
-        else {
-            return false;
-        };
-        (span.stretch_count, span.stays_home) = (0, true);
-        span.paused_until_us = place.now_us + RETURN_US.min(place.timeout_us / 2);
-        self.stretch.rest(place.now_us);
-        self.jobs.bounce(at, Some(reply.clone()));
-        true
-    }
-
     fn may_stretch(&self, shared: &Shared<K>, now_us: u64) -> bool {
-        shared.may_stretch && shared.may_any_borrow && now_us >= self.stretch.rests_until_us
+        shared.may_stretch && shared.may_borrow && now_us >= self.stretch.rests_until_us
     }
 
     /// Returns false if the next round should plan again, because a shard has not answered yet.
@@ -203,7 +181,7 @@ impl<K: Copy + Ord> Client<K> {
         }
         let mut has_lanes = true;
         for shard in votes.keys() {
-            has_lanes &= shared.lanes.way(place, &mut shared.gateways, *shard) == Way::Lane;
+            has_lanes &= shared.lanes.try_open(place, &mut shared.gateways, *shard);
         }
         if !has_lanes {
             return false;
@@ -213,7 +191,7 @@ impl<K: Copy + Ord> Client<K> {
             let at = (member.job, 0);
             let span = self.span_of(member.shard, at);
             (span.is_loan_optional, span.stretch_count) = (true, span.stretch_count + 1);
-            _ = self.borrow((shared, place), at, Anchor { shard, weight: 0 });
+            self.borrow((shared, place), at, Anchor { shard, weight: 0 });
         }
         true
     }

@@ -12,7 +12,6 @@ use shards::loans::{Directive, Turn};
 use crate::channel::Place;
 use crate::job::Kind;
 use crate::lane::Ticket;
-use crate::lanes::Way;
 
 use super::loans::in_requests;
 use super::pipeline::At;
@@ -59,8 +58,8 @@ impl<K: Copy + Ord> Client<K> {
         };
         let home = |key: &[u8]| shared.routes.owner(key_slot(key));
         for shard in BTreeSet::from_iter(span.keys().map(|key| home(key)).chain([anchor])) {
-            if !shared.heard.has_level(shard, levels::KEY_TURNS)
-                || shared.lanes.way(place, &mut shared.gateways, shard) != Way::Lane
+            if shared.heard.is_silent(shard)
+                || !shared.lanes.try_open(place, &mut shared.gateways, shard)
             {
                 continue;
             }

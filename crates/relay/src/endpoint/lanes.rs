@@ -126,15 +126,13 @@ fn batch_bytes_max(group: &Group, relay_count: usize) -> u64 {
 
 fn offer(group: &Group, node: &impl Log) -> Offer {
     let (state, config) = (group.store().shards(), group.config());
-    match group.machine().feature_level() >= levels::RELAYED_BATCHES {
-        true if node.has_users() => Offer::Lane(Terms {
+    match node.has_users() {
+        true => Offer::Lane(Terms {
             identity: state.identity(),
             epoch: state.epoch(),
             leader: group.raft().leader().map(|leader| leader.0),
             batch_bytes_max: config.batch_bytes_max.min(config.entry_bytes_max) as u64,
         }),
-        // The rest of the log may raise the level.
-        false if group.raft().has_applied_current_term() => Offer::Sessions,
-        _ => Offer::Wait,
+        false => Offer::Wait,
     }
 }

@@ -68,7 +68,7 @@ pub trait Sessions {
     /// Makes a session answer its next count or list of keys for an extent, and keep a note on that.
     fn want_cover(&mut self, _session: Self::Id, _wanted: kv::Extent) {}
 
-    /// Takes that note, or the error that replaces it. Returns `None` if the shard does not name its lent keys.
+    /// Takes that note, or the error that replaces it. Returns `None` if the relay has wanted none.
     fn take_cover(&mut self, _session: Self::Id) -> Option<Result<kv::CoverNote, String>> {
         None
     }

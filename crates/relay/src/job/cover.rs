@@ -4,7 +4,7 @@
 //! A note behind each reply names the slots that it covers. The relay asks until it has [covered](super::coverage) each
 //! slot and each lent key once. These commands are not atomic across shards.
 //!
-//! A shard names no lent keys for a flush, or below feature level 7. It recalls them instead.
+//! A shard names no lent keys for a flush. It recalls them instead.
 //!
 //! Each shard orders the keys of a slot by a secret of its own. So a cursor of SCAN names the shard that made it,
 //! above that shard's own cursor. If the slot has moved since, its scan starts again, and may repeat keys.
@@ -45,8 +45,6 @@ pub(crate) struct Cover {
     command: Command,
     args: Vec<Vec<u8>>,
     slots: SlotRange,
-    /// False if the homes must recall their lent keys.
-    follows_keys: bool,
     coverage: Coverage,
     has_run: bool,
     found: Found,
@@ -95,7 +93,6 @@ impl Cover {
             _ => SlotRange::ALL,
         };
         Cover {
-            follows_keys: !matches!(command, Command::Flush { .. }),
             command,
             args: args.iter().map(|arg| arg.to_vec()).collect(),
             slots,
@@ -135,7 +132,8 @@ impl Cover {
             Extent::Slots(slots) => slots.clone(),
             Extent::Keys(_) => SlotSet::default(),
         };
-        let follow = self.follows_keys.then(|| Control::Follow(wanted.clone()));
+        let is_flush = matches!(self.command, Command::Flush { .. });
+        let follow = (!is_flush).then(|| Control::Follow(wanted.clone()));
         [Control::Cover(slots)].into_iter().chain(follow)
     }
 
@@ -149,7 +147,7 @@ impl Cover {
             return error;
         }
         self.has_run = true;
-        let (seeks_keys, mut has_old_shard) = (self.coverage.has_slots(), false);
+        let seeks_keys = self.coverage.has_slots();
         for part in parts {
             let (Stage::Done(both), Target::Shard(shard)) = (&part.stage, part.target) else {
                 continue;
@@ -162,17 +160,11 @@ impl Cover {
             if is_error(note) {
                 return Some(note.to_vec());
             }
-            let (note, is_old) = read_note(contents(note))?;
-            has_old_shard |= is_old;
+            let note = read_note(contents(note))?;
             match seeks_keys {
                 true => self.take_keys(&reply, note.names),
                 false => self.take_slots(shard, &reply, note),
             }
-        }
-        if seeks_keys && has_old_shard && !self.coverage.is_complete() {
-            // That shard may hold the keys, and cannot tell.
-            self.follows_keys = false;
-            (self.coverage, self.found) = (Coverage::new(self.slots), Found::default());
         }
         self.sort_out();
         let is_done = self.coverage.is_complete() && self.found.unsorted.is_empty();
@@ -295,14 +287,14 @@ impl Found {
     }
 }
 
-/// Decodes a note. Returns true with it if it has the old form, without names.
-fn read_note(bytes: &[u8]) -> Option<(CoverNote, bool)> {
+/// Decodes a note. That of a flush has no names.
+fn read_note(bytes: &[u8]) -> Option<CoverNote> {
     if let Ok(note) = borsh::from_slice(bytes) {
-        return Some((note, false));
+        return Some(note);
     }
     let mut note = CoverNote::default();
     (note.slots, note.key_count) = borsh::from_slice(bytes).ok()?;
-    Some((note, true))
+    Some(note)
 }
 
 /// Returns the client's next cursor. The shard's own cursor passes over the slots of other shards.

@@ -40,7 +40,7 @@ pub(crate) use self::joint::{JointRead, Next};
 pub use self::migrate::migrates_keys;
 pub use self::rank::PipelineOrder;
 pub(crate) use self::rank::{Rank, slots_of};
-pub(crate) use self::span::{FIRST_ANCHOR, Span};
+pub(crate) use self::span::Span;
 
 /// The start of the request by which a transaction changes its database.
 const SELECT: &[u8] = b"*2\r\n$6\r\nSELECT\r\n";
@@ -269,9 +269,6 @@ pub(crate) struct Setting<'a> {
     /// The shards in which the client may have written.
     pub(crate) connected: &'a dyn Fn() -> Vec<ShardId>,
     pub(crate) has_watches: bool,
-    /// True once all shards are known to have feature level 7.
-    pub(crate) has_level_7: bool,
-    pub(crate) wants_totals: bool,
     pub(crate) now_us: u64,
 }
 
@@ -305,12 +302,8 @@ impl Job {
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
         if spec.shard_rule() == Rule::Query {
-            let brief = match setting.wants_totals {
-                true => Some(kv::Share::request_for_totals(args)),
-                false => setting.has_level_7.then(|| kv::Share::request(args)),
-            };
-            let args = brief.as_deref().unwrap_or(args);
-            let gather = Box::new(Gather::new(args, need == Some(Need::FirstShard)));
+            let args = kv::Share::request(args);
+            let gather = Box::new(Gather::new(&args, need == Some(Need::FirstShard)));
             let parts = gather.next_round((setting.routes, setting.state));
             return Job::of_command(spec, Kind::Plain, (Join::Gather(gather), parts));
         }

@@ -15,8 +15,8 @@ use crate::routes::Routes;
 /// each key too, so it would otherwise delay the keys that it waits for.
 const PAUSE_US_PER_KEY: u64 = 4;
 
-/// The anchor of an operation that needs databases 1 to 15, and of all operations until any shard may borrow.
-pub(crate) const FIRST_ANCHOR: Anchor = Anchor {
+/// The anchor of an operation that needs databases 1 to 15.
+const FIRST_ANCHOR: Anchor = Anchor {
     shard: ShardId::FIRST,
     weight: Anchor::FIXED,
 };

@@ -56,24 +56,20 @@ pub(super) fn ask(
     selects: impl Fn(IdRange) -> bool,
 ) -> Inquiry {
     let spec = request.spec;
-    // Older releases would not answer.
-    let level_min = match (spec.container, spec.name) {
-        ("pubsub", _) => 2,
-        (_, "pause" | "unpause") => levels::CLUSTER_PAUSE,
-        _ => 5,
+    // A node of an older release would not answer a pause.
+    let level_min = match spec.name {
+        "pause" | "unpause" => levels::CLUSTER_PAUSE,
+        _ => 0,
     };
     // A random id cannot match a late answer to an earlier incarnation of this node.
     let id = node.gateway.random.next_u64();
     let (command, spans_shards) = (encode(spec, args), spans_shards(node, request));
     let own_shard = node.gateway.connections.shard();
-    let may_be_old = node.group.machine().feature_level() < levels::CENSUS;
     let (mut asked, ask) = (Vec::new(), AskSubscribers { id, command });
     let mut unreached = BTreeSet::new();
     for (&peer, member) in node.group.members() {
         let can_answer = member.connected && member.feature_level >= level_min;
-        // The ids of an older release do not depend on the shard.
-        let is_selected = selects(IdRange::new(own_shard, peer))
-            || (may_be_old && selects(IdRange::new(None, peer)));
+        let is_selected = selects(IdRange::new(own_shard, peer));
         match can_answer {
             _ if peer == node.gateway.config.node || !is_selected => {}
             true => asked.push(Peer::Member(peer)),
@@ -86,8 +82,6 @@ pub(super) fn ask(
         let far = far.filter(|&(shard, peer)| selects(IdRange::new(Some(shard), peer)));
         asked.extend(far.map(|(shard, peer)| Peer::Far(shard, peer)));
         (node.gateway.sharded.all_shards).inquire(node.group, node.gateway.now, &ask, &asked);
-    }
-    if spec.shard_rule() == ShardRule::Clients && answers_for_cluster(node, request.client) {
         let state = node.group.store().shards();
         let others = (state.roster().shards()).filter(|it| Some(it.0) != state.number());
         for (number, shard) in others {
@@ -138,13 +132,9 @@ pub(super) fn wait(node: &mut Node, request: Deferred, inquiry: Inquiry) {
         .wait_for(request, Awaited::Nodes(inquiry), Some(timeout_us));
 }
 
-/// Returns true if a request goes to the other shards too. An older release would not answer, and its
-/// client ids repeat in each shard.
+/// Returns true if a request goes to the other shards too.
 fn spans_shards(node: &Node, request: &Deferred) -> bool {
-    request.spec.shard_rule() == ShardRule::Clients
-        && answers_for_cluster(node, request.client)
-        && node.group.machine().feature_level() >= levels::CENSUS
-        && node.gateway.old_shard().is_none()
+    request.spec.shard_rule() == ShardRule::Clients && answers_for_cluster(node, request.client)
 }
 
 fn encode(spec: &CommandSpec, args: &[&[u8]]) -> Bytes {

@@ -90,10 +90,6 @@ impl Node<'_> {
     /// Returns true if SCRIPT FLUSH on the ordinary port is such a change. Otherwise the relay takes it to each shard.
     pub(super) fn counts_script_flushes(&self) -> bool {
         self.group.store().shards().standing() == Standing::Open
-            && self
-                .shard_levels()
-                .flatten()
-                .all(|it| it >= levels::SCRIPT_FLUSHES)
     }
 
     #[cold]

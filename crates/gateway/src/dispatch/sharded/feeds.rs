@@ -3,14 +3,11 @@
 //! On the ordinary port, it acts on the whole cluster. On a direct port, it acts on that shard. Both ports
 //! reach an existing feed of the other kind, if no feed of their own kind has the name.
 
-use std::ops::ControlFlow::{self, Continue};
-
 use kv::{CommandSpec, ShardRule};
 use shards::common::Change;
-use shards::feeds::{LEVEL, Place};
+use shards::feeds::Place;
 
 use crate::client::{ClientId, ClientPort};
-use crate::dispatch::Run;
 use crate::node::Node;
 
 impl Node<'_> {
@@ -32,26 +29,8 @@ impl Node<'_> {
         let connection = self.gateway.connections.find(client);
         match connection.is_some_and(|it| it.info.port == ClientPort::Data) {
             false => is_merged && !is_own,
-            true if is_merged => true,
-            // Below the level, only a new feed is refused.
-            true if self.lagging_shard().is_some() => creates && !is_own,
-            true => creates || !is_own,
+            true => is_merged || creates || !is_own,
         }
-    }
-
-    /// Returns the error for such a request, if any. Breaks if it must wait.
-    pub(super) fn judge_merged_feed(
-        &mut self,
-        client: ClientId,
-        run: &mut Run,
-    ) -> ControlFlow<(), Option<String>> {
-        let Some(shard) = self.lagging_shard() else {
-            return Continue(None);
-        };
-        Continue(self.catch_up(client, run)?.or(Some(format!(
-            "ERR one feed for all shards needs feature level {LEVEL}, and shard {shard} is below it, so \
-             no feed was changed; upgrade it, or send the command to the direct port of each shard"
-        ))))
     }
 
     /// Passes such a request to the agent. The change has the selected database as a further argument.
@@ -76,20 +55,6 @@ impl Node<'_> {
         if let Some((place, undo)) = creation {
             (sharding.agent).await_feed(token, place, undo, now_us + timeout_us);
         }
-    }
-
-    /// Returns a shard that is known to lack the level of merged feeds and search indexes.
-    pub(super) fn lagging_shard(&self) -> Option<shards::ShardId> {
-        let own = self.group.store().shards().number();
-        let views = self.gateway.shards_overview().into_iter();
-        let others = views
-            .flat_map(|it| &it.shards)
-            .filter(|it| Some(it.number) != own);
-        let own = own.map(|number| (number, self.group.machine().feature_level()));
-        let mut levels = own
-            .into_iter()
-            .chain(others.map(|it| (it.number, it.level)));
-        levels.find(|(_, level)| *level < LEVEL).map(|it| it.0)
     }
 }
 

@@ -19,9 +19,6 @@ const SURVEY_US: u64 = 20_000;
 /// Pipelines borrow only while each shard has this much room for writes. It is eight windows of a client.
 const ROOM_BYTES_MIN: u64 = 8 << 20;
 
-/// A window of requests that each pad a string to this length fills half of that room.
-const PADDED_BYTES_MAX: u64 = 4 << 10;
-
 /// A loan waits for the difference of two clocks, so a larger one would cost more than the loan saves.
 const CLOCK_OFF_MS_MAX: u64 = 100;
 
@@ -50,9 +47,6 @@ impl Node<'_> {
             let index = views.binary_search_by_key(&shard, |it| it.number);
             index.ok().map(|it| &views[it])
         };
-        let all = || roster.shards().map(|(number, _)| number);
-        let chains_transactions =
-            all().all(|it| view(it).is_some_and(|it| it.level >= levels::CHAINED_TRANSACTIONS));
         let is_well = |shard: ShardId| {
             let credit = store.credit(shard);
             !credit.is_suspended()
@@ -68,10 +62,9 @@ impl Node<'_> {
             && store.room_for_slots() >= ROOM_BYTES_MIN
             // The changes of a lent key would be in another stream, without an order to its earlier ones.
             && !store.has_own_feeds()
-            && all().all(is_well);
+            && roster.shards().all(|(number, _)| is_well(number));
         self.gateway.relay().let_pipelines_borrow(may_stretch);
         if let Some(relaying) = &mut self.gateway.sharded.relaying {
-            relaying.chains_transactions = chains_transactions;
             relaying.next_survey_us = self.gateway.now.mono_us + SURVEY_US;
         }
     }
@@ -115,26 +108,22 @@ pub(super) fn pipelining(
     connection: &Connection,
     request: &Request<'_>,
     store: &Store,
-    (chains_transactions, is_followed): (bool, bool),
+    is_followed: bool,
 ) -> Pipelining {
     let is_plain = is_plain(connection);
     // No loan covers a channel, or the keys that the patterns of SORT name.
     let is_bound = |it: &CommandSpec| it.shard_rule() == ShardRule::Sort || names_channels(it);
-    // From this level, the borrower undoes a write that adds too much.
-    let lacks_growth_cap = store.feature_level() < levels::PIPELINE_RETURNS;
-    let pads_much = |spec: &CommandSpec, args: &[&[u8]]| lacks_growth_cap && pads_much(spec, args);
     let (has_company, may_move) = match request.operation {
         Operation::Command(spec, args) => (
             request.is_joint_read,
-            !is_bound(spec) && !pads_much(spec, args) && !is_tagged_script(spec, args),
+            !is_bound(spec) && !is_tagged_script(spec, args),
         ),
         Operation::Transaction(commands) => {
             // A listing would miss the keys that earlier requests have yet to write.
             let names_keys = |it: &CommandSpec| {
                 !it.key_specs.is_empty() || it.shard_rule() == ShardRule::Broadcast
             };
-            let is_simple = chains_transactions
-                && request.need.is_some()
+            let is_simple = request.need.is_some()
                 && request.operation.is_write()
                 && connection.watches().is_empty()
                 && (connection.multi())
@@ -142,8 +131,7 @@ pub(super) fn pipelining(
                 && commands
                     .iter()
                     .all(|(spec, _)| names_keys(spec) && !is_bound(spec));
-            let pads = commands.iter().any(|(spec, args)| pads_much(spec, args));
-            (is_simple, is_simple && !pads)
+            (is_simple, is_simple)
         }
     };
     Pipelining {
@@ -157,13 +145,6 @@ pub(super) fn pipelining(
         may_move: is_plain && may_move,
         is_followed,
     }
-}
-
-/// Returns true if a short request, such as SETBIT, may make a large key. Many of those would fill one borrower.
-#[inline]
-fn pads_much(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    matches!(spec.bound, Bound::Length(length) if length(args) > PADDED_BYTES_MAX)
-        || matches!(spec.name, "bf.reserve" | "bf.insert" | "bf.loadchunk")
 }
 
 /// Returns true for a script whose first key has a hash tag. It may use undeclared keys of that slot, as BullMQ does.

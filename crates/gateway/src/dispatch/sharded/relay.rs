@@ -12,7 +12,6 @@ use kv::routing::{Need, Reach, Refusal, deletes_documents, names_channels};
 use kv::{Bound, CommandFlags, CommandSpec, SPLIT_COMMANDS, ShardRule, Store};
 use relay::{Context, Operation, Request};
 use resp::Protocol;
-use shards::loans::Stored as _;
 use shards::{Route, Standing};
 
 use crate::client::{ClientId, ClientPort};
@@ -44,7 +43,7 @@ const DATABASES: [&[u8]; kv::DATABASE_COUNT as usize] = [
 #[derive(Clone, Copy, Debug)]
 enum Form {
     Whole(Need),
-    /// It runs once for each slot of its keys, because it is MIGRATE, or a shard is below the feature level of loans.
+    /// It runs once for each slot of its keys, because it is MIGRATE, or `split-commands` is on.
     Split,
     /// It may use any keys. It borrows them, unless it is divisible and only reads, or `split-commands` is on.
     Crossing,
@@ -112,9 +111,6 @@ impl Node<'_> {
                 return Continue(None);
             }
             need if self.crosses(client, (spec, args), need) => Form::Crossing,
-            Err(Refusal::CrossSlot) if !in_transaction && relay::is_split(spec, args) => {
-                Form::Split
-            }
             Err(Refusal::CrossSlot) if !in_transaction && relay::migrates_keys(spec, args) => {
                 Form::Split
             }
@@ -226,7 +222,7 @@ impl Node<'_> {
         Break(self.start_relayed((client, run), spec, &args, Form::Whole(Need::Flush)))
     }
 
-    /// Returns true if a request may need keys of several shards, and all shards can lend them.
+    /// Returns true if a request may need keys of several shards.
     #[inline]
     fn crosses(
         &self,
@@ -236,7 +232,7 @@ impl Node<'_> {
     ) -> bool {
         let connection = || self.gateway.connections.find(client);
         let is_exec = || matches!(kind(spec.id), Kind::Exec);
-        let crosses = match need {
+        match need {
             // A script without keys may use any. So may one of another database, which can select database 0.
             Ok(Need::Nothing | Need::FirstShard) => {
                 connection().is_some_and(|it| match it.multi() {
@@ -252,8 +248,7 @@ impl Node<'_> {
             Err(_) if names_channels(spec) || spec.shard_rule() == ShardRule::Migrate => false,
             Err(_) => connection()
                 .is_some_and(|it| Reach::default().add(spec, it.queued_db(), args).is_ok()),
-        };
-        crosses && self.group.store().may_borrow() && self.gateway.old_shard().is_none()
+        }
     }
 
     fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {
@@ -279,10 +274,6 @@ impl Node<'_> {
         args: &[&[u8]],
         form: Form,
     ) -> Taken {
-        let wants_totals = spec.shard_rule() == ShardRule::Query
-            && self
-                .shard_levels()
-                .all(|it| it >= Some(levels::SHARD_TOTALS));
         self.survey_shards();
         let mut facts = self.context_facts(client);
         if let Some(facts) = facts.as_mut().filter(|_| lists_feeds(spec, args)) {
@@ -345,15 +336,12 @@ impl Node<'_> {
             source_of: &|digest| store.script_source(digest),
         };
         let relaying = gateway.sharded.relaying(&gateway.config);
-        relaying.relay.want_totals(wants_totals);
-        relaying.relay.let_any_borrow(store.may_any_borrow());
         if matches!(spec.bound, Bound::Script) || queued.is_some() || spec.container == "script" {
             relaying
                 .relay
                 .follow_script_flushes(store.script_flush_count());
         }
-        let company = (relaying.chains_transactions, !run.is_last);
-        let pipelining = pipelining(connection, &request, store, company);
+        let pipelining = pipelining(connection, &request, store, !run.is_last);
         let (runs_alone, need) = (pipelining.runs_alone, request.need);
         if !(relaying.relay).start(&place, client, request, pipelining) {
             return Taken::No;

@@ -46,9 +46,7 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<Taken> {
         let verdict = match self.group.store().shards().is_sharded() {
-            true if self.changes_merged_feed(client, spec, args) => {
-                self.judge_merged_feed(client, run)
-            }
+            true if self.changes_merged_feed(client, spec, args) => Continue(None),
             true if self.is_search_of_shards(client, spec, args) => {
                 Continue(self.judge_search(client, run, spec, args)?)
             }
@@ -107,15 +105,14 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> ControlFlow<(), Option<String>> {
         let (is_relayed, store) = (self.connection(client).uses_marks(), self.group.store());
-        let goes_by_keys = is_relayed && store.allows_crossing();
         let is_closed = store.shards().standing() == Standing::Closed;
         let may_relay_later = is_closed && self.connection(client).info.port == ClientPort::Data;
         let store = self.group.store();
         let need = match self.need(client, spec, args) {
-            Ok(Need::Slot(slot)) if goes_by_keys && store.has_loans_in(slot) => {
+            Ok(Need::Slot(slot)) if is_relayed && store.has_loans_in(slot) => {
                 return self.judge_by_keys(client, run, spec, args);
             }
-            Err(_) if goes_by_keys => return self.judge_by_keys(client, run, spec, args),
+            Err(_) if is_relayed => return self.judge_by_keys(client, run, spec, args),
             Ok(Need::Nothing) if spec.shard_rule() == ShardRule::Broadcast => Need::Keyspace,
             Ok(Need::Nothing) if may_relay_later && matches!(spec.bound, Bound::Script) => {
                 Need::Keyspace

@@ -7,7 +7,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::Reader;
 use kv::routing::{Need, deletes_documents};
-use kv::{CommandFlags, CommandSpec, ShardRule as Rule};
+use kv::{CommandSpec, ShardRule as Rule};
 use shards::Standing;
 
 use crate::client::{ClientId, ClientPort};
@@ -64,9 +64,7 @@ impl Node<'_> {
                 true => QUERY_IN_TRANSACTION.to_owned(),
                 false => CHANGE_IN_TRANSACTION.to_owned(),
             })),
-            _ if !is_query && !deletes_documents(spec, args) => self
-                .judge_definition(client, run, spec)
-                .map_break(|()| Taken::No),
+            _ if !is_query && !deletes_documents(spec, args) => Continue(None),
             Standing::Open if may_relay => self.offer_to_relay(client, run, spec, args),
             Standing::Retired if may_relay && is_query => {
                 self.offer_to_relay(client, run, spec, args)
@@ -77,24 +75,6 @@ impl Node<'_> {
         }
     }
 
-    /// Refuses a new definition that a shard could not take.
-    fn judge_definition(
-        &mut self,
-        client: ClientId,
-        run: &mut Run,
-        spec: &CommandSpec,
-    ) -> ControlFlow<(), Option<String>> {
-        let adds = spec.flags.contains(CommandFlags::DENYOOM);
-        let Some(shard) = self.lagging_shard().filter(|_| adds) else {
-            return Continue(None);
-        };
-        Continue(self.catch_up(client, run)?.or(Some(format!(
-            "ERR search indexes need feature level {}, and shard {shard} is below it, nothing was changed; \
-             upgrade it",
-            spec.feature_level
-        ))))
-    }
-
     /// Holds a request that deletes keys on all shards until this node knows the indexes that must go with them.
     /// Returns the error if it cannot learn them.
     pub(super) fn await_definitions(
@@ -102,8 +82,7 @@ impl Node<'_> {
         client: ClientId,
         run: &mut Run,
     ) -> ControlFlow<Taken, Option<String>> {
-        let store = self.group.store();
-        if !store.allows_crossing() || store.shards().standing() != Standing::Open {
+        if self.group.store().shards().standing() != Standing::Open {
             return Continue(None);
         }
         match self.catch_up(client, run) {

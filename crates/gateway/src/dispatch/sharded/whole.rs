@@ -39,21 +39,8 @@ impl Node<'_> {
                     name()
                 )))
             }
-            Rule::ShardChannels => Break(self.old_shard_error()),
+            Rule::ShardChannels => Break(None),
             _ => Continue(()),
         }
-    }
-
-    /// Refuses a subscription that would miss the messages of an older release.
-    fn old_shard_error(&self) -> Option<String> {
-        let old = self.gateway.old_shard()?;
-        Some(format!(
-            "ERR sharded channels need feature level {} on the ordinary port, and shard {} has {}, \
-             nothing was done; upgrade it, or use a cluster client on the direct port, such as {}",
-            levels::CENSUS,
-            old.number,
-            old.level,
-            self.gateway.config.direct_addr
-        ))
     }
 }

@@ -103,8 +103,7 @@ impl Census {
             let mut views = overview?.shards.iter();
             views.find(|it| it.number == number && it.is_heard())
         };
-        let is_old = |number: &ShardId| heard(*number).is_some_and(|it| it.level < levels::CENSUS);
-        let (old, missing): (Vec<_>, Vec<_>) = self.round.missing().copied().partition(is_old);
+        let missing = Vec::from_iter(self.round.missing().copied());
         let is_heard = missing.iter().any(|it| heard(*it).is_some());
         let is_awaited = is_heard || (!missing.is_empty() && self.round.late(now_us).is_none());
         if is_awaited && waited_us < Census::TIMEOUT_US {
@@ -116,13 +115,9 @@ impl Census {
             total.add(counts);
             slot_count += usize::from(counts.slots.count());
         }
-        // An older release does not answer. Its last report has only the number of all its keys.
-        for view in old.iter().filter_map(|it| heard(*it)) {
-            total.databases[0].0 = total.databases[0].0.saturating_add(view.key_count);
-        }
         let has_each_slot = total.slots.count() == SLOT_COUNT && slot_count == SLOT_COUNT.into();
         match missing.first() {
-            None if has_each_slot || !old.is_empty() => Some(Ok(total)),
+            None if has_each_slot => Some(Ok(total)),
             None => {
                 self.answers.clear();
                 self.round.add(other_shards(state), now_us + ASK_AGAIN_US);

@@ -6,6 +6,7 @@ use kv::users::{Caller, Proof, UserId};
 use raft::LogIndex;
 use relay::{Activity, Changes, Clients, Context, Sessions, TrackedKeys, Tracking};
 use resp::Protocol;
+use shards::loans::Stored as _;
 use shards::{SlotSet, Standing};
 
 use crate::client::{ClientId, ClientInfo, ClientPort};
@@ -80,7 +81,7 @@ impl Node<'_> {
         gateway.connections.account.report_bytes = gateway.sharded.reports.counted_bytes();
         if let Some(relaying) = &mut gateway.sharded.relaying {
             let overview = gateway.sharded.agent.overview(gateway.now.mono_us);
-            relaying.relay.follow_clocks(overview);
+            relaying.relay.follow_overview(overview);
             self.survey_shards();
             self.check_lane_pops();
         }
@@ -105,6 +106,9 @@ impl Node<'_> {
         };
         let place = &place(self.group, self.gateway.now);
         relaying.follow_links(self.group, place.now_us, self);
+        // The agent of a retired shard logs no entries about loans.
+        let is_retired = place.state.standing() == Standing::Retired;
+        (relaying.relay).let_borrow(is_retired || self.group.store().may_any_borrow());
         for client in self.gateway.connections.take_inner_orders() {
             relaying.endpoint.touch(client);
         }
@@ -340,8 +344,7 @@ impl Sessions for Node<'_> {
         let connection = self.gateway.connections.find_mut(client)?;
         let cover = connection.inner_mut().cover.take()?;
         // A read that has failed covers nothing.
-        let nothing = || Ok(kv::CoverNote::default());
-        (cover.note).or_else(|| self.group.store().names_lent_keys().then(nothing))
+        Some((cover.note).unwrap_or_else(|| Ok(kv::CoverNote::default())))
     }
 
     fn begin_confirmation(&mut self, client: ClientId) {

@@ -52,20 +52,11 @@ pub struct Share<'a> {
 }
 
 impl<'a> Share<'a> {
-    /// Returns a client's request as a relay sends it to shards that all have feature level 7.
+    /// Returns a client's request as a relay sends it, so that each shard reduces its own groups.
     pub fn request<'r>(args: &[&'r [u8]]) -> Vec<&'r [u8]> {
-        Share::request_with(search::aggregate::TOP_ROWS, args)
-    }
-
-    /// Does the same for shards that all reduce their own groups.
-    pub fn request_for_totals<'r>(args: &[&'r [u8]]) -> Vec<&'r [u8]> {
-        Share::request_with(search::aggregate::TOTALS, args)
-    }
-
-    fn request_with<'r>(word: &'r [u8], args: &[&'r [u8]]) -> Vec<&'r [u8]> {
         match args {
             [name, _, _, steps @ ..] if name.eq_ignore_ascii_case(b"FT.AGGREGATE") => {
-                [&args[..3], &[word], steps].concat()
+                [&args[..3], &[search::aggregate::TOTALS], steps].concat()
             }
             _ => args.to_vec(),
         }

@@ -95,11 +95,6 @@ impl Store {
         self.state.loans.stamp()
     }
 
-    /// Returns true if this shard's relays may ask for loans, because all shards can follow them.
-    pub fn may_borrow(&self) -> bool {
-        self.state.loans.has_begun
-    }
-
     /// Returns true if any key may be lent or borrowed.
     #[inline]
     pub fn has_loans(&self) -> bool {
@@ -129,7 +124,7 @@ impl Store {
 
 impl Stored for Store {
     fn has_begun(&self) -> bool {
-        self.may_borrow()
+        self.state.loans.has_begun
     }
 
     fn peers(&self) -> Vec<ShardId> {
@@ -188,7 +183,7 @@ impl Stored for Store {
     }
 
     fn takes_moves(&self) -> bool {
-        self.feature_level() >= levels::MOVES && !self.state.has_spent_allowance()
+        !self.state.has_spent_allowance()
     }
 
     fn may_any_borrow(&self) -> bool {
