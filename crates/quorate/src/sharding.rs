@@ -1,7 +1,5 @@
 //! The flags and the output of `quorate add-shard` and `quorate remove-shard`.
 
-mod feeds;
-
 use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::{Args, value_parser};
@@ -66,7 +64,6 @@ pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
     let (seeds, login) = arguments.cluster.resolve()?;
     let mut control = Control::find(&seeds, &login, arguments.replace == Some(ShardId::FIRST.0))?;
     if !arguments.force && !control.view()?.is_sharded() {
-        feeds::refuse_if_split(&seeds, &login)?;
         refuse_if_unfit(&seeds, &login)?;
     }
     let (host, port) = &arguments.peer_address;

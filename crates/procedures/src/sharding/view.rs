@@ -16,15 +16,13 @@ pub struct View {
     pub own: u32,
     /// False for a new, recovered or restored shard that no cluster has taken yet.
     pub is_enrolled: bool,
-    /// 0 if the shard has none yet, or the node is older than 0.7.0.
+    /// 0 if the shard has none yet.
     pub(super) origin: i64,
     is_resting: bool,
     /// The ranges of slots whose data no shard has.
     pub(super) lacking: String,
     pub(super) shards: Vec<Shard>,
     pub(super) removed: Vec<Shard>,
-    /// False for a node that is too old to list its removed shards.
-    lists_removed: bool,
     /// The returned elements that the node's shard, once removed, has not passed on yet.
     pub(super) late_notice_count: u64,
 }
@@ -56,15 +54,9 @@ impl View {
     /// Reads the reply; `None` if it is something else.
     pub(super) fn parse(value: &Value) -> Option<View> {
         let shards = field(value, "shards")?.as_slice()?;
-        // A node of feature level 5 may lack these fields.
-        let removed = field(value, "removed").and_then(Value::as_slice);
+        let removed = field(value, "removed")?.as_slice()?;
         Some(View {
-            lists_removed: removed.is_some(),
-            removed: removed
-                .into_iter()
-                .flatten()
-                .filter_map(Shard::parse)
-                .collect(),
+            removed: removed.iter().filter_map(Shard::parse).collect(),
             late_notice_count: number(value, "late-notices").unwrap_or(0),
             standing: text(value, "standing")?,
             own: number(value, "shard")?,
@@ -95,7 +87,7 @@ impl View {
     /// Returns true if the node has never heard of a shard. A follower or a standby can lag that far.
     pub(super) fn predates(&self, number: u32) -> bool {
         let mut known = self.shards.iter().chain(&self.removed);
-        self.lists_removed && !known.any(|it| it.number == number)
+        !known.any(|it| it.number == number)
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -313,15 +305,12 @@ mod tests {
                 ..Shard::default()
             }]
         };
-        let mut view = View {
+        let view = View {
             shards: shard(1),
             removed: shard(2),
-            lists_removed: true,
             ..View::default()
         };
         assert_eq!([1, 2, 3].map(|it| view.predates(it)), [false, false, true]);
-        view.lists_removed = false;
-        assert!(!view.predates(3));
     }
 
     #[test]

@@ -168,10 +168,8 @@ impl Judge {
             _ => false,
         };
         let verdict = match refusal {
-            Refusal::CrossSlot if is_divisible => {
-                self.judge_divisible(line.spec.is_write(), false, report)
-            }
-            _ => line.verdict(line.database, refusal, report),
+            Refusal::CrossSlot if is_divisible => self.judge_divisible(line.spec.is_write(), false),
+            _ => line.verdict(line.database, refusal),
         };
         let case = Case::of(
             verdict,
@@ -205,11 +203,14 @@ impl Judge {
             line.database
         };
         transaction.step_count += 1;
-        transaction.has_cover |= match rule {
-            ShardRule::FlushDatabase | ShardRule::FlushAll | ShardRule::FlushScripts => true,
-            ShardRule::KeyCount | ShardRule::RandomKey => report.has_loans(),
-            _ => false,
-        };
+        transaction.has_cover |= matches!(
+            rule,
+            ShardRule::FlushDatabase
+                | ShardRule::FlushAll
+                | ShardRule::FlushScripts
+                | ShardRule::KeyCount
+                | ShardRule::RandomKey
+        );
         if matches!(spec.name, "subscribe" | "psubscribe" | "ssubscribe") {
             let mut case = Case::of(Verdict::Subscribes, database, &[&Excerpt::new(spec, args)]);
             case.subject.insert_str(0, "transaction with ");
@@ -233,7 +234,7 @@ impl Judge {
         };
         let verdict = match need {
             _ if rule.needs_all_shards() => Verdict::AllShards,
-            Err(refusal) => line.verdict(database, refusal, report),
+            Err(refusal) => line.verdict(database, refusal),
             Ok(need) if need == transaction.need => return,
             Ok(need) => {
                 (transaction.need, transaction.anchor) = (need, Some(Excerpt::new(spec, args)));
@@ -266,7 +267,7 @@ impl Judge {
                 .into_iter()
                 .for_each(|it| it.command_count += 1);
         }
-        let verdict = line.verdict(line.database, refusal, report);
+        let verdict = line.verdict(line.database, refusal);
         // A script may make many calls, and one example is enough.
         if script.worst.as_ref().is_none_or(|it| verdict < it.verdict) {
             let inner = Excerpt::new(line.spec, line.args);
@@ -302,7 +303,7 @@ impl Judge {
         }
         if let Some(mut case) = transaction.worst {
             if case.verdict == Verdict::Crossing(Crossing::Slots) && !transaction.is_indivisible {
-                case.verdict = self.judge_divisible(transaction.has_write, true, report);
+                case.verdict = self.judge_divisible(transaction.has_write, true);
             }
             report.add(self.sender(caller), case, transaction.command_count);
         }
@@ -342,10 +343,10 @@ impl Judge {
     }
 
     /// Judges an operation over several slots that treats each key separately.
-    fn judge_divisible(&self, is_write: bool, in_multi: bool, report: &Report) -> Verdict {
+    fn judge_divisible(&self, is_write: bool, in_multi: bool) -> Verdict {
         let splits = self.splitting == b"yes" || (self.splitting == b"outside-multi" && !in_multi);
         match is_write {
-            _ if splits || !report.has_loans() => Verdict::Split,
+            _ if splits => Verdict::Split,
             true => Verdict::Crossing(Crossing::Divisible),
             false => Verdict::Gathered,
         }
@@ -400,14 +401,9 @@ impl Line<'_> {
     }
 
     /// Judges a command that leaves the slot of its operation. Loans serve most of them.
-    fn verdict(&self, database: u8, refusal: Refusal, report: &Report) -> Verdict {
-        let is_served = match self.spec.shard_rule() {
-            ShardRule::Migrate => return Verdict::Split,
-            ShardRule::KeyCount | ShardRule::RandomKey if database == 0 => report.has_counts(),
-            _ => report.has_loans(),
-        };
-        if !is_served {
-            return Verdict::Refused(refusal);
+    fn verdict(&self, database: u8, refusal: Refusal) -> Verdict {
+        if self.spec.shard_rule() == ShardRule::Migrate {
+            return Verdict::Split;
         }
         match (
             Reach::default().add(self.spec, database, self.args),

@@ -120,16 +120,6 @@ impl Report {
         (self.node_count, self.duration) = (node_count, duration);
     }
 
-    /// Returns true if shards of this feature level serve DBSIZE and RANDOMKEY within a script or transaction.
-    pub(super) fn has_counts(&self) -> bool {
-        self.feature_level >= levels::LISTINGS.into()
-    }
-
-    /// Returns true if shards of this feature level serve operations over several slots.
-    pub(super) fn has_loans(&self) -> bool {
-        self.feature_level >= levels::LOANS.into()
-    }
-
     /// Returns true if no command would be refused.
     pub(super) fn is_fit(&self) -> bool {
         self.refused_count == 0
@@ -201,13 +191,6 @@ impl Report {
             self.counts()
         ));
         lines.extend(self.crossing_share().map(|it| it + "."));
-        if !self.has_loans() && !self.findings.is_empty() {
-            lines.push(format!(
-                "The cluster runs at feature level {}. From level {} on, shards serve operations over several slots.",
-                self.feature_level,
-                levels::LOANS
-            ));
-        }
         lines.push(self.conclusion().to_owned());
         lines.join("\n")
     }

@@ -1,7 +1,7 @@
 //! Bulletins: the facts about a shard that the overview lacks, such as its page, its load and its events.
 //!
 //! Each leader sends one to the nodes of all other shards. Its text is a record, so releases can add fields.
-//! Bulletins serve monitoring only. A shard of 0.3.0 neither sends nor reads them.
+//! Bulletins serve monitoring only.
 
 use std::collections::BTreeMap;
 
