@@ -124,12 +124,12 @@ pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
 pub use system::{CLOCK_LAG_MAX, LineChange, Lines, PLAIN_MODE, SPILL};
 pub use system::{
     COMMAND_BYTES_MAX, COMMAND_STEPS_MAX, CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT,
-    HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL,
-    MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, PIPELINE_ORDER, READ_LEASE,
-    READ_LEASE_MS_MAX, REDIS_MODE, Relief, SCRIPT_STEPS_MAX, SEARCH_TIMEOUT, SETTINGS,
-    SPLIT_COMMANDS, Setting, VictimChange, Victims, WaitId, is_panic_caught,
+    HeatChange, LFU_DECAY_TIME, LFU_LOG_FACTOR, MAXMEMORY, MAXMEMORY_POLICY, MemoryRoom,
+    NOTIFY_KEYSPACE_EVENTS, Notifications, PIPELINE_ORDER, READ_LEASE, READ_LEASE_MS_MAX,
+    REDIS_MODE, Relief, SCRIPT_STEPS_MAX, SEARCH_TIMEOUT, SETTINGS, SPLIT_COMMANDS, Setting,
+    VictimChange, Victims, WaitId, is_panic_caught,
 };
-pub use system::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
+pub use system::{COUNTED_NAME_BYTES_MAX, SubscriberCount, Topic};
 pub use system::{ClientSession, RequestId, SessionNote};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 

@@ -22,21 +22,6 @@ pub const RELEASES: [&str; NEWEST as usize] = [
 
 // Level 2
 
-/// Nodes exchange the states of their disks.
-pub const DISK_STATES: u32 = 2;
-
-/// Nodes answer requests for their clock.
-pub const CLOCK_ANSWERS: u32 = 2;
-
-/// A leader answers the questions of a client that waits for copies.
-pub const ASKED_LEADER: u32 = 2;
-
-/// An entry may exceed 32 MiB.
-pub const LARGE_ENTRIES: u32 = 2;
-
-/// CONFIG SET of a cluster's setting is a write in the log.
-pub const LOGGED_SETTINGS: u32 = 2;
-
 /// `GETEX PERSIST` leaves the version of a key that has no expiry.
 pub const IDLE_PERSIST: u32 = 2;
 
@@ -49,9 +34,6 @@ pub const COMPRESSION: u32 = 3;
 pub const DROPPED_WAITS: u32 = 3;
 
 // Level 5, of release 0.3.0
-
-/// Nodes exchange reports about the archive.
-pub const ARCHIVE_REPORTS: u32 = 5;
 
 /// Each command has a budget.
 pub const BUDGET: u32 = 5;
@@ -87,22 +69,13 @@ pub const SENTINEL: u32 = 5;
 /// The cluster can have shards.
 pub const SHARDS: u32 = 5;
 
-/// Nodes report their subscribers.
-pub const SUBSCRIBERS: u32 = 5;
-
 /// Eviction has the LRU and LFU policies.
 pub const USE_POLICIES: u32 = 5;
 
 // Level 6, of release 0.4.0
 
-/// A leader takes the request of a follower to transfer the lead.
-pub const ASKED_TRANSFER: u32 = 6;
-
 /// Bloom filters exist.
 pub const BLOOM: u32 = 6;
-
-/// Every node answers questions to all shards, and passes SPUBLISH on.
-pub const CENSUS: u32 = 6;
 
 /// A user's request is judged by its effects: the equivalents of its command, the databases that it names, and
 /// the command that a supplied script stands for.
@@ -141,14 +114,8 @@ pub const RECORDS: u32 = 6;
 /// A shard takes relayed batches.
 pub const RELAYED_BATCHES: u32 = 6;
 
-/// Shards read the seal of a message.
-pub const SEALS: u32 = 6;
-
 /// The `FT.*` commands exist.
 pub const SEARCH: u32 = 6;
-
-/// Shards tell their terms.
-pub const TERMS: u32 = 6;
 
 /// An undo refills the caches of the system tables.
 pub const UNDO_RELOADS: u32 = 6;
@@ -163,9 +130,6 @@ pub const APPLIED_READS: u32 = 7;
 
 /// A batch removes fewer expired keys than other entries.
 pub const BATCH_EXPIRY: u32 = 7;
-
-/// A shard names its lent keys to a count, scan or search. Below it, the shard recalls them.
-pub const COVERS: u32 = 7;
 
 /// Homes keep credits, and `maxmemory` omits loans.
 pub const CREDITS: u32 = 7;
@@ -209,14 +173,8 @@ pub const UNIFORM_NAN: u32 = 7;
 
 // Level 8, of release 0.6.0
 
-/// A follower that asks for a transfer accepts any successor.
-pub const ANY_SUCCESSOR: u32 = 8;
-
 /// A relayed transaction obeys the fence of its chain, and sets it if it is refused.
 pub const CHAINED_TRANSACTIONS: u32 = 8;
-
-/// A follower declines the announcement of a sync if its own disk is late.
-pub const DECLINES: u32 = 8;
 
 /// A node that is being removed first sends its clients away. Clients can ask for a notice of that.
 pub const DRAIN: u32 = 8;
@@ -229,9 +187,6 @@ pub const PLAIN_MODE: u32 = 8;
 
 /// SCRIPT FLUSH is a change of the common state, and a shard refuses a supplied script from before it.
 pub const SCRIPT_FLUSHES: u32 = 8;
-
-/// A shard reduces its own groups of FT.AGGREGATE.
-pub const SHARD_TOTALS: u32 = 8;
 
 /// A home answers reads from its copy of a key that a silent borrower may only read.
 pub const READ_COPIES: u32 = 8;
@@ -252,14 +207,8 @@ pub const SPILL: u32 = 8;
 /// The roster has regions and forks.
 pub const REGIONS: u32 = 8;
 
-/// A user's rules can name databases.
-pub const DATABASE_RULES: u32 = 8;
-
 /// A certificate proves a login, and a node replaces a password that its file has replaced.
 pub const LOGINS: u32 = 8;
-
-/// Voters tell each other that they write a snapshot, and take turns.
-pub const SNAPSHOT_TURNS: u32 = 8;
 
 /// A small PFADD runs without a budget, and so without a copy of its HyperLogLog.
 pub const SKETCH_BOUND: u32 = 8;
@@ -280,9 +229,6 @@ pub const UNSPILLABLE: u32 = 9;
 
 /// A reopened home drops the returns of loans that it has ended. A sender can set pieces aside for late standbys.
 pub const LASTING_LOANS: u32 = 9;
-
-/// A standby without memory tells the leader how much data it could hold, and gets a snapshot once that suffices.
-pub const OVERFULL: u32 = 9;
 
 /// A relay ends the loans of a pipeline before its replies, and one rule limits their growth at the borrower.
 pub const PIPELINE_RETURNS: u32 = 9;

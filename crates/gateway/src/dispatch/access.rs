@@ -324,7 +324,8 @@ impl Node<'_> {
             _ if !owns_common_state(self.group) => Err(LOAD_AT_LATER_SHARD.into()),
             true if !is_known => Err(LOAD_WITHOUT_EDITS.into()),
             true => {
-                Ok((level >= levels::LOAD_BARRIER).then(|| words.chain([Vec::new()]).collect()))
+                let has_barrier = self.group.machine().feature_level() >= levels::LOAD_BARRIER;
+                Ok(has_barrier.then(|| words.chain([Vec::new()]).collect()))
             }
             false if delay.is_some_and(|it| now_us < it.since_us + self.gateway.timeout_us()) => {
                 self.gateway.connections.stall(client);

@@ -86,7 +86,7 @@ impl World {
             reason,
             leader: None,
         };
-        self.outbox.refused(NodeId(2), &refusal, self.now.mono_us);
+        self.outbox.refused(NodeId(2), &refusal);
     }
 
     fn tick_after(&mut self, us: u64) -> Vec<(String, Failure)> {
@@ -292,7 +292,7 @@ fn refusals_of_others_terms_and_incarnations_are_ignored() {
         reason: Refusal::DiskFull,
         leader: None,
     };
-    world.outbox.refused(NodeId(3), &refusal, 0);
+    world.outbox.refused(NodeId(3), &refusal);
     for wrong in [
         ForwardRefused {
             term: Term(6),
@@ -311,7 +311,7 @@ fn refusals_of_others_terms_and_incarnations_are_ignored() {
             ..refusal
         },
     ] {
-        world.outbox.refused(NodeId(2), &wrong, 0);
+        world.outbox.refused(NodeId(2), &wrong);
     }
     assert_eq!(world.take_refused(), None);
     assert!(!world.outbox.target_disk_full());

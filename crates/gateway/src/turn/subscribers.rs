@@ -1,6 +1,6 @@
 //! Decides when this node [reports](crate::watch::reported) its subscribers to the log and to other shards.
 
-use kv::{SUBSCRIBERS_LEVEL, WaitNote};
+use kv::WaitNote;
 
 use crate::node::Node;
 

@@ -21,7 +21,7 @@ mod standby;
 mod views;
 mod window;
 
-use kv::{Allocator, MAXMEMORY, MEMORY_ROOM_LEVEL, MemoryRoom, Relief, ViewLease};
+use kv::{Allocator, MAXMEMORY, MemoryRoom, Relief, ViewLease};
 use raft::{EntryId, Message, NodeId};
 
 use crate::notice::Notice;

@@ -32,7 +32,7 @@ pub use self::notifications::Notifications;
 pub(crate) use self::parcel::{Moved, Parcel, Popped, PoppedMembers};
 pub(crate) use self::policy::{Order, Policy};
 pub use self::relief::Relief;
-pub use self::room::{MEMORY_ROOM_LEVEL, MemoryRoom};
+pub use self::room::MemoryRoom;
 pub use self::scripts::is_panic_caught;
 pub(crate) use self::scripts::{
     Catalogue, DIGEST_LENGTH, Digest, ENGINE, LOAD_STEPS_MAX, Library, Scripts, digest_of,
@@ -50,7 +50,7 @@ pub use self::settings::{
 };
 pub use self::sources::{Link, Phase, Progress, Slots, Source, StreamPosition};
 pub(crate) use self::subscribers::Subscribers;
-pub use self::subscribers::{COUNTED_NAME_BYTES_MAX, SUBSCRIBERS_LEVEL, SubscriberCount, Topic};
+pub use self::subscribers::{COUNTED_NAME_BYTES_MAX, SubscriberCount, Topic};
 pub(crate) use self::table::{Decimal, System, Table, TableKey, TableValue};
 pub(crate) use self::victims::{VICTIMS_MAX, Victim};
 pub use self::victims::{VictimChange, Victims};

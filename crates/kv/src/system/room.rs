@@ -7,9 +7,6 @@
 use super::table::TableValue;
 use crate::data::{NewValue, StringValue};
 
-/// The lowest feature level at which the log holds a room.
-pub const MEMORY_ROOM_LEVEL: u32 = levels::MEMORY_ROOM;
-
 /// The word that follows QUORATE SET in the entry of a room.
 const NAME: &[u8] = b"memory-room";
 

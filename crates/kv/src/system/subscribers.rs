@@ -11,9 +11,6 @@ use super::tables;
 use crate::syntax::glob;
 use crate::work::{meter, steps};
 
-/// The feature level from which nodes report their subscribers.
-pub const SUBSCRIBERS_LEVEL: u32 = levels::SUBSCRIBERS;
-
 /// The longest channel or pattern whose subscribers are counted across nodes.
 pub const COUNTED_NAME_BYTES_MAX: usize = 1 << 10;
 

@@ -115,8 +115,7 @@ impl Plan {
             .requirepass
             .as_ref()
             .map(|secret| secret.expose().as_bytes().to_vec());
-        let has_sessions =
-            arguments.shards == 1 && !(1..levels::SESSIONS).contains(&config.feature_level_max);
+        let has_sessions = arguments.shards == 1;
         let sidecar = (arguments.demo.is_some() && has_sessions).then(|| sidecar_address(&nodes));
         Ok(Self {
             sidecar: sidecar.transpose()?,

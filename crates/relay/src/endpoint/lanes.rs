@@ -126,7 +126,7 @@ fn batch_bytes_max(group: &Group, relay_count: usize) -> u64 {
 
 fn offer(group: &Group, node: &impl Log) -> Offer {
     let (state, config) = (group.store().shards(), group.config());
-    match node.has_users() {
+    match group.has_reached_floor() && node.has_users() {
         true => Offer::Lane(Terms {
             identity: state.identity(),
             epoch: state.epoch(),

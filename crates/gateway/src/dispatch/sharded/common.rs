@@ -111,18 +111,6 @@ impl Node<'_> {
         }
     }
 
-    /// Returns the feature level of each shard, if this node knows it.
-    pub(in crate::dispatch) fn shard_levels(&self) -> impl Iterator<Item = Option<u32>> {
-        let (store, overview) = (self.group.store(), self.gateway.shards_overview());
-        store.shards().roster().shards().map(move |(number, _)| {
-            if store.shards().number() == Some(number) {
-                return Some(store.feature_level());
-            }
-            let view = overview?.shards.iter().find(|it| it.number == number);
-            view.map(|it| it.level)
-        })
-    }
-
     /// Sends a change to the first shard. `sent` is the command as the client has named it.
     fn start_change(
         &mut self,

@@ -8,7 +8,7 @@
 //! The machine asserts one rule: **a forecast may delay a write, but only `maxmemory` or a measured,
 //! lasting shortage may evict.**
 
-use kv::{MEMORY_ROOM_LEVEL, MemoryRoom, Relief};
+use kv::{MemoryRoom, Relief};
 use raft::{LogIndex, NodeId, Term};
 
 use crate::message::PeerMessage;

@@ -58,8 +58,7 @@ use super::loans;
 use super::state::State;
 use crate::data::{Database, EntryRef, Key, KeyEvent, Keyspace, Position, Random, key_bytes_min};
 use crate::system::{
-    DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MEMORY_ROOM_LEVEL, MemoryRoom, Order, Policy,
-    SPILL, System, tables,
+    DATABASE_COUNT, MAXMEMORY, MAXMEMORY_POLICY, MemoryRoom, Order, Policy, SPILL, System, tables,
 };
 
 pub use self::chooser::VictimChooser;
@@ -166,7 +165,7 @@ impl State {
         let Some((room, start)) = MemoryRoom::of_args(args) else {
             return false;
         };
-        if self.feature_level() < start.map_or(MEMORY_ROOM_LEVEL, |_| levels::UNSPILLABLE) {
+        if self.feature_level() < start.map_or(levels::MEMORY_ROOM, |_| levels::UNSPILLABLE) {
             return false;
         }
         let room = Some(room).filter(|room| room.bytes != MemoryRoom::UNLIMITED_BYTES);
