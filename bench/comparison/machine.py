@@ -113,7 +113,6 @@ def build(with_etcd, profile="release"):
 
 
 def build_generator(with_etcd):
-    # It has the profile `dist`, because `release` leaves its gRPC client unoptimized, which would count against etcd.
     return build_program("QUORATE_LOAD", "load", "quorate-load", *(["--features", "etcd"] if with_etcd else []))
 
 

@@ -2,7 +2,7 @@
 //!
 //! A program that links this crate gets it as its global allocator. The crate offers no names.
 //!
-//! The release build must compile it at level 2 or above. At lower levels, rustc reuses generic
+//! The profile `quick` must compile it at level 2 or above. At lower levels, rustc reuses generic
 //! functions from unoptimized libraries, so each allocation would call their atomic loads and stores.
 
 mod live;

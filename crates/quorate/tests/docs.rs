@@ -455,7 +455,7 @@ impl Terminal<'_> {
     }
 
     fn enter(&mut self, shown: &str) {
-        let built = shown.replace("cargo run --release --", "quorate");
+        let built = shown.replace("cargo run --profile quick --", "quorate");
         let command = self.with_free_ports(&built);
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
