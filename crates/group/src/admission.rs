@@ -50,7 +50,6 @@ use crate::entry::features::{FeatureLevelError, FeatureLevels};
 
 use self::runs::LostHistory;
 
-pub(crate) use self::refusal::replace_advice;
 pub use self::refusal::{RefusalReason, Refused};
 
 /// The newest peer protocol of this release.

@@ -6,9 +6,7 @@ use management::config::Address;
 use management::status::{Absence, MemberInfo, NodeInfo, Row};
 use resp::Value;
 
-use crate::admin::Members;
 use crate::console::{ClientError, Console};
-use crate::topology;
 
 /// The time that a node has to answer before it counts as unreachable.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);

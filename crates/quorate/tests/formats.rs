@@ -698,7 +698,11 @@ fn check_homes(name: &str, holds: &str, settings: &[(&str, &str)]) {
 /// Starts the only node of a stored shard, on new ports.
 fn start_shard(name: &str, shard: usize, directory: &Path, plan: Plan) -> Node {
     let node = start_stored(name, shard, directory, plan);
-    wait_until("the shard serves", || node.is_ready());
+    poll("the shard has a leader, and has risen", || {
+        let info = node.info()?;
+        let level: u32 = info.fields["feature_level"].parse().ok()?;
+        info.leader.filter(|_| level >= levels::OLDEST_SERVED)
+    });
     node
 }
 

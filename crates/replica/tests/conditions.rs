@@ -78,7 +78,11 @@ fn check(condition: Condition) {
     let began_us = world.now.mono_us;
     for (client, requests) in clients.into_iter().zip(pipelines) {
         let replies = world.pipeline_rest(client, requests.len());
-        let reply = show(&replies[requests.len() - 1]);
+        // A node that has never caught up refuses a queued command already.
+        let mut replies = replies.iter().rev().map(show);
+        let reply = replies
+            .find(|it| !it.starts_with("-EXECABORT Transaction discarded because of previous"));
+        let reply = reply.expect("a reply");
         let is_right = match rules.requests {
             // A slow disk has become a hung one by now.
             Requests::Wait => {

@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::common::{TICK_MS, World};
-use gateway::ClusterSetting;
 use group::PeerMessage;
 use replica::Output;
 

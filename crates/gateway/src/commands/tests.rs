@@ -95,7 +95,7 @@ fn hello_greets_in_the_protocol_it_switches_to() {
             )
         }));
         format!(
-            "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n7.2.4\\r\\n\
+            "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n8.8.0\\r\\n\
              $5\\r\\nproto\\r\\n:{proto}\\r\\n$2\\r\\nid\\r\\n:1\\r\\n$4\\r\\nmode\\r\\n\
              $7\\r\\ncluster\\r\\n$4\\r\\nrole\\r\\n$6\\r\\nmaster\\r\\n$7\\r\\nmodules\\r\\n*3\\r\\n{modules}"
         )

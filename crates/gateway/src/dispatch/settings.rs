@@ -3,7 +3,7 @@
 //! The request may also name parameters of this node. They wait in the connection, and take effect
 //! when the write is applied.
 
-use kv::following::{STEP, is_login};
+use kv::following::is_login;
 use kv::{CommandSpec, Setting};
 
 use crate::client::ClientId;

@@ -15,8 +15,6 @@ use super::{ClusterSetting, QUORATE_SET};
 use crate::common_state::{is_shard, owns_common_state};
 use crate::outbox::Outbox;
 
-const USER_FIELD: &str = "tls-auth-clients-user";
-
 /// The values that this node's configuration gives for settings of the cluster, on their way into the log.
 #[derive(Debug, Default)]
 pub struct Configured {

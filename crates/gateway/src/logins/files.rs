@@ -1,6 +1,6 @@
 //! Sends the users of this node's files to the log, and reports changes of users.
 
-use kv::users::{CHANGE, Sha256, UsersFile};
+use kv::users::{Sha256, UsersFile};
 
 use crate::audit::{AuditKind, RULES_MAX, shortened, text};
 use crate::commands::COMMANDS;
@@ -95,7 +95,6 @@ impl Node<'_> {
     fn may_offer(&self) -> bool {
         self.is_ready()
             && !self.group.consensus().disk_full
-            && self.group.has_reached_floor()
             && (self.gateway.access.rounds.has_caught_up() || self.awaits_acl_file())
     }
 

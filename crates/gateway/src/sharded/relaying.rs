@@ -3,7 +3,10 @@
 //! Both exist only from their first use on, so an unsharded node pays nothing.
 
 use group::{Config, Group};
+use kv::Store;
 use relay::{Endpoint, Packet, Place, Relay};
+use shards::Standing;
+use shards::loans::Stored as _;
 
 use super::links::FOR_RELAY;
 use crate::client::ClientId;
@@ -42,6 +45,13 @@ impl Relaying {
     #[inline]
     pub(crate) fn has_packets(&self) -> bool {
         !self.inbox.is_empty()
+    }
+
+    /// Lets the relay borrow once this shard has logged the beginning of loans. A retired shard logs no such entry.
+    #[inline]
+    pub(crate) fn follow_beginning(&mut self, store: &Store) {
+        let is_retired = store.shards().standing() == Standing::Retired;
+        self.relay.let_borrow(is_retired || store.may_any_borrow());
     }
 
     /// Returns the bytes in the buffers of all channels.

@@ -131,7 +131,7 @@ impl Refused {
 }
 
 /// Returns the advice for a node whose data is lost for good.
-pub(crate) fn replace_advice(node: u64) -> String {
+fn replace_advice(node: u64) -> String {
     format!(
         "start a new node in its place: `quorate serve --join HOST:PORT --replace {node}` with a \
          new --data-dir"

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft::{ClusterId, NodeId};
 
-use crate::admission::replace_advice;
-
 use super::{Answer, Founding, KnownCluster, LISTEN_US};
 
 /// The decision of a node without data.

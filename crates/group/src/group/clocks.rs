@@ -3,7 +3,7 @@
 use kv::{CLOCK_LAG_MAX, Skew};
 use raft::{EntryKind, LogIndex, NodeId};
 
-use crate::log_clock::{self, ClockRequest, ClockResponse};
+use crate::log_clock::{ClockRequest, ClockResponse};
 use crate::message::PeerMessage;
 use crate::peer_clock::PeerClock;
 

@@ -124,10 +124,10 @@ impl Group {
         (!member.client_addr.is_empty()).then_some(member.client_addr.as_str())
     }
 
-    /// Returns true if this node knows a leader, and has applied all entries that it knows are committed.
+    /// Returns true if this node knows a leader, and has applied the floor and all entries that it knows are committed.
     pub fn is_current(&self) -> bool {
         self.conditions_allow(|it| it.applies)
-            && self.machine.is_bootstrapped()
+            && self.has_reached_floor()
             && self.raft.leader().is_some()
             && self.consensus.applied >= self.raft.commit()
     }

@@ -5,13 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use gateway::RegionReport;
 use management::{config::Address, status::NodeInfo};
 use replica::Region;
-use resp::Value;
 
-use super::{NODE_TIMEOUT, STEP_TIMEOUT, step};
-use crate::admin::Members;
+use super::{STEP_TIMEOUT, step};
 use crate::console::{Console, Waiting};
 use crate::sharding::{ask_view, await_view};
-use crate::topology;
 
 pub(super) struct Nodes<'a> {
     /// The client addresses, as far as they are known.

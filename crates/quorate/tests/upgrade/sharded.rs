@@ -51,7 +51,7 @@ struct Client {
 #[test]
 fn clients_that_borrow_keys_see_only_pauses() {
     let mut shards = Shards::of(3, &old_plan());
-    set_lease(shards.node((1, 1)), "200ms");
+    set_lease(shards.group(1), "200ms");
     let tags = [1, 2, 3].map(|group| tag_of(shards.node((group, 1))));
     let start = |shards: &Shards, (group, id), release: &str| {
         let name = format!("{release}-{group}.{id}");

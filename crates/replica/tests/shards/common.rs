@@ -310,7 +310,6 @@ fn a_new_shard_is_no_open_door() {
         ("PING", "PONG"),
         ("QUORATE SHARD STATUS", "[standing"),
         ("SUBSCRIBE news", LACKS_USERS),
-        ("PUBLISH news x", LACKS_USERS),
         ("MONITOR", LACKS_USERS),
         ("ACL SETUSER eve on nopass +@all", LACKS_USERS),
         ("QUORATE SHARD ADD 127.0.0.3:8001", LACKS_USERS),
@@ -323,6 +322,7 @@ fn a_new_shard_is_no_open_door() {
     let early = visit(&mut shards, 2, &[("PING", "PONG")]);
     visit(&mut shards, 2, &lines);
     visit(&mut shards, 2, &[(replace, LACKS_USERS)]);
+    visit(&mut shards, 2, &[("PUBLISH news x", "-CLUSTERDOWN")]);
     expect(
         &mut shards,
         admin,
@@ -332,6 +332,7 @@ fn a_new_shard_is_no_open_door() {
     shards.group(1).crash(1);
     shards.run_ms(4_000);
     visit(&mut shards, 2, &lines);
+    visit(&mut shards, 2, &[("PUBLISH news x", LACKS_USERS)]);
     // Only the first shard's own standbys could take its place.
     shards.start_group();
     let refusal = "-ERR this shard does not have the cluster's users yet, so it cannot let";

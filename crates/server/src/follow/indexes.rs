@@ -1,6 +1,5 @@
 //! Decides which of a source's search indexes the cluster gets.
 
-use gateway::COMMANDS;
 use kv::following::check_definition;
 use rdb::SearchIndex;
 use replica::Replica;

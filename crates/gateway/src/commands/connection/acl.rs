@@ -6,7 +6,6 @@ use kv::AclCategories;
 use kv::users::{DEFAULT_NAME, User};
 
 use crate::commands::facts::{command_names, hex_digest};
-use crate::commands::modules;
 use crate::commands::prelude::*;
 
 /// Begins the row of a subcommand of ACL that only administrators use.
@@ -171,7 +170,7 @@ fn load(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut Encoder<'
 }
 
 /// `ACL CAT [category]`
-fn cat(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
+fn cat(_node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     if args.len() > 3 {
         return wrong_arguments(out, args);
     }

@@ -43,7 +43,7 @@ static SECTIONS: &[Section] = &[
     ("Stats", true, stats),
     ("Replication", true, role::info),
     ("CPU", true, cpu),
-    ("Modules", true, |node, fields| {
+    ("Modules", true, |_, fields| {
         for module in modules::info() {
             fields.add("module", module);
         }

@@ -336,6 +336,7 @@ impl Node<'_> {
             source_of: &|digest| store.script_source(digest),
         };
         let relaying = gateway.sharded.relaying(&gateway.config);
+        relaying.follow_beginning(store);
         if matches!(spec.bound, Bound::Script) || queued.is_some() || spec.container == "script" {
             relaying
                 .relay

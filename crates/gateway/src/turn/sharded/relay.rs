@@ -6,7 +6,6 @@ use kv::users::{Caller, Proof, UserId};
 use raft::LogIndex;
 use relay::{Activity, Changes, Clients, Context, Sessions, TrackedKeys, Tracking};
 use resp::Protocol;
-use shards::loans::Stored as _;
 use shards::{SlotSet, Standing};
 
 use crate::client::{ClientId, ClientInfo, ClientPort};
@@ -106,9 +105,7 @@ impl Node<'_> {
         };
         let place = &place(self.group, self.gateway.now);
         relaying.follow_links(self.group, place.now_us, self);
-        // The agent of a retired shard logs no entries about loans.
-        let is_retired = place.state.standing() == Standing::Retired;
-        (relaying.relay).let_borrow(is_retired || self.group.store().may_any_borrow());
+        relaying.follow_beginning(self.group.store());
         for client in self.gateway.connections.take_inner_orders() {
             relaying.endpoint.touch(client);
         }

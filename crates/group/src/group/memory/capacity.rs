@@ -12,7 +12,7 @@ use crate::notice::{Capacity, Demand, Notice};
 use super::control::{Control, SAMPLE_INTERVAL_US};
 use super::data_disk::Outlook;
 use super::gauge::MemorySample;
-use super::inputs::{Readings, Role, Situation};
+use super::inputs::{Readings, Situation};
 use super::orders::Orders;
 
 /// Another member's disk is much better if it can take this part of the data more. Spill files of equal disks differ less.

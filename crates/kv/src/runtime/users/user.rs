@@ -7,7 +7,7 @@ use super::databases::HiddenDatabases;
 use super::denial::{Denial, Reason};
 use super::password::Sha256;
 use super::selector::Selector;
-use super::{DEFAULT_NAME, UserId, databases, request, supplied};
+use super::{DEFAULT_NAME, UserId, request, supplied};
 use crate::runtime::{CommandSpec, CommandTable, FEED_COMMAND};
 use crate::system::{FeedDefinition, digest_of_source};
 
