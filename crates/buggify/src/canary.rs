@@ -221,6 +221,8 @@ canaries! {
     IncarnationUsedTwice = 67;
     /// A read is started while writes before it on the same connection are on their way.
     ReadOvertakesWrites = 68;
+    /// A single write enters the log for database 0, although its client has selected another.
+    WriteIgnoresSelect = 68;
     /// A batch that was refused is answered before those that were sent before it.
     RefusalOvertakesReplies = 68;
     /// A request that waits for time or for room is never woken.

@@ -246,6 +246,9 @@ impl Focus {
             Canary::AnsweredBatchResent => {
                 Focus::new(20, &[Nodes(3), BusyClients, Every(8, F::Isolate)])
             }
+            Canary::WriteIgnoresSelect => {
+                Focus::new(3, &[BusyClients, Lacks(Feeds), Lacks(Indexes)])
+            }
             Canary::LateForwardAppended => {
                 Focus::new(20, &[Nodes(3), ShortTimeout, Every(3, F::Clog)])
             }

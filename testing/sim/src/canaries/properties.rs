@@ -26,7 +26,7 @@ const UNPROVEN: &str = "No mistake is known to break it first, and no unit test 
 
 /// The properties, in the order of their names.
 pub const ALL: &[(&str, Proof)] = &[
-    ("acknowledged is present", Lacks(UNIT_TESTS)),
+    ("acknowledged is present", Catches(&[WriteIgnoresSelect])),
     ("any keys", Lacks(UNPROVEN)),
     ("archive_gap", Catches(&[ListedTimelineIgnored])),
     ("archive_idle", Lacks(UNPROVEN)),
