@@ -215,6 +215,8 @@ canaries! {
     ResentBatchAppliedAgain = 66;
     /// A batch is applied although one before it is missing.
     GapAdmitted = 66;
+    /// A gateway pads its batch to a multiple of four bytes, so the batch ends with a broken record.
+    BatchPadded = 66;
     /// A gateway's numbers are compared without regard to its restarts.
     IncarnationIgnored = 67;
     /// A node starts under the incarnation of its last start.

@@ -258,6 +258,7 @@ impl Focus {
             Canary::WipedNodeTakenBack => {
                 Focus::new(20, &[Nodes(3), FixedMembers, Every(8, F::WipedDisk)])
             }
+            Canary::BatchPadded => Focus::new(2, &[Lacks(Leases), Lacks(Archive)]),
             Canary::SecondClusterFounded => Focus::new(
                 30,
                 &[Nodes(3), Every(8, F::Unmounted), Every(2, F::NodeAdded)],

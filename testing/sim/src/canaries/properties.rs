@@ -127,7 +127,7 @@ pub const ALL: &[(&str, Proof)] = &[
             IdleLoansStay,
         ]),
     ),
-    ("log", Lacks(UNPROVEN)),
+    ("log", Catches(&[BatchPadded])),
     ("log time of a loan", Catches(&[TakeIgnoresTime])),
     (
         "log time of a move",
