@@ -163,6 +163,8 @@ canaries! {
     RenamedBeforeDurable = 53;
     /// Segments are removed before the record that makes them obsolete is durable.
     SegmentsRemovedBeforeBase = 53;
+    /// A log treats its segments like those of the first format, and so removes none.
+    SegmentsNeverRemoved = 53;
     /// A log that is damaged is removed, and a new one begun.
     DamagedLogBegunAnew = 54;
     /// The version of a written key depends on the reads that the node has served.

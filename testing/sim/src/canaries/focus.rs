@@ -307,6 +307,16 @@ impl Focus {
             Canary::RepairWaitsForFollowers => {
                 Focus::new(40, &[Every(8, F::BitFlip), Every(5, F::StoreAbsent)])
             }
+            Canary::SegmentsNeverRemoved => Focus::new(
+                60,
+                &[
+                    ShortLogs,
+                    BusyClients,
+                    LargeValues,
+                    Without(F::BitFlip),
+                    Without(F::Buggify),
+                ],
+            ),
             Canary::DamagedLogBegunAnew => Focus::new(
                 20,
                 &[Nodes(3), FixedMembers, Every(8, F::BitFlip), LargeValues],

@@ -223,7 +223,7 @@ pub const ALL: &[(&str, Proof)] = &[
         "rights",
         Catches(&[AnotherUserResumes, SubscriberResumesEarly]),
     ),
-    ("room", Lacks(UNPROVEN)),
+    ("room", Catches(&[SegmentsNeverRemoved])),
     (
         "runs once",
         Catches(&[
