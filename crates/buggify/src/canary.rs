@@ -205,6 +205,8 @@ canaries! {
     DirectoryNotSynced = 62;
     /// A write that found the disk full is reported as done.
     FullDiskIgnored = 63;
+    /// A node never forgets that a member has reported a full disk.
+    FullDiskReportStays = 63;
     /// The bodies of records are not compared with their checksums.
     ChecksumNotCompared = 64;
     /// A forwarded write that may still take effect is reported as not executed.

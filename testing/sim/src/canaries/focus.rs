@@ -364,6 +364,19 @@ impl Focus {
                     BusyClients,
                 ],
             ),
+            Canary::FullDiskReportStays => Focus::new(
+                30,
+                &[
+                    Nodes(3),
+                    FixedMembers,
+                    BusyClients,
+                    LargeValues,
+                    Every(8, F::DiskFull),
+                    Without(F::Crash),
+                    Without(F::CrashAll),
+                    Without(F::Buggify),
+                ],
+            ),
             Canary::CursorSkipsAfterSplit => Focus::new(30, &[Keys(b'S'), BusyClients]),
             Canary::UnclaimedElementLost => {
                 Focus::new(20, &[Consumers, LeavingClients, SlowNetwork])

@@ -245,7 +245,7 @@ pub const ALL: &[(&str, Proof)] = &[
             LentKeyNotSearched,
         ]),
     ),
-    ("service", Lacks(UNPROVEN)),
+    ("service", Catches(&[FullDiskReportStays])),
     (
         "settling",
         Catches(&[JourneyAddsNoWeight, BacklogHasNoWeight]),
