@@ -285,6 +285,8 @@ canaries! {
     TimelineSkipsHole = 79;
     /// A leader that finds its timeline in a listing begins a new one all the same.
     ListedTimelineIgnored = 80;
+    /// A leader uploads an old snapshot again and again, although no entry has followed it.
+    IdleSnapshotUploadedAgain = 80;
     /// Only the leader holds the log that the archive lacks.
     FollowerDropsUnarchivedLog = 80;
     /// A node holds all the log that the archive lacks.

@@ -418,6 +418,7 @@ impl Focus {
             Canary::ArchiveHoldsLogWithoutBound => Focus::new(20, OVERFULL_HOLDS),
             Canary::BaseSnapshotExpires => Focus::new(20, &[ShortKeep]),
             Canary::ForeignObjectExpires => Focus::new(20, &[ShortKeep, Every(5, F::StoreShared)]),
+            Canary::IdleSnapshotUploadedAgain => Focus::new(3, &[ShortKeep, Without(F::Buggify)]),
             Canary::OverlapReplayedAgain => Focus::new(20, &[Has(Archive), ShortLogs]),
             Canary::RestoreCutsLate => Focus::new(20, &[Has(Archive), Nodes(3), ShortLogs]),
             Canary::UndoNotIndexed

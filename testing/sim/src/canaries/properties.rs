@@ -29,7 +29,7 @@ pub const ALL: &[(&str, Proof)] = &[
     ("acknowledged is present", Catches(&[WriteIgnoresSelect])),
     ("any keys", Lacks(UNPROVEN)),
     ("archive_gap", Catches(&[ListedTimelineIgnored])),
-    ("archive_idle", Lacks(UNPROVEN)),
+    ("archive_idle", Catches(&[IdleSnapshotUploadedAgain])),
     (
         "archive_log",
         Catches(&[FollowerDropsUnarchivedLog, ArchiveHoldsLogWithoutBound]),
