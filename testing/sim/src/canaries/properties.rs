@@ -55,7 +55,7 @@ pub const ALL: &[(&str, Proof)] = &[
     ("complete scan", Catches(&[CursorSkipsAfterSplit])),
     ("conf_in_force", Catches(&[SnapshotKeepsOldConf])),
     ("connection order", Lacks(UNIT_TESTS)),
-    ("copies", Lacks(UNPROVEN)),
+    ("copies", Catches(&[GreetingBelieved])),
     ("current_term_only", Lacks(UNIT_TESTS)),
     ("deliveries", Lacks(UNIT_TESTS)),
     ("determinism", Lacks(OF_SIMULATOR)),
