@@ -583,6 +583,8 @@ canaries! {
     SealNotSynced = 102;
     /// A standby follows the new era although it has committed abandoned entries.
     DivergedStandbyFollows = 102;
+    /// Only the leader forgets the batch numbers of the nodes that a fork leaves behind.
+    LeaderAloneForgetsGateways = 102;
     /// Raft takes the messages of another era.
     MessageCrossesEras = 102;
     /// A node forgets at its restart that it is superseded.

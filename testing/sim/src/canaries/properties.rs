@@ -164,7 +164,7 @@ pub const ALL: &[(&str, Proof)] = &[
         "nothing twice",
         Catches(&[ReplyWithoutReceipt, PopReturnedAgain]),
     ),
-    ("one history", Lacks(UNPROVEN)),
+    ("one history", Catches(&[LeaderAloneForgetsGateways])),
     (
         "one owner",
         Catches(&[FinishBeforeOpen, ClosedShardOpensItself]),
