@@ -607,6 +607,8 @@ canaries! {
     PassingShortageEvicts = 104;
     /// A new leader never eases the limit of eviction that it has found in the log.
     NewLeaderKeepsStaleLimit = 104;
+    /// HSET keeps only the first 255 bytes of a value.
+    HashValueCut = 104;
     /// A drill passes a standby that has stepped aside, and applies no entries.
     DrillPassesAsideStandby = 104;
     /// The tool `rejoin` takes a superseded or sealed node for one that already follows.

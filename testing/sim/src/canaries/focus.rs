@@ -570,6 +570,9 @@ impl Focus {
         match canary {
             Canary::PassingShortageEvicts => Focus::new(30, SPILLING_CACHES),
             Canary::NewLeaderKeepsStaleLimit => Focus::new(30, PLAIN_CACHES),
+            Canary::HashValueCut => {
+                Focus::new(5, &[Nodes(1), Lacks(Shards), Lacks(Regions), CalmNodes])
+            }
             Canary::LeaderlessNodeKeepsAnswered => Focus::new(
                 30,
                 &[Nodes(3), Lacks(Shards), Lacks(Regions), Lacks(Eviction)],

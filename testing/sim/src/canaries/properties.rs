@@ -289,7 +289,7 @@ pub const ALL: &[(&str, Proof)] = &[
     ("true checks", Catches(&[DrillPassesAsideStandby])),
     ("true errors", Catches(&[SentWriteCalledRefused])),
     ("users", Catches(&[UsersAnsweredEarly])),
-    ("values", Lacks(UNPROVEN)),
+    ("values", Catches(&[HashValueCut])),
     ("wait", Catches(&[MoveFinishesEarly])),
     ("wal_recovery", Catches(&[TornTailRefused])),
     ("watch", Catches(&[WatchSurvivesMove])),
