@@ -613,6 +613,8 @@ canaries! {
     DrillPassesAsideStandby = 104;
     /// The tool `rejoin` takes a superseded or sealed node for one that already follows.
     RejoinSkipsStoppedNode = 104;
+    /// A joining node swaps its least and its newest feature level, so the cluster refuses it.
+    JoinSwapsLevels = 104;
     /// A repeated failover overlooks the old leader that its sealed nodes still hear.
     FailoverIgnoresOldLeader = 104;
     /// A node without a leader keeps the commands that it has answered with `UNCERTAIN`, for the next leader.

@@ -250,7 +250,7 @@ pub const ALL: &[(&str, Proof)] = &[
         "settling",
         Catches(&[JourneyAddsNoWeight, BacklogHasNoWeight]),
     ),
-    ("setup", Lacks(UNPROVEN)),
+    ("setup", Catches(&[JoinSwapsLevels])),
     ("simulator-panic", Lacks(OF_SIMULATOR)),
     ("snapshots", Catches(&[LogCutBeforeSnapshotDurable])),
     (
