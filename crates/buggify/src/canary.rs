@@ -391,6 +391,8 @@ canaries! {
     JourneyAddsNoWeight = 90;
     /// A large key follows small ones.
     BacklogHasNoWeight = 90;
+    /// A borrower counts its borrowed keys towards maxmemory, so a read evicts keys.
+    BorrowedKeysCounted = 90;
     /// A home reads its copy of a key that a silent borrower may change.
     ChangedCopyIsRead = 90;
     /// A replaced home serves its slots before the first shard has returned their keys.

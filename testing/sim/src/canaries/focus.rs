@@ -252,6 +252,15 @@ impl Focus {
             Canary::LateForwardAppended => {
                 Focus::new(20, &[Nodes(3), ShortTimeout, Every(3, F::Clog)])
             }
+            Canary::BorrowedKeysCounted => Focus::new(
+                4,
+                &[
+                    CalmLoans,
+                    Backlogs,
+                    Without(F::ShardLost),
+                    Without(F::ShardRestored),
+                ],
+            ),
             Canary::SkewCountsAsDowntime => {
                 Focus::new(30, &[Every(10, F::ClockJump), Without(F::ClockDrift)])
             }

@@ -96,7 +96,7 @@ pub const ALL: &[(&str, Proof)] = &[
             LoanLosesExpiry,
         ]),
     ),
-    ("harmless loans", Lacks(UNPROVEN)),
+    ("harmless loans", Catches(&[BorrowedKeysCounted])),
     ("ids_once", Lacks(UNIT_TESTS)),
     ("indexes", Lacks(UNIT_TESTS)),
     ("kept writes", Lacks(UNIT_TESTS)),
