@@ -355,6 +355,8 @@ canaries! {
     DepartedMoveNotResumed = 89;
     /// A home goes on serving a lent key that was absent.
     HomeServesAbsentLoan = 90;
+    /// A cluster client gets CROSSSLOT while a key of its slot is lent.
+    LoanRefusesClusterClient = 90;
     /// A range departs although some of its keys are lent.
     RangeDepartsWithLoans = 90;
     /// A shard takes a piece of a loan again if it arrives again.

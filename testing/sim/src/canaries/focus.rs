@@ -487,6 +487,7 @@ impl Focus {
             Canary::TakeIgnoresTime => SKEWED_LOANS,
             Canary::ConfirmIgnoresTime => SKEWED_LOANS,
             Canary::MissKeepsWrite | Canary::CommandPassesMiss => STEADY_LOANS,
+            Canary::LoanRefusesClusterClient => STEADY_LOANS,
             Canary::WatchSurvivesLoan => STEADY_LOANS,
             Canary::LendKeepsParcel => STEADY_LOANS,
             Canary::LendKeepsWaits | Canary::ReturnKeepsWaits | Canary::IdleLoansStay => {

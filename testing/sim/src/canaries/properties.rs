@@ -27,7 +27,7 @@ const UNPROVEN: &str = "No mistake is known to break it first, and no unit test 
 /// The properties, in the order of their names.
 pub const ALL: &[(&str, Proof)] = &[
     ("acknowledged is present", Catches(&[WriteIgnoresSelect])),
-    ("any keys", Lacks(UNPROVEN)),
+    ("any keys", Catches(&[LoanRefusesClusterClient])),
     ("archive_gap", Catches(&[ListedTimelineIgnored])),
     ("archive_idle", Catches(&[IdleSnapshotUploadedAgain])),
     (
