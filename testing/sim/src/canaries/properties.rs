@@ -22,7 +22,6 @@ pub enum Proof {
 const UNIT_TESTS: &str =
     "No mistake is known to break it first. Unit tests show its judge broken runs.";
 const OF_SIMULATOR: &str = "It reports a fault of the simulator, and none of the product.";
-const UNPROVEN: &str = "No mistake is known to break it first, and no unit test breaks it.";
 
 /// The properties, in the order of their names.
 pub const ALL: &[(&str, Proof)] = &[
