@@ -145,7 +145,7 @@ impl Gateway {
             audit: Audit::default(),
             drain: Drain::default(),
             dismissal: Dismissal::default(),
-            sidecars: Sidecars::default(),
+            sidecars: Sidecars::new(group),
             sharded: Sharded::new(&config, applied),
             duties: Duties::new(&config, now),
             stats: Stats::new(applied),

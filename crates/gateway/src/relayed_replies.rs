@@ -9,7 +9,7 @@ use crate::connection::account::FREE_BYTES;
 
 /// The replies to the relayed batch that is being applied. They outlast a pause.
 #[derive(Debug, Default)]
-pub(crate) struct RelayedReplies {
+pub struct RelayedReplies {
     pub(crate) style: Style,
     /// The session of the batch's lane, and the batch's arrival, if this node has logged it.
     pub(crate) counted: Option<(ClientId, u64)>,
@@ -67,8 +67,12 @@ impl RelayedReplies {
 
     /// Replaces the current command's reply.
     pub(crate) fn fail_command(&mut self, error: &[u8]) {
+        self.drop_command();
+        Encoder::new(&mut self.out, self.style.protocol).error(error);
+    }
+
+    pub(crate) fn drop_command(&mut self) {
         self.out.truncate(self.command_start);
         self.is_cut &= self.transaction.is_some();
-        Encoder::new(&mut self.out, self.style.protocol).error(error);
     }
 }

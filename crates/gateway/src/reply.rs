@@ -79,6 +79,8 @@ pub struct Runner<'a> {
     step: usize,
     /// The offset of the next step in the plan's buffer.
     byte: usize,
+    /// The steps before this one no longer wait for the log. See [`Runner::release_read`].
+    released: usize,
     /// The first step whose keys are not prefetched.
     prefetched: usize,
     /// The client whose steps are being run, if it is still connected.
@@ -127,6 +129,7 @@ impl<'a> Runner<'a> {
             postponed: None,
             step: 0,
             byte: 0,
+            released: 0,
             prefetched: 0,
             client: None,
             protocol: Protocol::Resp2,
@@ -179,6 +182,11 @@ impl<'a> Runner<'a> {
             }
             match self.plan.steps[self.step] {
                 Step::Write | Step::LoggedExec { .. } if has_batch => break,
+                Step::Read { is_logged, .. }
+                    if is_logged && has_batch && self.step >= self.released =>
+                {
+                    break;
+                }
                 step @ (Step::LoggedExec { .. } | Step::ReadExec { .. }) => {
                     self.begin_local_exec(group, step);
                 }

@@ -52,6 +52,10 @@ pub const SIGN: u8 = b'@';
 /// The code of the errors after which a session or a replay cannot be had at any node.
 pub const REFUSAL: &str = "NOSESSION";
 
+/// The time after which a sidecar fails a request that has no working node. Common clients give up
+/// after five seconds, and then repeat a write by themselves.
+pub const REQUEST_MS_MAX: u64 = 4_000;
+
 /// The errors that a sidecar treats differently from others with the same first word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {

@@ -8,11 +8,12 @@ pub(crate) mod kept;
 
 use group::Group;
 use kv::{SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
+use raft::{Entry, LogIndex};
 
 use crate::client::ClientId;
 use crate::connection::Connections;
 use crate::outbox::Outbox;
-use crate::resumption::{Notice, Obstacle};
+use crate::resumption::{Notice, Obstacle, REQUEST_MS_MAX};
 use crate::watch::backlog::{BACKLOG_BYTES_MAX, Backlog};
 
 use self::keeper::Draft;
@@ -32,10 +33,32 @@ const RENEWAL_US: u64 = 10_000_000;
 const RENEWED_PER_NOTE: usize = 1_024;
 
 /// The replies that this replica keeps for sessions.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Sidecars {
     pub(crate) kept: KeptReplies,
     draft: Draft,
+    /// The index and the time of the log's last entry at this node's start.
+    start: (LogIndex, u64),
+}
+
+impl Sidecars {
+    pub(crate) fn new(group: &Group) -> Sidecars {
+        Sidecars {
+            kept: KeptReplies::default(),
+            draft: Draft::default(),
+            start: (
+                group.raft().status().last.index,
+                group.raft().last_time_ms(),
+            ),
+        }
+    }
+
+    /// Returns true if a start replays this entry, and its sidecars have stopped waiting for a node. The start skips its
+    /// reads. They change no state and bring no snapshot nearer, so nothing else limits their time.
+    fn is_old(&self, entry: &Entry) -> bool {
+        let (index, time_ms) = self.start;
+        entry.id.index <= index && entry.time_ms < time_ms.saturating_sub(REQUEST_MS_MAX)
+    }
 }
 
 /// The parts of a node that the work for sessions needs.
@@ -71,7 +94,7 @@ impl Keeping<'_> {
 
     /// Frees all kept replies and messages, as when a snapshot has skipped some.
     pub(crate) fn forget(&mut self) {
-        *self.sidecars = Sidecars::default();
+        (self.sidecars.kept, self.sidecars.draft) = Default::default();
         self.connections.account.kept_bytes = 0;
         *self.backlog = Backlog::default();
     }

@@ -362,9 +362,7 @@ fn admit_request(
     for _ in 0..writes {
         batch.next_command()?;
     }
-    if !is_read {
-        sink.refuse_request(group);
-    }
+    sink.refuse_request(group);
     Ok(false)
 }
 

@@ -173,7 +173,7 @@ impl Node<'_> {
         }
         let plan = self.plan(run);
         plan.read_exec(client, multi.count, &watches);
-        transaction::push_steps(plan, client, &multi);
+        transaction::push_steps(plan, client, &multi, false);
         Taken::Yes
     }
 
@@ -202,7 +202,7 @@ impl Node<'_> {
         self.gateway.promise(promised_bytes);
         let gathering = self.gateway.outbox.gathering();
         gathering.plan.logged_exec(client, multi.count);
-        transaction::push_steps(&mut gathering.plan, client, &multi);
+        transaction::push_steps(&mut gathering.plan, client, &multi, is_kept);
         match is_kept {
             true => transaction::push_all(gathering.records(), &multi, &watches),
             false => transaction::push_writes(gathering.records(), &multi, &watches),

@@ -120,8 +120,8 @@ impl Node<'_> {
     }
 
     /// Starts a read whose reply every replica keeps. Repeated after a failure, it would see the
-    /// writes that follow it. This node still answers from its plan. Returns `None` if the log
-    /// cannot take the read, which is no reason to refuse it.
+    /// writes that follow it. Returns `None` if the log cannot take the read, which is no reason to
+    /// refuse it.
     pub(super) fn start_numbered_read(
         &mut self,
         client: ClientId,
@@ -147,7 +147,7 @@ impl Node<'_> {
         self.target_log(run);
         self.name_request(client, true);
         let gathering = self.gateway.outbox.gathering();
-        gathering.plan.read(client, spec.id, db, args);
+        gathering.plan.logged_read(client, spec.id, db, args);
         push_command(gathering.records(), spec.id, db, args.iter().copied());
         Some(Taken::Yes)
     }

@@ -18,8 +18,8 @@ pub(crate) enum Step {
     Client(ClientId),
     /// The next command of the batch.
     Write,
-    /// A read of the keyspace: an encoded command.
-    Read { length: u32 },
+    /// A read of the keyspace: an encoded command. A session's read is *logged*: it is the next command of the batch too.
+    Read { length: u32, is_logged: bool },
     /// A session command: an encoded command.
     Session { length: u32 },
     /// A reply that was known when the command arrived: its bytes.
@@ -154,9 +154,23 @@ impl Plan {
         self.push(client, Step::Write);
     }
 
+    #[inline]
     pub(crate) fn read(&mut self, client: ClientId, id: CommandId, db: u8, args: &[&[u8]]) {
+        self.push_read(client, (id, db, args), false);
+    }
+
+    pub(crate) fn logged_read(&mut self, client: ClientId, id: CommandId, db: u8, args: &[&[u8]]) {
+        self.push_read(client, (id, db, args), true);
+    }
+
+    fn push_read(
+        &mut self,
+        client: ClientId,
+        (id, db, args): (CommandId, u8, &[&[u8]]),
+        is_logged: bool,
+    ) {
         let length = encoded_length(args.iter().copied()) as u32;
-        self.push(client, Step::Read { length });
+        self.push(client, Step::Read { length, is_logged });
         self.buffer.reserve(length as usize);
         push_command(&mut self.buffer, id, db, args.iter().copied());
     }
@@ -253,7 +267,7 @@ impl Step {
     /// Returns the number of the step's bytes in the plan's buffer.
     pub(crate) fn length(self) -> usize {
         match self {
-            Step::Read { length }
+            Step::Read { length, .. }
             | Step::Session { length }
             | Step::Literal { length }
             | Step::ReadExec { length, .. } => length as usize,

@@ -1,7 +1,11 @@
 //! Lets the gateway's sinks stand within a [`Keeper`](crate::Keeper).
 
+use group::Group;
+use kv::ReadOutcome;
+
 use super::Runner;
 use crate::node::Gateway;
+use crate::relayed_replies::RelayedReplies;
 use crate::sidecars::{Answerer, Keeps, Sidecars};
 
 impl Keeps for Gateway {
@@ -19,15 +23,7 @@ impl Keeps for Gateway {
     }
 }
 
-impl Answerer for Gateway {
-    fn written(&self) -> Option<&[u8]> {
-        None
-    }
-
-    fn has_client(&self) -> bool {
-        false
-    }
-}
+impl Answerer for Gateway {}
 
 impl Answerer for Runner<'_> {
     fn written(&self) -> Option<&[u8]> {
@@ -36,5 +32,24 @@ impl Answerer for Runner<'_> {
 
     fn has_client(&self) -> bool {
         self.client.is_some()
+    }
+
+    fn answer_read(&mut self, group: &Group, copy: &mut RelayedReplies) -> Option<bool> {
+        if self.client.is_none() || self.is_silent {
+            return None;
+        }
+        let (start, earlier_bytes) = (self.out.len(), self.partial.command_bytes);
+        let outcome = self.read(group, self.plan.steps[self.step]);
+        if self.partial.command_bytes < earlier_bytes {
+            // An error has replaced the parts of earlier turns.
+            copy.drop_command();
+        }
+        copy.is_cut |= self.partial.is_cut;
+        copy.extend(&self.out[start..]);
+        match outcome {
+            ReadOutcome::Paused => self.partial.command_bytes += self.out.len() - start,
+            _ => self.end_command(group),
+        }
+        Some(outcome != ReadOutcome::Paused)
     }
 }

@@ -13,6 +13,7 @@ use super::{Begun, Point, Runner};
 pub struct PausedPlan {
     step: usize,
     byte: usize,
+    released: usize,
     client: Option<ClientId>,
     is_silent: bool,
     records: u32,
@@ -69,6 +70,7 @@ impl Runner<'_> {
         PausedPlan {
             step: self.step,
             byte: self.byte,
+            released: self.released,
             client,
             is_silent: self.is_silent,
             records: self.records,
@@ -85,7 +87,7 @@ impl Runner<'_> {
         if let Some(client) = paused.client {
             self.enter(client);
         }
-        (self.step, self.byte) = (paused.step, paused.byte);
+        (self.step, self.byte, self.released) = (paused.step, paused.byte, paused.released);
         (self.records, self.executed) = (paused.records, paused.executed);
         (self.is_in_reply, self.is_silent) = (paused.is_in_reply, paused.is_silent);
         self.transaction = paused.transaction;

@@ -3,7 +3,7 @@
 use group::entry::command::Command;
 use group::{Group, Sink, Start};
 use kv::users::Denial;
-use kv::{WAIT_NOTE, WriteOutcome};
+use kv::{CommandSpec, WAIT_NOTE, WriteOutcome};
 use resp::Encoder;
 
 use crate::commands::{COMMANDS, apply_local_config};
@@ -69,6 +69,13 @@ impl<'a> Runner<'a> {
         blocked.pop_answered(client, ReplyEnd::of(reply, end));
     }
 
+    /// Lets a logged read run like any other step, because no copy of its reply is wanted. Returns false if the
+    /// current step is no read.
+    fn release_read(&mut self) -> bool {
+        self.released = self.step + 1;
+        matches!(self.plan.steps[self.step], Step::Read { .. })
+    }
+
     /// Moves past a write that has its reply.
     #[inline(always)]
     fn end_logged_command(&mut self, group: &Group) {
@@ -94,6 +101,9 @@ impl Sink for Runner<'_> {
 
     #[cold]
     fn refuse_request(&mut self, group: &Group) {
+        if self.release_read() {
+            return;
+        }
         let client = self.client;
         self.leave();
         if let Some(client) = client {
@@ -114,10 +124,18 @@ impl Sink for Runner<'_> {
     }
 
     fn deny(&mut self, group: &Group, command: &Command<'_>, denial: &Denial) {
+        if self.release_read() {
+            return;
+        }
         let start = self.out.len();
         self.refuse(command, denial);
         self.silence(start);
         self.end_logged_command(group);
+    }
+
+    fn read(&mut self, _: &Group, _: &CommandSpec, _: &Command<'_>) -> bool {
+        self.release_read();
+        true
     }
 
     #[inline]

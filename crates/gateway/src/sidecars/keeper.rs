@@ -5,7 +5,8 @@ use group::entry::batch::Numbered;
 use group::entry::command::Command;
 use group::{Group, Sink, Start};
 use kv::users::{Context, Denial};
-use kv::{ClientSession, CommandSpec, Handler, Read, ReadEnv, ReadOutcome, Sequel, WriteOutcome};
+use kv::{ClientSession, CommandSpec, Read, ReadEnv, ReadOutcome, Sequel, WriteOutcome};
+use raft::Entry;
 use resp::Encoder;
 
 use super::Sidecars;
@@ -25,10 +26,19 @@ pub trait Keeps {
 /// A sink that can stand within a [`Keeper`].
 pub trait Answerer: Sink<Observer: Keeps> {
     /// Returns the reply that the current write has made in this turn, if a client gets it.
-    fn written(&self) -> Option<&[u8]>;
+    fn written(&self) -> Option<&[u8]> {
+        None
+    }
 
     /// Returns true if the next write's reply goes to a client.
-    fn has_client(&self) -> bool;
+    fn has_client(&self) -> bool {
+        false
+    }
+
+    /// Does the work of [`Sink::read`] if a client gets the reply, and copies this turn's part of it.
+    fn answer_read(&mut self, _group: &Group, _copy: &mut RelayedReplies) -> Option<bool> {
+        None
+    }
 }
 
 /// The reply to the session's request that is being applied. It outlasts a pause.
@@ -43,6 +53,7 @@ pub(super) struct Draft {
 pub struct Keeper<'a, S> {
     inner: &'a mut S,
     draft: Draft,
+    skips_reads: bool,
 }
 
 impl<'a, S: Answerer> Keeper<'a, S> {
@@ -50,16 +61,21 @@ impl<'a, S: Answerer> Keeper<'a, S> {
     #[inline]
     pub fn apply(
         group: &mut Group,
-        payload: &[u8],
+        entry: &Entry,
         cursor: Option<group::Cursor>,
         inner: &'a mut S,
     ) -> Option<group::Cursor> {
         if group.store().session_count() == 0 {
-            return group.apply_batch(payload, cursor, inner);
+            return group.apply_batch(&entry.payload, cursor, inner);
         }
-        let draft = std::mem::take(&mut inner.observer().sidecars().draft);
-        let mut keeper = Keeper { inner, draft };
-        let cursor = group.apply_batch(payload, cursor, &mut keeper);
+        let sidecars = inner.observer().sidecars();
+        let (draft, skips_reads) = (std::mem::take(&mut sidecars.draft), sidecars.is_old(entry));
+        let mut keeper = Keeper {
+            inner,
+            draft,
+            skips_reads,
+        };
+        let cursor = group.apply_batch(&entry.payload, cursor, &mut keeper);
         if cursor.is_none() {
             keeper.draft.request = None;
         }
@@ -160,21 +176,28 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
             reply.fail_command(denial.error(context).as_bytes());
             self.end_command();
         }
-        // The client's own node has answered a read from its plan.
-        let spec = group.store().commands().by_id(command.id);
-        if !spec.is_some_and(|it| matches!(it.handler, Handler::Read(_))) {
-            self.inner.deny(group, command, denial);
-        }
+        self.inner.deny(group, command, denial);
     }
 
     fn read(&mut self, group: &Group, spec: &CommandSpec, command: &Command<'_>) -> bool {
-        let (store, seed) = (group.store(), self.observer().next_seed());
-        let Some(reply) = self.reply() else {
-            return true;
-        };
+        if self.draft.request.is_none() {
+            return self.inner.read(group, spec, command);
+        }
+        let (store, reply) = (group.store(), &mut self.draft.reply);
+        if let Some(is_done) = self.inner.answer_read(group, reply) {
+            if is_done {
+                self.end_command();
+            }
+            return is_done;
+        }
+        if self.skips_reads && !store.is_paused() {
+            reply.is_cut = true;
+            self.end_command();
+            return self.inner.read(group, spec, command);
+        }
         let env = ReadEnv {
             wall_ms: store.time_ms(),
-            seed,
+            seed: self.inner.observer().next_seed(),
         };
         let mut read = Read::new(spec, command.db, &command.args, env);
         read.is_no_touch = true;
@@ -189,10 +212,10 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
         if let Some(Sequel::Error(error)) = result.sequel.as_deref() {
             reply.fail_command(error.as_bytes());
         }
-        // The client's own node has reported them.
+        // Only the client's node reports them.
         store.take_script_denials();
         self.end_command();
-        true
+        self.inner.read(group, spec, command)
     }
 
     #[inline]

@@ -42,7 +42,7 @@ pub trait Sink {
     /// Returns the receiver of the writes' effects.
     fn observer(&mut self) -> &mut Self::Observer;
 
-    /// Does the sink's own work up to the next write, or the next start or end of a transaction.
+    /// Does the sink's own work up to the next command of the batch, or the next start or end of a transaction.
     /// Returns false if that takes another turn.
     fn advance(&mut self, _group: &Group) -> bool {
         true
@@ -55,7 +55,7 @@ pub trait Sink {
     /// Notes the start of a session's record, with the state that the session had before it.
     fn begin_request(&mut self, _numbered: &Numbered, _session: &ClientSession) {}
 
-    /// Takes the place of a write or a transaction whose session has ended or moved on.
+    /// Takes the place of a record whose session has ended or moved on.
     fn refuse_request(&mut self, _group: &Group) {}
 
     /// Notes the start of a transaction, or the refusal of any whole record.
@@ -63,10 +63,10 @@ pub trait Sink {
 
     fn end_transaction(&mut self, _group: &Group) {}
 
-    /// Answers a write that its caller may not run.
+    /// Answers a command that its caller may not run.
     fn deny(&mut self, _group: &Group, _command: &Command<'_>, _denial: &Denial) {}
 
-    /// Begins or continues a read of a relayed batch. Returns false if it takes another turn.
+    /// Begins or continues a read of a relayed batch or of a session. Returns false if it takes another turn.
     fn read(&mut self, _group: &Group, _spec: &CommandSpec, _command: &Command<'_>) -> bool {
         true
     }

@@ -300,10 +300,10 @@ impl Replica {
                 reporter.pause();
                 (Some(cursor), None)
             }
-            None => (Keeper::apply(group, &entry.payload, cursor, gateway), None),
+            None => (Keeper::apply(group, entry, cursor, gateway), None),
             Some((plan, paused)) => {
                 let mut runner = Runner::for_batch(gateway, &plan, paused);
-                let Some(cursor) = Keeper::apply(group, &entry.payload, cursor, &mut runner) else {
+                let Some(cursor) = Keeper::apply(group, entry, cursor, &mut runner) else {
                     return runner.finish(group);
                 };
                 let paused = runner.pause();

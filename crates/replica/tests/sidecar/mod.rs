@@ -6,6 +6,7 @@ mod choice;
 mod deadlines;
 mod limits;
 mod memory;
+mod reads;
 mod rights;
 mod scenes;
 mod shell;

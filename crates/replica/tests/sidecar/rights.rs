@@ -20,7 +20,7 @@ fn with_users() -> Bed {
 }
 
 /// Sends requests to a node, and returns the bytes that it answers.
-fn raw(bed: &mut Bed, client: Client, requests: &str) -> String {
+pub fn raw(bed: &mut Bed, client: Client, requests: &str) -> String {
     bed.world().receive(client, &encode(requests));
     bed.run_ms(20);
     let bytes = bed.world().node(client.node).sent.remove(&client.id);

@@ -9,9 +9,7 @@ use crate::nodes::Health;
 use crate::request::{Class, Effect, Request};
 use crate::sockets::Action;
 
-/// The time after which a request without a working node gets an error. Common clients give up
-/// after five seconds, and then repeat a write by themselves.
-pub(super) const REQUEST_US_MAX: u64 = 4_000_000;
+pub(super) const REQUEST_US_MAX: u64 = gateway::resumption::REQUEST_MS_MAX * 1_000;
 
 /// An older request still gets this long from the start of its trouble.
 const TROUBLE_US_MIN: u64 = 2_500_000;

@@ -99,8 +99,8 @@ pub(crate) fn watch(
     out.ok();
 }
 
-/// Adds a transaction's commands after its `Exec` step.
-pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
+/// Adds a transaction's commands after its `Exec` step. `is_logged` is true if the batch has its reads too.
+pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi, is_logged: bool) {
     if multi.write_count == multi.count {
         return (0..multi.count).for_each(|_| plan.write(client));
     }
@@ -108,7 +108,7 @@ pub(crate) fn push_steps(plan: &mut Plan, client: ClientId, multi: &Multi) {
         let length = bytes.len() as u32;
         match kind {
             Kind::Write => plan.write(client),
-            Kind::Read => plan.encoded(client, Step::Read { length }, bytes),
+            Kind::Read => plan.encoded(client, Step::Read { length, is_logged }, bytes),
             _ => plan.encoded(client, Step::Session { length }, bytes),
         }
     });
