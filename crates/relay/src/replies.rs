@@ -1,6 +1,6 @@
-//! Finds the ends of replies without decoding them, so that the relay can pass them on as they are.
+//! Takes replies apart without decoding them, so that the relay can pass them on as they are.
 
-use resp::{ReplyParser, Value, parse_i64};
+use resp::{ReplyParser, ReplyScanner, Value};
 
 /// Replaces the `-` of an error that a script may have made up. The relay passes it on, whatever its text says.
 pub const SCRIPT_ERROR: u8 = b'^';
@@ -9,53 +9,10 @@ pub const SCRIPT_ERROR: u8 = b'^';
 pub(crate) const CONFIRMED: &[u8] = b":1\r\n";
 pub(crate) const CHANGED: &[u8] = b":0\r\n";
 
-/// Walks over a number of replies. It continues where the bytes have ended, so the work stays linear.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Walk {
-    /// The offset of the next value.
-    at: usize,
-    /// The offset of the value before it.
-    pub(crate) last_at: usize,
-    /// The values that are left, including the elements of the aggregates that have begun.
-    value_count: u64,
-}
-
-impl Walk {
-    pub(crate) fn over(reply_count: u32) -> Self {
-        Walk {
-            value_count: reply_count.into(),
-            ..Walk::default()
-        }
-    }
-
-    /// Returns the length of the replies once `bytes` holds them all. Each call gets the same bytes, or more.
-    #[inline]
-    pub(crate) fn end(&mut self, bytes: &[u8]) -> Option<usize> {
-        while self.value_count > 0 {
-            let rest = bytes.get(self.at..)?;
-            let line = &rest[..rest.iter().position(|byte| *byte == b'\n')?];
-            let count = || {
-                let digits = line.get(1..line.len().saturating_sub(1))?;
-                u32::try_from(parse_i64(digits)?).ok()
-            };
-            self.last_at = self.at;
-            self.at += line.len() + 1;
-            self.value_count -= 1;
-            match line.first() {
-                Some(b'$' | b'=' | b'!') => self.at += count().map_or(0, |it| it as usize + 2),
-                Some(b'*' | b'~' | b'>') => self.value_count += u64::from(count().unwrap_or(0)),
-                Some(b'%') => self.value_count += 2 * u64::from(count().unwrap_or(0)),
-                _ => {}
-            }
-        }
-        (self.at <= bytes.len()).then_some(self.at)
-    }
-}
-
 /// Returns the complete replies in `bytes`.
 pub(crate) fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
-        let (reply, rest) = bytes.split_at(Walk::over(1).end(bytes)?);
+        let (reply, rest) = bytes.split_at(ReplyScanner::over(1).end(bytes)?);
         bytes = rest;
         Some(reply)
     })
@@ -133,7 +90,8 @@ mod tests {
 
     #[test]
     fn the_end_of_a_reply_is_found_at_every_split() {
-        let replies: [&[u8]; 8] = [
+        let replies: [&[u8]; 9] = [
+            b"^MOVED by a script\r\n",
             b"+OK\r\n",
             b"$-1\r\n",
             b"*-1\r\n",
@@ -145,10 +103,11 @@ mod tests {
         ];
         let all = replies.concat();
         assert!(split(&all).eq(replies));
-        let mut walk = Walk::over(8);
+        let mut scanner = ReplyScanner::over(replies.len());
         for length in 0..all.len() {
-            assert_eq!(walk.end(&all[..length]), None);
+            assert_eq!(scanner.end(&all[..length]), None);
         }
-        assert_eq!(walk.end(&all), Some(all.len()));
+        assert_eq!(scanner.end(&all), Some(all.len()));
+        assert_eq!(&all[scanner.last_at..], replies[8]);
     }
 }

@@ -8,6 +8,7 @@
 //!   produces the bytes that Redis sends in the connection's protocol.
 //! - [`ReplyParser`], [`ReplyBuffer`], [`Value`] and [`encode_request`] serve clients, benchmarks
 //!   and tests.
+//! - [`ReplyScanner`] finds the ends of replies for the relay and the sidecar.
 //! - [`split_args`] and [`render`](Value::render) provide the quoting and output of `redis-cli`.
 //!
 //! # The contract of the request parser
@@ -49,6 +50,7 @@ mod number;
 mod render;
 mod reply;
 mod request;
+mod scan;
 mod value;
 
 pub use double::{format_double, write_double};
@@ -60,4 +62,5 @@ pub use number::parse_i64;
 pub use render::RenderMode;
 pub use reply::{ReplyBuffer, ReplyParser};
 pub use request::RequestParser;
+pub use scan::ReplyScanner;
 pub use value::Value;

@@ -1,64 +1,24 @@
-//! Finds the ends of the frames that a node sends, without decoding them.
+//! Takes the frames that a node sends apart, without decoding them.
 
 use gateway::resumption::SIGN;
+use resp::ReplyScanner;
 
 /// The node's bytes are no RESP.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
-/// An incremental scanner. It takes linear time however the input is split.
-#[derive(Debug, Default)]
-pub(crate) struct Scanner {
-    /// The offset of the next value in the current frame.
-    at: usize,
-    /// The values that the frame still lacks, or 0 before its start.
-    values_left: usize,
-    /// The bytes of the next value's line that are known to have no end.
-    searched: usize,
-}
-
-impl Scanner {
-    /// Returns the length of the frame at the start of `input`, once it is whole.
-    #[inline]
-    pub(crate) fn scan(&mut self, input: &[u8]) -> Result<Option<usize>, Malformed> {
-        self.values_left = self.values_left.max(usize::from(self.at == 0));
-        while self.values_left > 0 {
-            let rest = input.get(self.at..).unwrap_or_default();
-            let Some(found) = memchr::memchr(b'\n', &rest[self.searched..]) else {
-                self.searched = rest.len();
-                return Ok(None);
-            };
-            let line = &rest[..=std::mem::take(&mut self.searched) + found];
-            let (bytes, values) = contents(line, self.at == 0).ok_or(Malformed)?;
-            self.at = (self.at + line.len()).checked_add(bytes).ok_or(Malformed)?;
-            self.values_left = (self.values_left - 1)
-                .checked_add(values)
-                .ok_or(Malformed)?;
-        }
-        Ok((self.at <= input.len()).then(|| std::mem::take(&mut self.at)))
-    }
-
-    /// Returns the least bytes that the frame at the start of `input` still needs.
-    pub(crate) fn lacking_bytes(&self, input: &[u8]) -> usize {
-        self.at.saturating_sub(input.len())
-    }
-}
-
-/// Returns the bytes and the values that follow a value's first line.
+/// Returns the length of the reply or the notice at the start of `input`, once it is whole. The scanner is then ready for the next.
 #[inline]
-fn contents(line: &[u8], is_outermost: bool) -> Option<(usize, usize)> {
-    let (kind, text) = line.strip_suffix(b"\r\n")?.split_first()?;
-    let count = || usize::try_from(resp::parse_i64(text)?).ok();
-    Some(match *kind {
-        b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => (0, 0),
-        SIGN if is_outermost => (0, 0),
-        b'$' | b'*' if text == b"-1" => (0, 0),
-        b'$' | b'=' | b'!' => (count()? + 2, 0),
-        b'*' | b'~' | b'>' => (0, count()?),
-        b'%' => (0, count()?.checked_mul(2)?),
-        b'|' => (0, count()?.checked_mul(2)? + 1),
-        _ => return None,
-    })
+pub(crate) fn scan(scanner: &mut ReplyScanner, input: &[u8]) -> Result<Option<usize>, Malformed> {
+    let length = scanner.end(input);
+    let is_notice = |length: usize| input[0] == SIGN && input[..length].ends_with(b"\r\n");
+    if scanner.has_other_lines && !length.is_some_and(is_notice) {
+        return Err(Malformed);
+    }
+    if length.is_some() {
+        *scanner = ReplyScanner::over(1);
+    }
+    Ok(length)
 }
 
 /// Returns the bulk strings with which an array or a push begins.
@@ -126,31 +86,36 @@ mod tests {
             b"%1\r\n=5\r\ntxt:a\r\n~2\r\n,1.5\r\n#t\r\n",
             b">2\r\n$10\r\ninvalidate\r\n_\r\n",
         ];
-        let mut scanner = Scanner::default();
+        let scanner = &mut ReplyScanner::over(1);
         for frame in frames {
             let input = [frame, b":1\r\n"].concat();
-            assert_eq!(scanner.scan(&input), Ok(Some(frame.len())));
+            assert_eq!(scan(scanner, &input), Ok(Some(frame.len())));
             for length in 0..frame.len() {
-                assert_eq!(scanner.scan(&input[..length]), Ok(None));
+                assert_eq!(scan(scanner, &input[..length]), Ok(None));
             }
-            assert_eq!(scanner.scan(frame), Ok(Some(frame.len())));
+            assert_eq!(scan(scanner, frame), Ok(Some(frame.len())));
         }
     }
 
     #[test]
     fn other_bytes_are_refused() {
-        let huge = b"*9223372036854775807\r\n".repeat(3);
         let inputs: [&[u8]; 6] = [
             b"HTTP/1.1 400\r\n",
             b"\n",
             b"$x\r\n",
             b"*-2\r\n",
             b"*1\r\n@lost\r\n",
-            &huge,
+            b"@lost\n",
         ];
         for input in inputs {
-            assert_eq!(Scanner::default().scan(input), Err(Malformed));
+            assert_eq!(scan(&mut ReplyScanner::over(1), input), Err(Malformed));
         }
+    }
+
+    #[test]
+    fn huge_counts_do_not_wrap_around() {
+        let huge = b"*9223372036854775807\r\n".repeat(3);
+        assert_eq!(scan(&mut ReplyScanner::over(1), &huge), Ok(None));
     }
 
     #[test]

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
+use resp::ReplyScanner;
 use shards::ShardId;
 
 use crate::channel::{CREDIT_BYTES, Control, Place};
 use crate::job::{Attempt, Join, Kind, Path};
 use crate::lane::PartId;
-use crate::replies::Walk;
 
 use super::pipeline::At;
 use super::{Client, Shared};
@@ -20,7 +20,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Inbox {
     /// The beginning of the replies to the first part in flight.
     pub(super) bytes: BytesMut,
-    pub(super) walk: Option<Walk>,
+    pub(super) scanner: Option<ReplyScanner>,
     /// The bytes that have come since the last credit.
     pub(super) uncredited: u64,
 }

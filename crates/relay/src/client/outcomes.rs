@@ -2,11 +2,12 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use kv::ShardRule;
+use resp::ReplyScanner;
 use shards::ShardId;
 
 use crate::channel::Place;
 use crate::job::{Job, Kind, Path, Rank, Stage, Target, rewrite};
-use crate::replies::{self, SCRIPT_ERROR, Walk};
+use crate::replies::{self, SCRIPT_ERROR};
 use crate::wire::Offer;
 
 use super::detour::Detour;
@@ -36,8 +37,8 @@ impl<K: Copy + Ord> Client<K> {
             let at = self.jobs.at(id);
             let (sent, attempt) = (self.jobs.part(at), self.jobs.part(at).attempt);
             let added_count = u32::from(attempt.has_reversal) + u32::from(attempt.has_watches);
-            let walk = Walk::over(sent.reply_count + added_count);
-            let Some(length) = inbox.walk.get_or_insert(walk).end(&inbox.bytes) else {
+            let scanner = ReplyScanner::over((sent.reply_count + added_count) as usize);
+            let Some(length) = inbox.scanner.get_or_insert(scanner).end(&inbox.bytes) else {
                 break;
             };
             // A split allocates a count of references.
@@ -45,7 +46,7 @@ impl<K: Copy + Ord> Client<K> {
                 true => std::mem::take(&mut inbox.bytes),
                 false => inbox.bytes.split_to(length),
             };
-            let note_at = inbox.walk.take().map_or(0, |it| it.last_at);
+            let note_at = inbox.scanner.take().map_or(0, |it| it.last_at);
             self.jobs.set_note_at(at, note_at);
             self.connections[index].sent.pop_front();
             self.take_session_reply((shared, place), index, at, reply);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use resp::{Encoder, Protocol, parse_i64};
+use resp::{Encoder, Protocol, ReplyScanner, parse_i64};
 
-use crate::replies::{self, Walk};
+use crate::replies;
 
 use super::Part;
 
@@ -55,7 +55,7 @@ pub(super) fn join(parts: &[Part], order: &[(usize, Vec<u8>)], protocol: Protoco
         if replies::contents(name) != key {
             return None;
         }
-        let length = Walk::over(value_count).end(rest)?;
+        let length = ReplyScanner::over(value_count).end(rest)?;
         rest.split_off(..length)
     }));
     let mut reply = Vec::new();

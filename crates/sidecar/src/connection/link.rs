@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use gateway::resumption::Position;
+use resp::ReplyScanner;
 
 use crate::buffer::Buffer;
-use crate::frames::Scanner;
 use crate::request::{Class, Request};
 use crate::sockets::Socket;
 
@@ -39,7 +39,7 @@ pub(super) struct Link {
     /// The client's search cursors, which only this node has, and the last time at which it has used one.
     pub(super) cursors: (BTreeSet<u64>, u64),
     pub(super) input: Buffer,
-    pub(super) scanner: Scanner,
+    pub(super) scanner: ReplyScanner,
     /// The position of the message that comes next.
     pub(super) position: Option<Position>,
     /// The versions of the `WATCH` that is answered next.
@@ -120,7 +120,7 @@ impl Link {
             client_id: None,
             cursors: Default::default(),
             input: Buffer::default(),
-            scanner: Scanner::default(),
+            scanner: ReplyScanner::over(1),
             position: None,
             versions: None,
             abort: None,

@@ -34,7 +34,7 @@ impl Connection {
         let input = if stored.is_empty() { bytes } else { &stored };
         let mut at = 0;
         while let Some(link) = self.link.as_mut().filter(|it| it.socket == socket) {
-            match link.scanner.scan(&input[at..]) {
+            match frames::scan(&mut link.scanner, &input[at..]) {
                 Ok(Some(length)) => {
                     self.take_frame(&input[at..at + length], context);
                     at += length;

@@ -4,9 +4,10 @@ use gateway::NodeState;
 use gateway::report::{Field, lines};
 use gateway::resumption::{Condition, STATE};
 use group::PeerClock;
+use resp::ReplyScanner;
 
 use crate::buffer::Buffer;
-use crate::frames::{self, Scanner};
+use crate::frames;
 use crate::request::push_control;
 use crate::sockets::{Action, Owner, Socket, Sockets};
 
@@ -51,7 +52,7 @@ struct Link {
     is_connected: bool,
     has_answered: bool,
     input: Buffer,
-    scanner: Scanner,
+    scanner: ReplyScanner,
     /// The login whose reply comes before the answer.
     login: Option<Vec<u8>>,
 }
@@ -85,7 +86,7 @@ impl Probe {
                 is_connected: false,
                 has_answered: false,
                 input: Buffer::default(),
-                scanner: Scanner::default(),
+                scanner: ReplyScanner::over(1),
                 login: None,
             });
             self.awaited_us = Some(now_us);
@@ -116,7 +117,7 @@ impl Probe {
     ) {
         (self.link.iter_mut()).for_each(|it| it.input.push(bytes));
         while let Some(link) = &mut self.link {
-            let length = match link.scanner.scan(&link.input) {
+            let length = match frames::scan(&mut link.scanner, &link.input) {
                 Ok(Some(length)) => length,
                 Ok(None) if link.input.len() <= ANSWER_BYTES_MAX => return,
                 _ => {
