@@ -33,6 +33,7 @@ use crate::outbox::plan::{Plan, Step};
 use self::pause::PartialReply;
 use self::transaction::Transaction;
 
+pub use self::keeper::{Answerer, Keeper};
 pub use self::pause::PausedPlan;
 pub(crate) use self::reads::run_independent;
 pub use self::reporter::Reporter;

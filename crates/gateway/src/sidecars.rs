@@ -3,23 +3,21 @@
 //! Every replica keeps the replies to the requests of sessions. A node also keeps the sessions of its attached
 //! connections alive, and tells their subscribers their position.
 
-mod keeper;
 pub(crate) mod kept;
 
 use group::Group;
+use group::entry::batch::Numbered;
 use kv::{SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
 use raft::{Entry, LogIndex};
 
 use crate::client::ClientId;
 use crate::connection::Connections;
 use crate::outbox::Outbox;
+use crate::relayed_replies::RelayedReplies;
 use crate::resumption::{Notice, Obstacle, REQUEST_MS_MAX};
 use crate::watch::backlog::{BACKLOG_BYTES_MAX, Backlog};
 
-use self::keeper::Draft;
 use self::kept::KeptReplies;
-
-pub use self::keeper::{Answerer, Keeper, Keeps};
 
 /// A session with a connection is renewed when half of its life is over. Those with a quarter over
 /// share that entry, so that an idle cluster writes few.
@@ -34,11 +32,19 @@ const RENEWED_PER_NOTE: usize = 1_024;
 
 /// The replies that this replica keeps for sessions.
 #[derive(Debug)]
-pub struct Sidecars {
+pub(crate) struct Sidecars {
     pub(crate) kept: KeptReplies,
-    draft: Draft,
+    pub(crate) draft: Draft,
     /// The index and the time of the log's last entry at this node's start.
     start: (LogIndex, u64),
+}
+
+/// The reply to the session's request that is being applied. It outlasts a pause.
+#[derive(Debug, Default)]
+pub(crate) struct Draft {
+    /// The request, and the number of its user.
+    pub(crate) request: Option<(Numbered, u64)>,
+    pub(crate) reply: RelayedReplies,
 }
 
 impl Sidecars {
@@ -55,7 +61,7 @@ impl Sidecars {
 
     /// Returns true if a start replays this entry, and its sidecars have stopped waiting for a node. The start skips its
     /// reads. They change no state and bring no snapshot nearer, so nothing else limits their time.
-    fn is_old(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_old(&self, entry: &Entry) -> bool {
         let (index, time_ms) = self.start;
         entry.id.index <= index && entry.time_ms < time_ms.saturating_sub(REQUEST_MS_MAX)
     }
