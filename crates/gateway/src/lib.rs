@@ -27,7 +27,7 @@
 //! | `watch/` | subscribers, monitors, client-side caches, and the events of a Sentinel |
 //! | `users/` | confirmations of logins, and the users of this node's files |
 //! | `stats/`, `settings` | counters, latencies and the slow log; the parameters of CONFIG SET |
-//! | `relayed_replies` | the buffer for replies that every replica makes |
+//! | `recorder` | makes the replies that every replica keeps for relays and sidecars |
 //! | `connection/` | a connection: its state, its input and its output |
 //! | `audit/` | the events of the audit log |
 //! | `duties/` | eviction, memory limits, settings, compaction and upgrades, which see no client |
@@ -69,8 +69,8 @@ mod metrics;
 mod migration;
 mod node;
 mod outbox;
+mod recorder;
 mod region_step;
-mod relayed_replies;
 mod reply;
 mod round;
 mod settings;

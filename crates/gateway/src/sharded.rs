@@ -26,7 +26,7 @@ use crate::client::ClientId;
 use crate::connection::Multi;
 use crate::connection::account::Account;
 use crate::connection::blocked::Sequel;
-use crate::relayed_replies::RelayedReplies;
+use crate::recorder::Recorder;
 
 use self::all_shards::{AllShards, MarkRequest};
 use self::relaying::Relaying;
@@ -52,7 +52,7 @@ pub struct Sharded {
     pub(crate) relaying: Option<Box<Relaying>>,
     /// The replies and events that this replica keeps for the relays of all shards.
     pub(crate) reports: relay::Reports,
-    pub(crate) relayed_replies: RelayedReplies,
+    pub(crate) recorder: Recorder,
     /// The relayed transactions whose session commands have yet to run, each with the reply of its shard.
     pub(crate) relayed_execs: Vec<(ClientId, Box<Multi>, Vec<u8>)>,
     /// The sequels that have yet to begin, each with the reply of the relay.
@@ -93,7 +93,7 @@ impl Sharded {
             all_shards: AllShards::default(),
             relaying: None,
             reports: relay::Reports::new(applied),
-            relayed_replies: RelayedReplies::default(),
+            recorder: Recorder::default(),
             relayed_execs: Vec::new(),
             sequels: Vec::new(),
             is_expected: config.shard_of.is_some() || !config.direct_addr.is_empty(),
@@ -118,7 +118,7 @@ impl Sharded {
     /// Forgets the reports, because a snapshot has skipped some.
     pub(crate) fn forget_reports(&mut self, applied: u64) {
         self.reports = relay::Reports::new(applied);
-        self.relayed_replies = RelayedReplies::default();
+        self.recorder = Recorder::default();
     }
 
     /// Returns the next change that a question of another shard has left for the group.

@@ -6,14 +6,13 @@
 pub(crate) mod kept;
 
 use group::Group;
-use group::entry::batch::Numbered;
 use kv::{SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
 use raft::{Entry, LogIndex};
 
 use crate::client::ClientId;
 use crate::connection::Connections;
 use crate::outbox::Outbox;
-use crate::relayed_replies::RelayedReplies;
+use crate::recorder::Recorder;
 use crate::resumption::{Notice, Obstacle, REQUEST_MS_MAX};
 use crate::watch::backlog::{BACKLOG_BYTES_MAX, Backlog};
 
@@ -34,24 +33,16 @@ const RENEWED_PER_NOTE: usize = 1_024;
 #[derive(Debug)]
 pub(crate) struct Sidecars {
     pub(crate) kept: KeptReplies,
-    pub(crate) draft: Draft,
+    pub(crate) recorder: Recorder,
     /// The index and the time of the log's last entry at this node's start.
     start: (LogIndex, u64),
-}
-
-/// The reply to the session's request that is being applied. It outlasts a pause.
-#[derive(Debug, Default)]
-pub(crate) struct Draft {
-    /// The request, and the number of its user.
-    pub(crate) request: Option<(Numbered, u64)>,
-    pub(crate) reply: RelayedReplies,
 }
 
 impl Sidecars {
     pub(crate) fn new(group: &Group) -> Sidecars {
         Sidecars {
             kept: KeptReplies::default(),
-            draft: Draft::default(),
+            recorder: Recorder::default(),
             start: (
                 group.raft().status().last.index,
                 group.raft().last_time_ms(),
@@ -100,7 +91,7 @@ impl Keeping<'_> {
 
     /// Frees all kept replies and messages, as when a snapshot has skipped some.
     pub(crate) fn forget(&mut self) {
-        (self.sidecars.kept, self.sidecars.draft) = Default::default();
+        (self.sidecars.kept, self.sidecars.recorder) = Default::default();
         self.connections.account.kept_bytes = 0;
         *self.backlog = Backlog::default();
     }

@@ -295,7 +295,7 @@ fn apply_records(
                     !store.is_paused() && store.begin_chain(batch.chain(), batch.listed());
                 match record {
                     Record::Command(command) if is_fenced => {
-                        sink.begin_transaction(routing::fenced(store, &command));
+                        sink.begin_transaction(routing::fenced(store, &command), 0);
                         continue;
                     }
                     Record::Command(command) => command,
@@ -303,7 +303,7 @@ fn apply_records(
                         let start =
                             begin_transaction(store, &mut batch, &watches, writes, is_fenced)?;
                         writes_left = (start == Start::Runs).then_some(writes);
-                        sink.begin_transaction(start);
+                        sink.begin_transaction(start, writes);
                         continue;
                     }
                 }

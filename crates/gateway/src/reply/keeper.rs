@@ -3,17 +3,16 @@
 
 use group::entry::batch::Numbered;
 use group::entry::command::Command;
+use group::entry::relayed::Style;
 use group::{Group, Sink, Start};
-use kv::users::{Context, Denial};
-use kv::{ClientSession, CommandSpec, Read, ReadEnv, ReadOutcome, Sequel, WriteOutcome};
+use kv::users::Denial;
+use kv::{ClientSession, CommandSpec, ReadOutcome, WriteOutcome};
 use raft::Entry;
 use resp::Encoder;
 
 use super::Runner;
-use crate::errors::refused_exec;
 use crate::node::Gateway;
-use crate::relayed_replies::RelayedReplies;
-use crate::sidecars::Draft;
+use crate::recorder::{Owner, Recorder};
 
 /// A sink that can stand within a [`Keeper`].
 pub trait Answerer: Sink<Observer = Gateway> {
@@ -28,7 +27,7 @@ pub trait Answerer: Sink<Observer = Gateway> {
     }
 
     /// Does the work of [`Sink::read`] if a client gets the reply, and copies this turn's part of it.
-    fn answer_read(&mut self, _group: &Group, _copy: &mut RelayedReplies) -> Option<bool> {
+    fn answer_read(&mut self, _group: &Group, _copy: &mut Recorder) -> Option<bool> {
         None
     }
 }
@@ -36,7 +35,7 @@ pub trait Answerer: Sink<Observer = Gateway> {
 /// The sink of a batch in a cluster with sessions. It passes all writes on to the sink within.
 pub struct Keeper<'a, S> {
     inner: &'a mut S,
-    draft: Draft,
+    recorder: Recorder,
     skips_reads: bool,
 }
 
@@ -53,49 +52,43 @@ impl<'a, S: Answerer> Keeper<'a, S> {
             return group.apply_batch(&entry.payload, cursor, inner);
         }
         let sidecars = &mut inner.observer().sidecars;
-        let (draft, skips_reads) = (std::mem::take(&mut sidecars.draft), sidecars.is_old(entry));
         let mut keeper = Keeper {
+            recorder: std::mem::take(&mut sidecars.recorder),
+            skips_reads: sidecars.is_old(entry),
             inner,
-            draft,
-            skips_reads,
         };
         let cursor = group.apply_batch(&entry.payload, cursor, &mut keeper);
         if cursor.is_none() {
-            keeper.draft.request = None;
+            keeper.recorder.clear();
         }
-        keeper.inner.observer().sidecars.draft = keeper.draft;
+        keeper.inner.observer().sidecars.recorder = keeper.recorder;
         cursor
     }
 
-    /// Returns the reply that is being made, if the current record belongs to a session.
+    /// Returns true if the current record belongs to a session.
     #[inline]
-    fn reply(&mut self) -> Option<&mut RelayedReplies> {
-        self.draft.request.map(|_| &mut self.draft.reply)
+    fn is_recording(&self) -> bool {
+        matches!(self.recorder.owner, Owner::Session(..))
     }
 
     fn end_command(&mut self) {
-        let reply = &mut self.draft.reply;
-        match &mut reply.transaction {
-            Some((count, _)) => {
-                *count += 1;
-                reply.command_start = reply.out.len();
-            }
-            None => self.end_record(),
+        if self.recorder.end_command() {
+            self.end_record();
         }
     }
 
     fn end_record(&mut self) {
-        let (gateway, reply) = (self.inner.observer(), &mut self.draft.reply);
-        if let Some((numbered, user)) = self.draft.request.take() {
-            let is_whole = numbered.is_kept && !reply.is_cut;
+        let (gateway, recorder) = (self.inner.observer(), &mut self.recorder);
+        if let Owner::Session(numbered, user) = recorder.owner {
+            let is_whole = numbered.is_kept && !recorder.is_cut;
             // A command that waits has no reply yet.
-            if !(is_whole && reply.out.is_empty()) {
+            if !(is_whole && recorder.out.is_empty()) {
                 let kept = &mut gateway.sidecars.kept;
-                kept.keep(numbered.id, user, is_whole.then_some(&reply.out));
+                kept.keep(numbered.id, user, is_whole.then_some(&recorder.out));
                 kept.trim(gateway.connections.account.kept_bytes_max());
             }
+            recorder.clear();
         }
-        reply.clear();
     }
 }
 
@@ -113,101 +106,71 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
     }
 
     fn begin_request(&mut self, numbered: &Numbered, session: &ClientSession) {
-        let (gateway, reply) = (self.inner.observer(), &mut self.draft.reply);
+        let gateway = self.inner.observer();
         gateway.sidecars.kept.begin(numbered, session);
-        reply.clear();
-        reply.style.protocol = numbered.id.protocol;
-        reply.bytes_max = gateway.connections.account.kept_bytes_max() / 2;
-        self.draft.request = Some((*numbered, session.user));
+        let style = Style {
+            protocol: numbered.id.protocol,
+            ..Style::default()
+        };
+        let bytes_max = gateway.connections.account.kept_bytes_max() / 2;
+        (self.recorder).begin(Owner::Session(*numbered, session.user), style, bytes_max);
     }
 
     fn refuse_request(&mut self, group: &Group) {
         self.inner.refuse_request(group);
     }
 
-    fn begin_transaction(&mut self, start: Start) {
-        if let Some(reply) = self.reply() {
-            match &start {
-                Start::Runs => reply.transaction = Some((0, 0)),
-                Start::Overtaken => reply.encoder().null_array(),
-                Start::OutOfMemory(reason) => reply.fail_record(&refused_exec(reason.as_bytes())),
-                Start::Refused(error) => reply.fail_record(error.as_bytes()),
-            }
-            if start != Start::Runs {
-                self.end_record();
-            }
+    fn begin_transaction(&mut self, start: Start, count: u32) {
+        if self.is_recording() && self.recorder.begin_transaction(&start, count) {
+            self.end_record();
         }
-        self.inner.begin_transaction(start);
+        self.inner.begin_transaction(start, count);
     }
 
     fn end_transaction(&mut self, group: &Group) {
-        if let Some(reply) = self.reply() {
-            let mut head = Vec::new();
-            let count = reply.transaction.map_or(0, |it| it.0);
-            Encoder::new(&mut head, reply.style.protocol).array(count);
-            reply.out.splice(0..0, head);
-            self.end_record();
-        }
+        self.end_record();
         self.inner.end_transaction(group);
     }
 
     fn deny(&mut self, group: &Group, command: &Command<'_>, denial: &Denial) {
-        if let Some(reply) = self.reply() {
-            let context = match reply.transaction {
-                Some(_) => Context::Transaction,
-                None => Context::Request,
-            };
-            reply.fail_command(denial.error(context).as_bytes());
+        if self.is_recording() {
+            self.recorder.deny(denial);
             self.end_command();
         }
         self.inner.deny(group, command, denial);
     }
 
     fn read(&mut self, group: &Group, spec: &CommandSpec, command: &Command<'_>) -> bool {
-        if self.draft.request.is_none() {
+        if !self.is_recording() {
             return self.inner.read(group, spec, command);
         }
-        let (store, reply) = (group.store(), &mut self.draft.reply);
-        if let Some(is_done) = self.inner.answer_read(group, reply) {
+        if let Some(is_done) = self.inner.answer_read(group, &mut self.recorder) {
             if is_done {
                 self.end_command();
             }
             return is_done;
         }
+        let store = group.store();
         if self.skips_reads && !store.is_paused() {
-            reply.is_cut = true;
-            self.end_command();
-            return self.inner.read(group, spec, command);
+            self.recorder.is_cut = true;
+        } else {
+            let seed = self.observer().random.next_u64();
+            if self.recorder.read(store, (spec, command), seed).0 == ReadOutcome::Paused {
+                return false;
+            }
+            // Only the client's node reports them.
+            store.take_script_denials();
         }
-        let env = ReadEnv {
-            wall_ms: store.time_ms(),
-            seed: self.inner.observer().random.next_u64(),
-        };
-        let mut read = Read::new(spec, command.db, &command.args, env);
-        read.is_no_touch = true;
-        let mut steps = reply.transaction.map_or(0, |(_, steps)| steps);
-        let out = &mut reply.encoder();
-        let result = store.answer(&read, &mut steps, out);
-        reply.is_cut |= out.is_cut();
-        reply.transaction.iter_mut().for_each(|it| it.1 = steps);
-        if result.outcome == ReadOutcome::Paused {
-            return false;
-        }
-        if let Some(Sequel::Error(error)) = result.sequel.as_deref() {
-            reply.fail_command(error.as_bytes());
-        }
-        // Only the client's node reports them.
-        store.take_script_denials();
         self.end_command();
         self.inner.read(group, spec, command)
     }
 
     #[inline]
     fn begin_write(&mut self, group: &Group) -> (&mut Gateway, Encoder<'_>) {
-        if self.draft.request.is_none() || self.inner.has_client() {
+        if !self.is_recording() || self.inner.has_client() {
             return self.inner.begin_write(group);
         }
-        (self.inner.begin_write(group).0, self.draft.reply.encoder())
+        (self.inner.begin_write(group).0, self.recorder.encoder())
     }
 
     #[inline]
@@ -218,24 +181,19 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
         outcome: WriteOutcome,
         mut is_cut: bool,
     ) {
-        if self.draft.request.is_some() {
-            let reply = &mut self.draft.reply;
-            reply.is_cut |= is_cut;
+        if self.is_recording() {
+            self.recorder.is_cut |= is_cut;
             match self.inner.written() {
-                Some(bytes) => reply.extend(bytes),
+                Some(bytes) => self.recorder.extend(bytes),
                 None => is_cut = false,
             }
-            match outcome {
-                WriteOutcome::Paused => {}
-                WriteOutcome::Done => self.end_command(),
-                WriteOutcome::Stopped => {
-                    let error = group.store().stop_error().into_bytes();
-                    match reply.transaction.take() {
-                        Some(_) => reply.fail_record(&refused_exec(&error)),
-                        None => reply.fail_record(&error),
-                    }
-                    self.end_record();
-                }
+            if outcome == WriteOutcome::Stopped {
+                let error = group.store().stop_error();
+                self.recorder.fail_command(error.as_bytes());
+                self.recorder.stop_transaction(error.as_bytes());
+            }
+            if outcome != WriteOutcome::Paused {
+                self.end_command();
             }
         }
         self.inner.end_write(group, command, outcome, is_cut);
@@ -253,7 +211,7 @@ impl Answerer for Runner<'_> {
         self.client.is_some()
     }
 
-    fn answer_read(&mut self, group: &Group, copy: &mut RelayedReplies) -> Option<bool> {
+    fn answer_read(&mut self, group: &Group, copy: &mut Recorder) -> Option<bool> {
         if self.client.is_none() || self.is_silent {
             return None;
         }

@@ -4,21 +4,20 @@
 
 use group::entry::command::Command;
 use group::{Group, Sink, Start};
-use kv::routing::{self, Misses, Need};
-use kv::users::{Context, Denial};
+use kv::routing::{self, Need};
+use kv::users::Denial;
 use kv::{
-    CommandFlags, CommandSpec, Read, ReadEnv, ReadOutcome, ReadResult, SHARD_LOAN, Sequel,
-    ShardRule, Store, WAIT_NOTE, WriteOutcome,
+    CommandFlags, CommandSpec, ReadOutcome, SHARD_LOAN, ShardRule, Store, WAIT_NOTE, WriteOutcome,
 };
 use resp::Encoder;
 use shards::{SlotSet, Standing};
 
 use crate::client::ClientId;
 use crate::commands::{COMMANDS, log_denial, log_late_denials};
-use crate::errors::{self, is_elsewhere, refused_exec};
+use crate::errors::is_elsewhere;
 use crate::node::Gateway;
 use crate::outbox::plan::Plan;
-use crate::relayed_replies::RelayedReplies;
+use crate::recorder::{Owner, Recorder};
 
 use super::relayed::is_script_error;
 
@@ -26,7 +25,7 @@ use super::relayed::is_script_error;
 #[derive(Debug)]
 pub struct Reporter<'a> {
     gateway: &'a mut Gateway,
-    replies: RelayedReplies,
+    recorder: Recorder,
 }
 
 impl Gateway {
@@ -49,33 +48,30 @@ impl Gateway {
             }
             None => self.connections.account.kept_bytes_max(),
         };
-        self.sharded.relayed_replies = RelayedReplies {
-            style: self.sharded.reports.current_style().unwrap_or_default(),
-            counted,
-            bytes_max: room_bytes.min(self.reply_bytes_max()),
-            ..RelayedReplies::default()
-        };
+        let style = self.sharded.reports.current_style().unwrap_or_default();
+        let bytes_max = room_bytes.min(self.reply_bytes_max());
+        (self.sharded.recorder).begin(Owner::Relay(counted), style, bytes_max);
     }
 }
 
 impl<'a> Reporter<'a> {
     /// Begins or continues the batch. End it with [`Reporter::pause`] or [`Reporter::finish`].
     pub fn new(gateway: &'a mut Gateway) -> Self {
-        let replies = std::mem::take(&mut gateway.sharded.relayed_replies);
-        Reporter { gateway, replies }
+        let recorder = std::mem::take(&mut gateway.sharded.recorder);
+        Reporter { gateway, recorder }
     }
 
     pub fn pause(self) {
-        self.gateway.sharded.relayed_replies = self.replies;
+        self.gateway.sharded.recorder = self.recorder;
     }
 
     pub fn finish(self) {
-        let RelayedReplies { out, ends, .. } = self.replies;
+        let Recorder { out, ends, .. } = self.recorder;
         self.gateway.sharded.reports.end_batch(out, ends);
     }
 
     fn client(&self) -> Option<ClientId> {
-        self.replies.counted.map(|(client, _)| client)
+        self.recorder.lane().map(|(client, _)| client)
     }
 
     fn before_command(&mut self, store: &Store) {
@@ -87,27 +83,30 @@ impl<'a> Reporter<'a> {
     }
 
     fn note_writer(&mut self) {
-        (self.gateway.watchers).note_relayed_writer(self.replies.style.quiet_id);
+        (self.gateway.watchers).note_relayed_writer(self.recorder.style.quiet_id);
     }
 
     /// Counts a command that has its reply, and ends it.
     fn after_command(&mut self, store: &Store, command: &Command<'_>) {
-        let (replies, gateway) = (&mut self.replies, &mut *self.gateway);
-        let reply = replies.out.get(replies.command_start..).unwrap_or_default();
+        let (recorder, gateway) = (&mut self.recorder, &mut *self.gateway);
+        let reply = recorder
+            .out
+            .get(recorder.command_start..)
+            .unwrap_or_default();
         // The relay does not look into the reply to EXEC.
         let is_of_script = reply.starts_with(b"-")
-            && replies.transaction.is_none()
+            && !recorder.is_in_transaction()
             && is_script_error(store, true, command);
         // The relay sends a command that has missed again, and it counts then.
         let has_missed = reply.strip_prefix(b"-").is_some_and(is_elsewhere)
             && !is_script_error(store, true, command);
-        if let Some((client, arrived_us)) = replies.counted {
+        if let Some((client, arrived_us)) = recorder.lane() {
             if ![WAIT_NOTE, SHARD_LOAN.id].contains(&command.id)
                 && !has_missed
                 && let Some(connection) = gateway.connections.find_mut(client)
             {
                 connection.select(command.db.into());
-                let is_in_transaction = replies.transaction.is_some();
+                let is_in_transaction = recorder.is_in_transaction();
                 if !log_late_denials(gateway, client, (store, command.id), is_in_transaction) {
                     let times = (
                         gateway.now.since_us(arrived_us),
@@ -125,30 +124,20 @@ impl<'a> Reporter<'a> {
             gateway.audit.lost_count += store.take_script_denials().len() as u64;
         }
         if is_of_script {
-            replies.out[replies.command_start] = relay::SCRIPT_ERROR;
+            recorder.out[recorder.command_start] = relay::SCRIPT_ERROR;
         }
     }
 
     fn end_command(&mut self) {
-        match &mut self.replies.transaction {
-            Some((count, _)) => {
-                *count += 1;
-                // The store may hold the events until the transaction ends.
-                self.note_writer();
-            }
-            None => self.end_record(),
+        match self.recorder.end_command() {
+            true => self.end_record(),
+            // The store may hold the events until the transaction ends.
+            false => self.note_writer(),
         }
-        self.replies.command_start = self.replies.out.len();
     }
 
     fn end_record(&mut self) {
-        let replies = &mut self.replies;
-        let has_write = std::mem::take(&mut replies.has_write);
-        if replies.is_cut {
-            replies.fail_record(errors::reply_too_large(has_write).as_bytes());
-        }
-        replies.ends.push(replies.out.len() as u64);
-        (replies.command_start, replies.transaction) = (replies.out.len(), None);
+        self.recorder.end_record();
         self.gateway.sharded.reports.end_record();
         self.gateway.watchers.note_relayed_writer(None);
     }
@@ -161,24 +150,25 @@ impl<'a> Reporter<'a> {
                 && spec.accepts_argument_count(command.args.len())
                 && routing::need(spec, command.db, &command.args) == Ok(Need::Flush)
         });
-        if is_flush && self.replies.transaction.is_none() {
+        if is_flush && !self.recorder.is_in_transaction() {
             let note = match store.shards().standing() {
                 Standing::Open => relay::cover_note(store.shards().slots(), 0),
                 _ => relay::cover_note(&SlotSet::default(), 0),
             };
-            self.replies.out.extend(note);
+            self.recorder.out.extend(note);
         }
     }
 
     /// Adds the note that a relay needs behind its KEYS. A client's own KEYS of database 0 never enters the log.
     fn note_listing(&mut self, store: &Store, spec: &CommandSpec, command: &Command<'_>) {
-        let replies = &mut self.replies;
+        let recorder = &mut self.recorder;
         if spec.shard_rule() == ShardRule::KeyList
-            && (command.db, replies.transaction) == (0, None)
-            && replies.out.get(replies.command_start) == Some(&b'*')
+            && command.db == 0
+            && !recorder.is_in_transaction()
+            && recorder.out.get(recorder.command_start) == Some(&b'*')
         {
             let listing = store.listing(command.args[1]);
-            replies.out.extend(relay::listing_note(&listing));
+            recorder.out.extend(relay::listing_note(&listing));
         }
     }
 }
@@ -206,35 +196,16 @@ impl Sink for Reporter<'_> {
         self.gateway.audit.begin_record(lane, origin);
     }
 
-    fn begin_transaction(&mut self, start: Start) {
-        let replies = &mut self.replies;
-        match start {
-            Start::Runs => {
-                replies.transaction = Some((0, 0));
-                if let Some(client) = self.client() {
-                    let gateway = &mut *self.gateway;
-                    (gateway.watchers).watch_transaction(
-                        &mut gateway.connections,
-                        gateway.now,
-                        client,
-                    );
-                }
-                return;
-            }
-            Start::Overtaken => replies.encoder().null_array(),
-            Start::OutOfMemory(reason) => replies.fail_record(&refused_exec(reason.as_bytes())),
-            Start::Refused(error) => replies.fail_record(error.as_bytes()),
+    fn begin_transaction(&mut self, start: Start, count: u32) {
+        if self.recorder.begin_transaction(&start, count) {
+            self.end_record();
+        } else if let Some(client) = self.client() {
+            let gateway = &mut *self.gateway;
+            (gateway.watchers).watch_transaction(&mut gateway.connections, gateway.now, client);
         }
-        self.end_record();
     }
 
     fn end_transaction(&mut self, _: &Group) {
-        let (replies, mut head) = (&mut self.replies, Vec::new());
-        if let Some((count, _)) = replies.transaction {
-            Encoder::new(&mut head, replies.style.protocol).array(count);
-            let start = replies.record_start();
-            replies.out.splice(start..start, head);
-        }
         if let Some(client) = self.client() {
             let gateway = &mut *self.gateway;
             (gateway.watchers).watch_transaction_end(&mut gateway.connections, gateway.now, client);
@@ -243,13 +214,10 @@ impl Sink for Reporter<'_> {
     }
 
     fn deny(&mut self, _: &Group, command: &Command<'_>, denial: &Denial) {
-        let context = match self.replies.transaction {
-            Some(_) => Context::Transaction,
-            None => Context::Request,
-        };
-        let error = denial.error(context);
-        self.replies.fail_command(error.as_bytes());
+        self.recorder.deny(denial);
         if let Some(client) = self.client() {
+            let context = self.recorder.context();
+            let error = denial.error(context);
             (self.gateway.stats).count_rejection(command.id, error.as_bytes());
             log_denial(self.gateway, client, denial, context);
         }
@@ -259,37 +227,17 @@ impl Sink for Reporter<'_> {
     fn read(&mut self, group: &Group, spec: &CommandSpec, command: &Command<'_>) -> bool {
         let store = group.store();
         self.before_command(store);
-        let env = ReadEnv {
-            wall_ms: store.time_ms(),
-            seed: self.gateway.random.next_u64(),
-        };
-        let mut read = Read::new(spec, command.db, &command.args, env);
-        // Only one replica counts a read as a use of its key.
-        read.is_no_touch = self.replies.style.no_touch || self.client().is_none();
-        read.is_relayed = true;
-        let replies = &mut self.replies;
-        let mut steps = replies.transaction.map_or(0, |(_, steps)| steps);
-        let steps_before = steps;
-        let out = &mut replies.encoder();
-        let ReadResult {
-            outcome, sequel, ..
-        } = store.answer(&read, &mut steps, out);
-        replies.is_cut |= out.is_cut();
-        replies.transaction.iter_mut().for_each(|it| it.1 = steps);
-        let (gateway, steps) = (&mut *self.gateway, steps.saturating_sub(steps_before));
-        if gateway
-            .timing
-            .end_command(&gateway.settings, steps, outcome == ReadOutcome::Paused)
-            && replies.counted.is_none()
+        let gateway = &mut *self.gateway;
+        let (outcome, steps) =
+            (self.recorder).read(store, (spec, command), gateway.random.next_u64());
+        let is_paused = outcome == ReadOutcome::Paused;
+        if (gateway.timing).end_command(&gateway.settings, steps, is_paused)
+            && self.recorder.lane().is_none()
         {
             gateway.note_foreign_call(command.id, &command.args, gateway.timing.origin);
         }
-        if outcome == ReadOutcome::Paused {
+        if is_paused {
             return false;
-        }
-        // A read in a transaction never blocks.
-        if let Some(Sequel::Error(error)) = sequel.as_deref() {
-            replies.fail_command(error.as_bytes());
         }
         self.after_command(store, command);
         self.note_listing(store, spec, command);
@@ -300,7 +248,7 @@ impl Sink for Reporter<'_> {
     #[inline]
     fn begin_write(&mut self, group: &Group) -> (&mut Gateway, Encoder<'_>) {
         self.before_command(group.store());
-        (self.gateway, self.replies.encoder())
+        (self.gateway, self.recorder.encoder())
     }
 
     #[inline]
@@ -313,19 +261,19 @@ impl Sink for Reporter<'_> {
     ) {
         let client = self.client();
         self.gateway.time_write(group, command, outcome, client);
-        let (store, replies) = (group.store(), &mut self.replies);
-        (replies.is_cut, replies.has_write) = (replies.is_cut | is_cut, true);
-        if replies.is_cut && replies.transaction.is_none() {
-            replies.has_write = !goes_back(store, command);
+        let (store, recorder) = (group.store(), &mut self.recorder);
+        (recorder.is_cut, recorder.has_write) = (recorder.is_cut | is_cut, true);
+        if recorder.is_cut && !recorder.is_in_transaction() {
+            recorder.has_write = !goes_back(store, command);
         }
         let error = match outcome {
             WriteOutcome::Paused => return,
             WriteOutcome::Done => None,
             WriteOutcome::Stopped => Some(store.take_stop_error()),
         };
-        error
-            .iter()
-            .for_each(|it| replies.fail_command(it.as_bytes()));
+        if let Some(error) = &error {
+            recorder.fail_command(error.as_bytes());
+        }
         self.after_command(store, command);
         if !store.script_flushes().1.is_empty()
             && self.gateway.audit.is_own_batch()
@@ -335,12 +283,7 @@ impl Sink for Reporter<'_> {
                 .auditor()
                 .record_script(client, command.id, store);
         }
-        if let Some(error) = error.filter(|_| self.replies.transaction.is_some()) {
-            self.replies.transaction = None;
-            match Misses::is_miss(error.as_bytes()) {
-                true => self.replies.fail_record(error.as_bytes()),
-                false => self.replies.fail_record(&refused_exec(error.as_bytes())),
-            }
+        if error.is_some_and(|it| self.recorder.stop_transaction(it.as_bytes())) {
             return self.end_transaction(group);
         }
         self.note_cover(store, command);

@@ -6,6 +6,7 @@ use group::{Group, Start, misrouted_for, watches_hold};
 
 use crate::errors::refused_exec;
 use crate::outbox::plan::Step;
+use crate::recorder::begin_exec_reply;
 
 use super::{PartialReply, Point, Runner};
 
@@ -90,16 +91,11 @@ impl Runner<'_> {
                     false => failure.of_read(cause),
                 });
             }
-            (_, Start::Overtaken) => self.encoder().null_array(),
-            (_, Start::OutOfMemory(reason)) => {
-                let error = refused_exec(reason.as_bytes());
-                self.encoder().error(error);
-            }
             (_, Start::Refused(error)) => {
                 let error = self.exec_refusal(error);
                 self.encoder().error(error);
             }
-            (_, Start::Runs) => self.encoder().array(steps_left as usize),
+            _ => begin_exec_reply(&mut self.encoder(), &start, steps_left),
         }
         self.silence(length);
         let runs = start == Start::Runs && !matches!(self.point, Point::Failed(_));

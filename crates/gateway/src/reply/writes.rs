@@ -115,7 +115,7 @@ impl Sink for Runner<'_> {
         self.begin_exec(Start::Overtaken, None);
     }
 
-    fn begin_transaction(&mut self, start: Start) {
+    fn begin_transaction(&mut self, start: Start, _: u32) {
         self.begin_exec(start, None);
     }
 

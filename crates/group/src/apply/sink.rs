@@ -58,8 +58,8 @@ pub trait Sink {
     /// Takes the place of a record whose session has ended or moved on.
     fn refuse_request(&mut self, _group: &Group) {}
 
-    /// Notes the start of a transaction, or the refusal of any whole record.
-    fn begin_transaction(&mut self, _start: Start) {}
+    /// Notes the start of a transaction with `count` commands in the batch, or the refusal of any whole record.
+    fn begin_transaction(&mut self, _start: Start, _count: u32) {}
 
     fn end_transaction(&mut self, _group: &Group) {}
 

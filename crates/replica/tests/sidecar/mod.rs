@@ -10,6 +10,7 @@ mod reads;
 mod rights;
 mod scenes;
 mod shell;
+mod transactions;
 mod waits;
 
 use resp::ReplyBuffer;
