@@ -433,7 +433,7 @@ mod tests {
                 continue;
             };
             let is_container = !spec.subcommands.is_empty() && spec.session.is_none();
-            let has_rule = !spec.key_specs.is_empty() || spec.shard_rule() != ShardRule::Keys;
+            let has_rule = !spec.key_specs.is_empty() || spec.shard_rule != ShardRule::Keys;
             assert!(
                 has_rule || is_container || released.contains(&id),
                 "{} has no keys, so its row needs .shards(ShardRule::...)",

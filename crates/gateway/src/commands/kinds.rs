@@ -28,7 +28,7 @@ pub(crate) enum Kind {
 impl Kind {
     /// Reads the path from a command's row.
     fn of(spec: &CommandSpec) -> Kind {
-        match (spec.handler, spec.session_code()) {
+        match (spec.handler, spec.session) {
             (Handler::Read(_), _) => Kind::Read,
             (Handler::Write(_), _) => Kind::Write,
             (Handler::Session, None) => Kind::Unsupported,

@@ -231,7 +231,7 @@ impl Node<'_> {
 
     /// A node that was superseded before its first commit has no data, and gets users only by rejoining.
     fn is_step_of_stranded_node(&self, spec: &CommandSpec) -> bool {
-        spec.stated_facts().served_early == ServedEarly::AfterFailover
+        spec.facts.served_early == ServedEarly::AfterFailover
             && self.group.is_superseded()
             && self.group.consensus().commit.0 == 0
     }

@@ -191,7 +191,7 @@ fn shown_arguments(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Vec<Stri
             .map(|it| unless(it.contains(&b'@'), it))
             .collect()
     };
-    let shown: Vec<String> = match spec.stated_facts().audited_words {
+    let shown: Vec<String> = match spec.facts.audited_words {
         AuditedWords::First(count) => first(count.min(ARGUMENTS_MAX + 1)),
         AuditedWords::Database => vec![database.to_string()],
         AuditedWords::Rules if hide_passwords(&COMMANDS, args).is_err() => Vec::new(),
@@ -229,7 +229,7 @@ mod tests {
     }
 
     fn has_lines(spec: &CommandSpec) -> bool {
-        !matches!(spec.stated_facts().audit, None | Some(Audit::Never))
+        !matches!(spec.facts.audit, None | Some(Audit::Never))
     }
 
     #[test]
@@ -240,7 +240,7 @@ mod tests {
         };
         let silent = rows()
             .filter(|it| it.refusal.is_none() && must_state(it))
-            .filter(|it| it.stated_facts().audit.is_none());
+            .filter(|it| it.facts.audit.is_none());
         let names = Vec::from_iter(silent.map(CommandSpec::full_name));
         assert!(
             names.is_empty(),
@@ -260,7 +260,7 @@ mod tests {
     fn a_script_can_call_no_other_audited_row() {
         for spec in rows().filter(|it| has_lines(it) && !matches!(it.handler, Handler::Session)) {
             let is_noted = matches!(
-                spec.shard_rule(),
+                spec.shard_rule,
                 ShardRule::FlushDatabase | ShardRule::FlushAll | ShardRule::SwapDatabases
             );
             let is_refused = spec.flags.contains(CommandFlags::NOSCRIPT);

@@ -23,8 +23,7 @@ impl Node<'_> {
     /// A failover proves the level of regions. It may have left this node behind before that has applied anything.
     #[cold]
     fn is_step_after_failover(&self, spec: &CommandSpec) -> bool {
-        spec.stated_facts().served_early == ServedEarly::AfterFailover
-            && self.group.raft().term().era() > 0
+        spec.facts.served_early == ServedEarly::AfterFailover && self.group.raft().term().era() > 0
     }
 
     /// Returns the refusal of such a request. It says what the cluster waits for.

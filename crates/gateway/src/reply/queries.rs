@@ -17,7 +17,7 @@ impl Runner<'_> {
     #[cold]
     pub(super) fn prepare_query(&mut self, spec: &CommandSpec) -> Option<Arc<Extent>> {
         if let Some(transaction) = &mut self.transaction {
-            transaction.has_read_cursor |= spec.shard_rule() == ShardRule::Cursor;
+            transaction.has_read_cursor |= spec.shard_rule == ShardRule::Cursor;
         }
         let connection = self.connection().filter(|_| self.transaction.is_none());
         connection?.inner()?.wanted_share.clone()
@@ -26,7 +26,7 @@ impl Runner<'_> {
     /// Returns false if a reply has a cursor's page, which a second attempt would skip.
     #[cold]
     pub(super) fn may_start_again(&self, spec: &CommandSpec) -> bool {
-        spec.shard_rule() != ShardRule::Cursor
+        spec.shard_rule != ShardRule::Cursor
             && !self.transaction.is_some_and(|it| it.has_read_cursor)
     }
 

@@ -376,7 +376,7 @@ impl<'a> Runner<'a> {
                 group
                     .store()
                     .route_error_for(self.is_relayed(), spec, command.db, &command.args)
-            && !(spec.shard_rule() == kv::ShardRule::ShardChannels
+            && !(spec.shard_rule == kv::ShardRule::ShardChannels
                 && answers_for_cluster(&Node::new(self.gateway, group), client))
         {
             let start = self.out.len();

@@ -133,7 +133,7 @@ pub(super) fn is_script_error(store: &Store, is_relayed: bool, command: &Command
         return false;
     };
     let digest = command.args.get(1).map(|it| kv::digest_of(it));
-    let lacks_script = spec.shard_rule() == ShardRule::ScriptDigest
+    let lacks_script = spec.shard_rule == ShardRule::ScriptDigest
         && digest.is_none_or(|it| store.script_source(&it).is_none());
     !lacks_script
         && !store.has_script_missed()

@@ -162,7 +162,7 @@ impl<'a> Reporter<'a> {
     /// Adds the note that a relay needs behind its KEYS. A client's own KEYS of database 0 never enters the log.
     fn note_listing(&mut self, store: &Store, spec: &CommandSpec, command: &Command<'_>) {
         let recorder = &mut self.recorder;
-        if spec.shard_rule() == ShardRule::KeyList
+        if spec.shard_rule == ShardRule::KeyList
             && command.db == 0
             && !recorder.is_in_transaction()
             && recorder.out.get(recorder.command_start) == Some(&b'*')

@@ -29,7 +29,7 @@ const ERROR_BYTES_MAX: usize = 1 << 10;
 
 /// Returns true if a write changes users, function libraries, settings or indexes of the whole cluster.
 pub fn changes_common_state(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    match spec.shard_rule() {
+    match spec.shard_rule {
         ShardRule::CommonSettings => args.get(2..).is_some_and(|pairs| !is_login(pairs)),
         ShardRule::IndexRemoval => !deletes_documents(spec, args),
         ShardRule::Common | ShardRule::CommonRemoval | ShardRule::IndexChange => true,
@@ -96,7 +96,7 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
         && !flushes_scripts(spec)
         && outcome.is_error()
         && let Some(earlier) = ledger.repeated(change, time_ms)
-        && (earlier.version == version || spec.shard_rule() == ShardRule::CommonRemoval)
+        && (earlier.version == version || spec.shard_rule == ShardRule::CommonRemoval)
     {
         outcome.reply.clone_from(&earlier.reply);
     }
@@ -109,12 +109,12 @@ fn apply_change(context: &mut WriteContext<'_>, ticket: Ticket, change: &Change)
 }
 
 fn flushes_scripts(spec: &CommandSpec) -> bool {
-    spec.shard_rule() == ShardRule::FlushScripts
+    spec.shard_rule == ShardRule::FlushScripts
 }
 
 /// Returns true for the commands that change indexes. A flush does so after all shards have deleted their keys.
 fn concerns_indexes(spec: &CommandSpec) -> bool {
-    let rule = spec.shard_rule();
+    let rule = spec.shard_rule;
     matches!(rule, ShardRule::IndexChange | ShardRule::IndexRemoval)
         || matches!(rule, ShardRule::FlushDatabase | ShardRule::FlushAll)
 }
@@ -131,7 +131,7 @@ fn change_indexes(
     let Some(database) = database.filter(|it| *it < DATABASE_COUNT) else {
         return out.error(errors::DATABASE_OUT_OF_RANGE);
     };
-    match (spec.shard_rule(), spec.handler) {
+    match (spec.shard_rule, spec.handler) {
         (rule @ (ShardRule::FlushDatabase | ShardRule::FlushAll), _) => {
             context.drop_flushed_indexes((rule == ShardRule::FlushDatabase).then_some(database));
             out.ok();

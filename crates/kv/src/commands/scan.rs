@@ -224,7 +224,7 @@ pub(crate) struct Selection<'a> {
 impl<'a> Selection<'a> {
     /// Takes any command that counts or lists keys.
     pub(crate) fn of(context: &ReadContext<'_>, spec: &CommandSpec, args: &[&'a [u8]]) -> Self {
-        match spec.shard_rule() {
+        match spec.shard_rule {
             ShardRule::KeyList => Selection::of_pattern(args[1]),
             ShardRule::KeyScan => parse_scan(context, args).unwrap_or_default().0,
             _ => Selection::default(),

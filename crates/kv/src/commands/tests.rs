@@ -53,7 +53,7 @@ fn a_script_pays_for_the_disk_reads_of_each_released_row_as_before() {
         let seeks = matches!(spec.name, "lindex" | "lset" | "lrange")
             || (spec.group == Group::Stream
                 && !matches!(spec.name, "xadd" | "xlen" | "xack" | "xtrim"));
-        let stated = (spec.stated_facts().opens, spec.reach() == Reach::Anywhere);
+        let stated = (spec.facts.opens, spec.reach() == Reach::Anywhere);
         assert_eq!(stated, (opens, seeks), "{}", spec.full_name());
     }
 }

@@ -78,7 +78,7 @@ pub enum Refusal {
 #[inline]
 pub fn need(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
     // Most commands have one key, and each is judged several times.
-    if let (Rule::Keys, 0, [only]) = (spec.shard_rule(), database, spec.key_specs)
+    if let (Rule::Keys, 0, [only]) = (spec.shard_rule, database, spec.key_specs)
         && let Some(key) = only.only_place().and_then(|place| args.get(place))
     {
         return Ok(Need::Slot(key_slot(key)));
@@ -96,7 +96,7 @@ fn need_by_rule(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need
             Need::FirstShard
         })
     };
-    match spec.shard_rule() {
+    match spec.shard_rule {
         Rule::KeyCount | Rule::KeyList | Rule::KeyScan | Rule::RandomKey | Rule::Feeds => {
             whole(Need::Keyspace)
         }
@@ -216,9 +216,9 @@ impl<'a> Reach<'a> {
         self.needs_memory |= spec.needs_memory(levels::CREDITS);
         self.adds_data |= spec.needs_memory(levels::MOVES);
         self.needs_originals |= !matches!(spec.handler, Handler::Read(_))
-            || spec.shard_rule() == Rule::Sort
+            || spec.shard_rule == Rule::Sort
             || spec.flags.contains(CommandFlags::ADMIN);
-        match (need(spec, database, args), spec.shard_rule()) {
+        match (need(spec, database, args), spec.shard_rule) {
             (Ok(Need::Nothing), _) => {}
             (Ok(Need::FirstShard), _) => self.needs_first = true,
             (Ok(Need::Keyspace), rule @ (Rule::KeyList | Rule::KeyScan)) => {
@@ -286,7 +286,7 @@ impl<'a> Reach<'a> {
     fn add_keys(&mut self, spec: &CommandSpec, args: &[&'a [u8]]) {
         let (first, (deleted, last)) = (self.keys.len(), &mut self.deleted);
         deleted.extend(&self.keys[std::mem::take(last)]);
-        match spec.shard_rule() {
+        match spec.shard_rule {
             Rule::Sort | Rule::LastStore => {
                 self.keys.extend(keys_of(spec, args));
                 self.accesses.push(Access::READ);
@@ -316,7 +316,7 @@ impl<'a> Reach<'a> {
 /// Returns the access that a command needs to a key with these flags.
 fn access_of(spec: &CommandSpec, flags: KeyFlags) -> Access {
     match () {
-        () if !spec.is_write() && spec.shard_rule() == Rule::SplitSum => Access::default(),
+        () if !spec.is_write() && spec.shard_rule == Rule::SplitSum => Access::default(),
         () if !spec.is_write() || flags.contains(KeyFlags::RO) => Access::READ,
         // Other commands with the flag RM compare the value first.
         () if flags.contains(KeyFlags::OW) || is_deletion(spec) => Access::REPLACE,
@@ -326,12 +326,12 @@ fn access_of(spec: &CommandSpec, flags: KeyFlags) -> Access {
 
 /// Returns true for DEL and UNLINK.
 fn is_deletion(spec: &CommandSpec) -> bool {
-    spec.shard_rule() == Rule::SplitSum && spec.key_specs[0].flags.contains(KeyFlags::RM)
+    spec.shard_rule == Rule::SplitSum && spec.key_specs[0].flags.contains(KeyFlags::RM)
 }
 
 /// Returns true for FT.DROPINDEX with DD, and for FT.DROP without KEEPDOCS.
 pub fn deletes_documents(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    spec.shard_rule() == Rule::IndexRemoval && parse_index_removal(args) == Some(true)
+    spec.shard_rule == Rule::IndexRemoval && parse_index_removal(args) == Some(true)
 }
 
 /// Returns true if FT.DROPINDEX or FT.DROP deletes documents, or `None` if its option is unknown.
@@ -353,7 +353,7 @@ pub fn names_channels(spec: &CommandSpec) -> bool {
 
 /// Returns the need of a command within a script or transaction.
 fn need_of_part(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need, Refusal> {
-    let is_select = spec.shard_rule() == Rule::Select;
+    let is_select = spec.shard_rule == Rule::Select;
     match need(spec, database, args)? {
         Need::Keyspace | Need::Flush => Err(Refusal::WholeKeyspace),
         _ if is_select && crosses(database, args[1]) => Err(Refusal::TwoDatabases),
@@ -363,7 +363,7 @@ fn need_of_part(spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Result<Need
 
 /// Finds the one slot of a command's keys.
 fn slot_of_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
-    match spec.shard_rule() {
+    match spec.shard_rule {
         Rule::Sort => slot_of_sort(args),
         Rule::LastStore | Rule::GroupRead => one_slot(keys_of(spec, args).into_iter()),
         _ => one_slot(specified_keys(spec, args).map(|(key, _)| key)),
@@ -373,7 +373,7 @@ fn slot_of_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
 /// Returns a command's keys. The key specifications of some commands miss keys, or take other arguments
 /// for keys. A command with malformed arguments fails before it uses any key.
 fn keys_of<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> SmallVec<[&'a [u8]; 4]> {
-    match spec.shard_rule() {
+    match spec.shard_rule {
         Rule::Sort => {
             let destinations = sort_options(args).filter(|(is_pattern, _)| !is_pattern);
             [args[1]]
@@ -400,7 +400,7 @@ fn specified_keys<'a>(
     spec: &CommandSpec,
     args: &[&'a [u8]],
 ) -> impl Iterator<Item = (&'a [u8], KeyFlags)> {
-    let skipped = usize::from(spec.shard_rule() == Rule::Migrate && args[3].is_empty());
+    let skipped = usize::from(spec.shard_rule == Rule::Migrate && args[3].is_empty());
     spec.key_specs[skipped..].iter().flat_map(move |it| {
         let flags = actual_flags(spec, it.flags, args);
         let places = it.places(args).into_iter().flatten();

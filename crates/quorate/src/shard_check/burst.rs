@@ -28,7 +28,7 @@ impl Burst {
         }
         let slot = match need {
             Need::Slot(slot) => Some(slot),
-            _ if spec.shard_rule() == ShardRule::Broadcast => None,
+            _ if spec.shard_rule == ShardRule::Broadcast => None,
             _ => return false,
         };
         // Reads before the first write share their rounds, and borrow nothing.

@@ -52,7 +52,7 @@ impl fmt::Display for Excerpt {
 /// Returns "script DIGEST" or "function NAME" if the command runs one.
 pub(super) fn script_name(spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
     let body = args.get(1)?;
-    match (spec.shard_rule(), spec.bound) {
+    match (spec.shard_rule, spec.bound) {
         (ShardRule::ScriptSource, _) => Some(format!("script {}", script::sha1_hex(body))),
         (ShardRule::ScriptDigest, _) => Some(format!("script {}", shown(body).to_lowercase())),
         (_, Bound::Script) => Some(format!("function {}", shown(body))),

@@ -162,7 +162,7 @@ impl Judge {
             Ok(need) => return self.take_pipelined(line, need, report),
             Err(refusal) => refusal,
         };
-        let is_divisible = match line.spec.shard_rule() {
+        let is_divisible = match line.spec.shard_rule {
             ShardRule::SplitSum | ShardRule::SplitValues => true,
             ShardRule::StreamRead => !line.args.iter().any(|it| it.eq_ignore_ascii_case(b"block")),
             _ => false,
@@ -194,7 +194,7 @@ impl Judge {
 
     /// Judges a WATCH, or a command between MULTI and EXEC.
     fn take_step(&mut self, line: &Line<'_>, report: &mut Report) {
-        let (spec, args, rule) = (line.spec, line.args, line.spec.shard_rule());
+        let (spec, args, rule) = (line.spec, line.args, line.spec.shard_rule);
         let transaction = self.transactions.entry(line.caller.to_owned()).or_default();
         let before = std::mem::replace(&mut transaction.database, line.database);
         let database = if rule == ShardRule::Select {
@@ -394,7 +394,7 @@ impl Line<'_> {
     /// Returns true if a transaction of such commands can run in parts, each with some of its keys.
     fn is_item(&self) -> bool {
         let key_count = || command_keys(self.spec, self.args).map_or(0, |it| it.len());
-        match self.spec.shard_rule() {
+        match self.spec.shard_rule {
             ShardRule::Watch | ShardRule::Sort => false,
             _ => matches!(self.spec.handler, Handler::Session) || key_count() == 1,
         }
@@ -402,7 +402,7 @@ impl Line<'_> {
 
     /// Judges a command that leaves the slot of its operation. Loans serve most of them.
     fn verdict(&self, database: u8, refusal: Refusal) -> Verdict {
-        if self.spec.shard_rule() == ShardRule::Migrate {
+        if self.spec.shard_rule == ShardRule::Migrate {
             return Verdict::Split;
         }
         match (

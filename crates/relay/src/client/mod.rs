@@ -359,7 +359,7 @@ impl<K: Copy + Ord> Client<K> {
         job.may_move = may_move && has_slots;
         match request.operation {
             Operation::Command(spec, _) => {
-                self.stretch.has_message |= spec.shard_rule() == ShardRule::Broadcast
+                self.stretch.has_message |= spec.shard_rule == ShardRule::Broadcast
             }
             Operation::Transaction(_) => job.is_chained = !runs_alone,
         }

@@ -65,7 +65,7 @@ struct Found {
 
 impl Cover {
     pub(super) fn takes(spec: &CommandSpec) -> bool {
-        let rule = spec.shard_rule();
+        let rule = spec.shard_rule;
         matches!(
             rule,
             Rule::KeyCount | Rule::KeyList | Rule::KeyScan | Rule::OwnSlots | Rule::IndexRemoval
@@ -75,7 +75,7 @@ impl Cover {
     pub(super) fn new(spec: &CommandSpec, args: &[&[u8]], random: u64) -> Cover {
         // Any shard words the error for a malformed number.
         let number = |at: usize| str::from_utf8(args[at]).ok()?.parse::<u64>().ok();
-        let command = match (spec.shard_rule(), args.len()) {
+        let command = match (spec.shard_rule, args.len()) {
             (Rule::KeyCount, _) | (Rule::OwnSlots, 3) => Command::Count,
             (Rule::OwnSlots, _) => Command::Keys(number(3).unwrap_or(0) as usize),
             (Rule::KeyList, _) => Command::Keys(usize::MAX),
@@ -85,7 +85,7 @@ impl Cover {
                 all: rule == Rule::FlushAll,
             },
         };
-        let slots = match spec.shard_rule() {
+        let slots = match spec.shard_rule {
             Rule::OwnSlots => {
                 let slot = number(2).filter(|it| *it < SLOT_COUNT.into()).unwrap_or(0) as u16;
                 SlotRange::new(slot, slot)

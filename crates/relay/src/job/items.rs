@@ -71,7 +71,7 @@ impl Operation<'_> {
 fn only_key<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> Option<&'a [u8]> {
     let mut reach = Reach::default();
     reach.add(spec, 0, args).ok()?;
-    let computes_keys = matches!(spec.bound, Bound::Script) || spec.shard_rule() == Rule::Sort;
+    let computes_keys = matches!(spec.bound, Bound::Script) || spec.shard_rule == Rule::Sort;
     match reach.keys() {
         [key] if !computes_keys && !reach.needs_first() => Some(key),
         _ => None,
@@ -175,7 +175,7 @@ impl Items {
     }
 
     fn add_arguments(&mut self, spec: &CommandSpec, args: &[&[u8]]) {
-        let rule = spec.shard_rule();
+        let rule = spec.shard_rule;
         let first_stream = (rule == Rule::StreamRead).then(|| streams::first_key(args));
         let (head, rest) = args.split_at(first_stream.flatten().unwrap_or(1));
         // The path of JSON.MGET follows its last key.

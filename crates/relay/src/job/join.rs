@@ -42,7 +42,7 @@ pub(crate) enum Join {
 impl Join {
     /// Returns the join of a command that runs once in each shard.
     pub(super) fn of_shards(spec: &CommandSpec) -> Option<Join> {
-        match spec.shard_rule() {
+        match spec.shard_rule {
             Rule::EachSum | Rule::LoadScript | Rule::FlushScripts => Some(Join::Sum),
             Rule::EachLeast | Rule::EachWritten => Some(Join::Least),
             Rule::EachUnion | Rule::Feeds => Some(Join::Union),

@@ -13,7 +13,7 @@ const NO_KEY: &[u8] = b"+NOKEY\r\n";
 
 /// Returns true for a MIGRATE with a list of keys.
 pub fn migrates_keys(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    spec.shard_rule() == ShardRule::Migrate && first_key(args) < args.len()
+    spec.shard_rule == ShardRule::Migrate && first_key(args) < args.len()
 }
 
 /// Returns the place behind the option KEYS, or at least the number of arguments. A password may look like an option.

@@ -56,7 +56,7 @@ pub enum Operation<'a> {
 
 /// Returns true if a command can run once for each slot of its keys. It is then not atomic.
 pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    match spec.shard_rule() {
+    match spec.shard_rule {
         Rule::SplitSum | Rule::SplitValues => {
             args[1..].len().is_multiple_of(spec.key_step as usize)
         }
@@ -67,7 +67,7 @@ pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
 
 /// Returns true if a command without keys needs more than the node's own shard.
 pub fn spans_shards(spec: &CommandSpec) -> bool {
-    Cover::takes(spec) || Join::of_shards(spec).is_some() || spec.shard_rule() == Rule::Query
+    Cover::takes(spec) || Join::of_shards(spec).is_some() || spec.shard_rule == Rule::Query
 }
 
 /// The receiver of a part.
@@ -280,7 +280,7 @@ impl Job {
                 spec.flags.contains(CommandFlags::BLOCKING) || !is_data(spec)
             }
             (Operation::Command(spec, _), None) => !is_data(spec),
-            (Operation::Command(spec, _), _) => spec.shard_rule() != Rule::Broadcast,
+            (Operation::Command(spec, _), _) => spec.shard_rule != Rule::Broadcast,
             _ => true,
         }
     }
@@ -301,7 +301,7 @@ impl Job {
             Operation::Command(spec, args) => (spec, args),
             Operation::Transaction(commands) => return Job::transaction(target, commands, setting),
         };
-        if spec.shard_rule() == Rule::Query {
+        if spec.shard_rule == Rule::Query {
             let args = kv::Share::request(args);
             let gather = Box::new(Gather::new(&args, need == Some(Need::FirstShard)));
             let parts = gather.next_round((setting.routes, setting.state));
@@ -311,7 +311,7 @@ impl Job {
             let (kind, part) = (kind_of(spec, args, setting), Part::new(target, args));
             return Job::of_command(spec, kind, (Join::Only, SmallVec::from_buf([part])));
         }
-        if spec.shard_rule() == Rule::Broadcast {
+        if spec.shard_rule == Rule::Broadcast {
             // Only the messages of one shard keep their order, and the client's others go to this one.
             let own = Target::Shard(setting.state.number().unwrap_or(ShardId::FIRST));
             return Job::of_command(
@@ -320,7 +320,7 @@ impl Job {
                 (Join::Only, smallvec![Part::new(own, args)]),
             );
         }
-        let kind = match spec.shard_rule() {
+        let kind = match spec.shard_rule {
             Rule::EachWritten => Kind::Copies,
             _ => Kind::Plain,
         };
@@ -342,7 +342,7 @@ impl Job {
     ) -> Job {
         Job {
             kind,
-            is_write: spec.is_write() || spec.shard_rule() == Rule::Migrate,
+            is_write: spec.is_write() || spec.shard_rule == Rule::Migrate,
             is_data: is_data(spec),
             is_unfenced: matches!(spec.bound, kv::Bound::Script) && !spec.is_write(),
             ..Job::of_parts(join, parts)
@@ -416,7 +416,7 @@ impl Job {
         for (spec, args) in commands {
             let start = part.request.len();
             encode_request(&mut part.request, args);
-            if spec.shard_rule() == Rule::LoadScript {
+            if spec.shard_rule == Rule::LoadScript {
                 let digest = kv::digest_of_source(args[2]);
                 setting.scripts.note(digest, || Some(args[2].to_vec()));
             }
@@ -437,7 +437,7 @@ impl Job {
         let on_data = || {
             commands
                 .iter()
-                .filter(|(spec, _)| spec.shard_rule() != Rule::Select)
+                .filter(|(spec, _)| spec.shard_rule != Rule::Select)
         };
         part.reply_count = on_data().count() as u32 + 2;
         let has_watches = setting.has_watches;
@@ -453,11 +453,11 @@ impl Job {
 
 /// A query needs a session, because a thread of one node answers it.
 fn is_data(spec: &CommandSpec) -> bool {
-    !matches!(spec.handler, Handler::Session) && spec.shard_rule() != Rule::Query
+    !matches!(spec.handler, Handler::Session) && spec.shard_rule != Rule::Query
 }
 
 fn kind_of(spec: &CommandSpec, args: &[&[u8]], setting: &mut Setting<'_>) -> Kind {
-    let (digest, has_source) = match spec.shard_rule() {
+    let (digest, has_source) = match spec.shard_rule {
         rule if spec.flags.contains(CommandFlags::BLOCKING) => {
             return Kind::Blocking(setting.now_us, rule);
         }
@@ -489,13 +489,13 @@ fn spread(
         let parts = cover.next_round((setting.routes, setting.state));
         return (Join::Cover(cover), parts);
     };
-    if spec.shard_rule() == Rule::FlushScripts {
+    if spec.shard_rule == Rule::FlushScripts {
         setting.scripts.clear();
     } else if (spec.container, spec.name) == ("script", "exists") {
         join = Join::Exists(Box::new(Exists::new(&args[2..])));
     }
     let all = setting.state.roster().shards();
-    let shards = match spec.shard_rule() {
+    let shards = match spec.shard_rule {
         Rule::EachWritten => (setting.connected)(),
         _ => all.map(|(number, _)| number).collect(),
     };

@@ -37,7 +37,7 @@ impl Rank {
         match order {
             PipelineOrder::Full => Rank::Barrier,
             // These compute their keys.
-            _ if crosses && (is_script || spec.shard_rule() == ShardRule::Sort) => Rank::Barrier,
+            _ if crosses && (is_script || spec.shard_rule == ShardRule::Sort) => Rank::Barrier,
             PipelineOrder::Wakes if crosses || (is_script && spec.is_write()) => Rank::Barrier,
             PipelineOrder::Wakes if is_script || may_wake(spec) => Rank::AfterWrites,
             PipelineOrder::Wakes | PipelineOrder::Slots => Rank::InSlots,
@@ -58,7 +58,7 @@ fn may_wake(spec: &CommandSpec) -> bool {
     } else if spec.acl.intersects(AWAITED) {
         has_key(KeyFlags::INSERT | KeyFlags::UPDATE)
     } else if spec.acl.contains(AclCategories::KEYSPACE) {
-        has_key(KeyFlags::OW) || spec.shard_rule() == ShardRule::MoveToDatabase
+        has_key(KeyFlags::OW) || spec.shard_rule == ShardRule::MoveToDatabase
     } else {
         spec.flags.contains(CommandFlags::PUBSUB)
     }

@@ -88,7 +88,7 @@ mod tests {
                 .split(' ')
                 .next()
                 .and_then(|it| kv::lookup(it.as_bytes()));
-            let rule = spec.expect("a command").shard_rule();
+            let rule = spec.expect("a command").shard_rule;
             let shortened = with_less_time(&request(line), rule, 1_500);
             assert_eq!(shortened, rest.map(request), "{line}");
         }

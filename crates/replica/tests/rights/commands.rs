@@ -71,11 +71,8 @@ fn every_row_that_redis_lacks_names_its_equivalents() {
             || spec.group == Group::Search
             || (spec.container == "sentinel" && !spec.flags.contains(CommandFlags::ADMIN));
         let needs_none = is_known || spec.name == "help" || WITHOUT_EQUIVALENT.contains(&&*name);
-        assert_eq!(spec.equivalents().is_empty(), needs_none, "{name}");
-        assert!(
-            spec.equivalents().iter().all(|it| is_of_redis(it)),
-            "{name}"
-        );
+        assert_eq!(spec.equivalents.is_empty(), needs_none, "{name}");
+        assert!(spec.equivalents.iter().all(|it| is_of_redis(it)), "{name}");
     }
 }
 
@@ -84,7 +81,7 @@ fn a_row_needs_its_equivalents_unless_it_is_granted_by_name() {
     let mut node = Node::unsharded();
     for spec in rows_of(&COMMANDS) {
         let (name, request) = (spec.full_name(), request_of(spec));
-        for other in spec.equivalents() {
+        for other in spec.equivalents {
             for (rules, expected) in [
                 (format!("+@all -{other}"), false),
                 (format!("+@all -{other} +{other}"), true),

@@ -59,11 +59,11 @@ impl Refusal {
     fn is_passed_by(&self, spec: &CommandSpec) -> bool {
         let is_whole_database =
             matches!(
-                spec.shard_rule(),
+                spec.shard_rule,
                 Rule::KeyList | Rule::KeyScan | Rule::RandomKey | Rule::OwnSlots
-            ) || matches!(spec.shard_rule(), Rule::FlushDatabase | Rule::SwapDatabases);
+            ) || matches!(spec.shard_rule, Rule::FlushDatabase | Rule::SwapDatabases);
         spec.flags.contains(CommandFlags::ADMIN)
-            || (spec.shard_rule() == Rule::FlushAll && !self.rules.contains("db="))
+            || (spec.shard_rule == Rule::FlushAll && !self.rules.contains("db="))
             || (self.database == 0 && is_whole_database)
             || (self.may_read && spec.name == "xreadgroup")
     }
@@ -127,7 +127,7 @@ fn breaches<S: Subject>(
     let rows = rows.filter(|it| !(is_script && it.flags.contains(CommandFlags::NOSCRIPT)));
     let mut rows = Vec::from_iter(rows.filter(|it| !refusal.is_passed_by(it)));
     // A relayed script with DBSIZE borrows each twin's own keys, so their clocks and logs differ afterwards.
-    rows.sort_by_key(|it| it.shard_rule() == Rule::KeyCount);
+    rows.sort_by_key(|it| it.shard_rule == Rule::KeyCount);
     let mut found = Vec::new();
     for spec in rows {
         let probes = probes(table, spec, refusal.word);
@@ -305,7 +305,7 @@ fn the_relay_needs_only_the_right_to_the_clients_command() {
     let mut node = Node::relaying();
     let rows = data_rows(&COMMANDS).filter(|it| !it.flags.contains(CommandFlags::ADMIN));
     // The relay passes the other rows on as they are.
-    for spec in rows.filter(|it| it.shard_rule() != Rule::Keys && it.name != "feed") {
+    for spec in rows.filter(|it| it.shard_rule != Rule::Keys && it.name != "feed") {
         // The scripts call DUMP.
         node.grant(&format!("~* &* +dump +{}", spec.full_name()));
         node.run(Who::Admin, &reset(spec));

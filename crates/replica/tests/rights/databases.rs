@@ -21,12 +21,7 @@ fn no_row_runs_in_a_refused_database() {
             || spec.name == "help"
             || spec.flags.contains(CommandFlags::PUBSUB)
             || (spec.flags.contains(CommandFlags::ADMIN) && spec.container != "debug");
-        if has_no_keys
-            || matches!(
-                spec.shard_rule(),
-                ShardRule::SwapDatabases | ShardRule::Feeds
-            )
-        {
+        if has_no_keys || matches!(spec.shard_rule, ShardRule::SwapDatabases | ShardRule::Feeds) {
             continue;
         }
         let mut requests = generate(&COMMANDS, spec).into_iter().map(|it| it.words);

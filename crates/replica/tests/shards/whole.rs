@@ -61,7 +61,7 @@ fn every_row_answers_for_the_cluster_or_the_manual_lists_it() {
         .all()
         .flat_map(|it| [it].into_iter().chain(it.subcommands));
     let rows = Vec::from_iter(rows);
-    let stays_here = |spec: &CommandSpec| match spec.shard_rule() {
+    let stays_here = |spec: &CommandSpec| match spec.shard_rule {
         ShardRule::Keys => spec.key_specs.is_empty(),
         rule => matches!(rule, ShardRule::Local | ShardRule::Status),
     };

@@ -49,11 +49,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(229, "migrate", -6)
     )
     .newer_arguments(level_of)
     .shards(kv::ShardRule::Migrate)
-    .facts(
-        &audited(AuditKind::Copy)
-            .showing(AuditedWords::Target)
-            .session(&deferred(begin)),
-    )];
+    .facts(&audited(AuditKind::Copy).showing(AuditedWords::Target))
+    .session(&deferred(begin))];
 
 /// The result of a step: the next one, or the reply. A simple string is `Ok`.
 type Outcome = ControlFlow<Result<&'static str, String>, MigrationStep>;

@@ -26,7 +26,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "peer-address [ID id] [LEARNER]",
         )
-        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
+        .facts(&audited(AuditKind::Members))
+        .session(&deferred(change_members)),
     deferred_row(770, "backup", -3, "7.0.0")
         .like(Equivalent::Sync)
         .docs(
@@ -34,7 +35,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of bytes",
             "BEGIN | READ offset count | SHARD | MARK milliseconds | RELEASE mark | WRITE mark",
         )
-        .facts(&audited_by(super::backup::audit_kind).session(&deferred(super::backup::begin))),
+        .facts(&audited_by(super::backup::audit_kind))
+        .session(&deferred(super::backup::begin)),
     deferred_row(752, "demote", -3, "7.0.0")
         .like(Equivalent::ChangeNode)
         .docs(
@@ -42,7 +44,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id [FORCE]",
         )
-        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
+        .facts(&audited(AuditKind::Members))
+        .session(&deferred(change_members)),
     replicas::DRAIN,
     data_row("quorate", "feed"),
     data_row("quorate", "follow"),
@@ -62,11 +65,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "peer-address token [REPLACE id] [LEARNER] [LEVELS least newest]",
         )
-        .facts(
-            &audited(AuditKind::Members)
-                .served(ServedEarly::WithoutUsers)
-                .session(&deferred(change_members)),
-        ),
+        .facts(&audited(AuditKind::Members).served(ServedEarly::WithoutUsers))
+        .session(&deferred(change_members)),
     subcommand(755, "quorate", "members", 2)
         .in_group(Group::Cluster, "7.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
@@ -77,7 +77,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .like(Equivalent::Role)
         .shards(kv::ShardRule::Status)
-        .facts(&UNAUDITED.session(&in_place(members))),
+        .facts(&UNAUDITED)
+        .session(&in_place(members)),
     deferred_row(756, "promote", 3, "7.0.0")
         .like(Equivalent::ChangeNode)
         .docs(
@@ -85,7 +86,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id",
         )
-        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
+        .facts(&audited(AuditKind::Members))
+        .session(&deferred(change_members)),
     super::region::REGION,
     deferred_row(757, "remove-node", -3, "7.0.0")
         .like(Equivalent::ChangeNode)
@@ -94,7 +96,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id [FORCE]",
         )
-        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
+        .facts(&audited(AuditKind::Members))
+        .session(&deferred(change_members)),
     deferred_row(758, "replace", -4, "7.0.0")
         .like(Equivalent::AddNode)
         .docs(
@@ -102,7 +105,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id peer-address",
         )
-        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
+        .facts(&audited(AuditKind::Members))
+        .session(&deferred(change_members)),
     data_row("quorate", "set"),
     super::shard::SHARD,
     data_row("quorate", "sources"),
@@ -113,7 +117,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
             "O(N), N being the number of nodes",
             "id",
         )
-        .facts(&audited(AuditKind::Members).session(&deferred(change_members))),
+        .facts(&audited(AuditKind::Members))
+        .session(&deferred(change_members)),
     data_row("quorate", "upload"),
 ])];
 

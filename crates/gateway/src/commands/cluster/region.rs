@@ -27,7 +27,8 @@ pub(super) const REGION: CommandSpec = subcommand(761, "quorate", "region", -3)
     )
     .shards(kv::ShardRule::Local)
     .like(Equivalent::ChangeNode)
-    .facts(&audited_by(super::quorate::kind_of_step).served(ServedEarly::AfterFailover).session(&deferred(begin)));
+    .facts(&audited_by(super::quorate::kind_of_step).served(ServedEarly::AfterFailover))
+    .session(&deferred(begin));
 
 record! {
     /// A node's region, and all that a failover must know of its log.

@@ -18,7 +18,8 @@ pub(super) const SHARD: CommandSpec = subcommand(787, "quorate", "shard", -3)
     )
     .like(Equivalent::MoveSlots)
     .shards(kv::ShardRule::Status)
-    .facts(&audited_by(super::quorate::kind_of_step).session(&deferred(begin)));
+    .facts(&audited_by(super::quorate::kind_of_step))
+    .session(&deferred(begin));
 
 const FOLLOWS: &str = "ERR a cluster that follows another server cannot add a shard, nothing was changed; \
      end that with REPLICAOF NO ONE first";

@@ -140,7 +140,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of nodes",
                 "node-id",
             )
-            .facts(&UNAUDITED.session(&in_place(replicas))),
+            .facts(&UNAUDITED)
+            .session(&in_place(replicas)),
         setup_row(721, "replicate", 3, "3.0.0")
             .docs("Makes a node the replica of another.", "O(1)", "node-id")
             .refused(
@@ -189,7 +190,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of nodes",
                 "node-id",
             )
-            .facts(&UNAUDITED.session(&in_place(replicas))),
+            .facts(&UNAUDITED)
+            .session(&in_place(replicas)),
         cluster_row(728, "slots", 2, "3.0.0")
             .tips(&["nondeterministic_output"])
             .deprecated("7.0.0", "CLUSTER SHARDS")

@@ -35,18 +35,16 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
         admin_row(472, "deluser", -3, "6.0.0")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .docs("Deletes users.", "O(1)", "username [username ...]")
-            .facts(
-                &audited(AuditKind::Users)
-                    .showing(AuditedWords::Users)
-                    .session(&in_place(deluser)),
-            ),
+            .facts(&audited(AuditKind::Users).showing(AuditedWords::Users))
+            .session(&in_place(deluser)),
         admin_row(473, "dryrun", -4, "7.0.0")
             .docs(
                 "Checks whether a user may run a command, without running it.",
                 "O(1)",
                 "username command [arg [arg ...]]",
             )
-            .facts(&UNAUDITED.session(&in_place(dryrun))),
+            .facts(&UNAUDITED)
+            .session(&in_place(dryrun)),
         subcommand(474, "acl", "genpass", -2)
             .in_group(Group::Server, "6.0.0")
             .flags(&[NOSCRIPT, LOADING, STALE])
@@ -62,7 +60,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "O(N), N being the number of the user's rules",
                 "username",
             )
-            .facts(&UNAUDITED.session(&in_place(getuser))),
+            .facts(&UNAUDITED)
+            .session(&in_place(getuser)),
         help_row(457, "acl", Group::Server, "6.0.0"),
         admin_row(458, "list", 2, "6.0.0")
             .docs(
@@ -70,21 +69,24 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "O(N), N being the number of users",
                 "",
             )
-            .facts(&UNAUDITED.session(&in_place(list))),
+            .facts(&UNAUDITED)
+            .session(&in_place(list)),
         admin_row(475, "load", -2, "6.0.0")
             .docs(
                 "Applies the edits of the file of users, or all of it.",
                 "O(N), N being the number of users",
                 "[FORCE]",
             )
-            .facts(&audited(AuditKind::Users).session(&in_place(load))),
+            .facts(&audited(AuditKind::Users))
+            .session(&in_place(load)),
         admin_row(476, "log", -2, "6.0.0")
             .docs(
                 "Lists the requests that were denied.",
                 "O(N), N being the number of entries shown",
                 "[count | RESET]",
             )
-            .facts(&audited_by(kind_of_log).session(&in_place(log))),
+            .facts(&audited_by(kind_of_log))
+            .session(&in_place(log)),
         admin_row(477, "save", 2, "6.0.0")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .docs(
@@ -92,7 +94,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "O(N), N being the number of users",
                 "",
             )
-            .facts(&UNAUDITED.session(&NO_EFFECT)),
+            .facts(&UNAUDITED)
+            .session(&NO_EFFECT),
         // Dispatch turns this command into a write: see `kv::users::CHANGE`.
         admin_row(459, "setuser", -3, "6.0.0")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
@@ -108,7 +111,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "O(N), N being the number of users",
                 "",
             )
-            .facts(&UNAUDITED.session(&in_place(users))),
+            .facts(&UNAUDITED)
+            .session(&in_place(users)),
         subcommand(461, "acl", "whoami", 2)
             .in_group(Group::Server, "6.0.0")
             .flags(&[NOSCRIPT, LOADING, STALE])

@@ -71,7 +71,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     concat!("ip:port | [LOCAL] ", filters!()),
                 )
                 .shards(kv::ShardRule::Clients)
-                .facts(&audited(AuditKind::Clients).showing(AuditedWords::First(usize::MAX)).session(&alone(client_kill::kill).deferring(client_kill::begin))),
+                .facts(&audited(AuditKind::Clients).showing(AuditedWords::First(usize::MAX)))
+                .session(&alone(client_kill::kill).deferring(client_kill::begin)),
             client_row(314, "list", -2, "2.4.0").flags(&[ADMIN])
                 .tips(&["nondeterministic_output"])
                 .docs(
@@ -80,7 +81,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     concat!("[LOCAL] ", filters!()),
                 )
                 .shards(kv::ShardRule::Clients)
-                .facts(&UNAUDITED.session(&in_place(client_list::list).deferring(client_list::begin))),
+                .facts(&UNAUDITED)
+                .session(&in_place(client_list::list).deferring(client_list::begin)),
             client_row(327, "maint_notifications", -3, "8.8.0")
                 .level(levels::DRAIN)
                 .docs(
@@ -96,7 +98,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "<ON | OFF>",
                 )
-                .facts(&UNAUDITED.session(&in_place(no_evict))),
+                .facts(&UNAUDITED)
+                .session(&in_place(no_evict)),
             client_row(316, "no-touch", 3, "7.2.0")
                 .docs(
                     "Keeps this connection's reads from counting as use of the keys.",
@@ -111,7 +114,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "timeout [WRITE | ALL] [LOCAL]",
                 )
                 .shards(kv::ShardRule::Clients)
-                .facts(&audited(AuditKind::Clients).session(&alone(client_pause::in_transaction).deferring(client_pause::begin))),
+                .facts(&audited(AuditKind::Clients))
+                .session(&alone(client_pause::in_transaction).deferring(client_pause::begin)),
             client_row(318, "reply", 3, "3.2.0")
                 .docs("Turns replies off and on.", "O(1)", "<ON | OFF | SKIP>")
                 .session(&alone(reply)),
@@ -140,7 +144,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "client-id [TIMEOUT | ERROR]",
                 )
-                .facts(&audited(AuditKind::Clients).session(&in_place(unblock))),
+                .facts(&audited(AuditKind::Clients))
+                .session(&in_place(unblock)),
             client_row(322, "unpause", -2, "6.2.0").flags(&[ADMIN])
                 .docs(
                     "Ends CLIENT PAUSE.",
@@ -148,7 +153,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[LOCAL]",
                 )
                 .shards(kv::ShardRule::Clients)
-                .facts(&audited(AuditKind::Clients).session(&alone(client_pause::in_transaction).deferring(client_pause::begin))),
+                .facts(&audited(AuditKind::Clients))
+                .session(&alone(client_pause::in_transaction).deferring(client_pause::begin)),
         ]),
 ];
 

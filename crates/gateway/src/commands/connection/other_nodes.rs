@@ -134,7 +134,7 @@ pub(super) fn wait(node: &mut Node, request: Deferred, inquiry: Inquiry) {
 
 /// Returns true if a request goes to the other shards too.
 fn spans_shards(node: &Node, request: &Deferred) -> bool {
-    request.spec.shard_rule() == ShardRule::Clients && answers_for_cluster(node, request.client)
+    request.spec.shard_rule == ShardRule::Clients && answers_for_cluster(node, request.client)
 }
 
 fn encode(spec: &CommandSpec, args: &[&[u8]]) -> Bytes {

@@ -27,14 +27,16 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "O(N), N being the number of settings",
                 "parameter [parameter ...]",
             )
-            .facts(&UNAUDITED.session(&in_place(get))),
+            .facts(&UNAUDITED)
+            .session(&in_place(get)),
         help_row(411, "config", Group::Server, "5.0.0"),
         subcommand(412, "config", "resetstat", 2)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .in_group(Group::Server, "2.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
             .docs("Sets the counters of INFO back to zero.", "O(1)", "")
-            .facts(&audited(AuditKind::Settings).session(&in_place(resetstat))),
+            .facts(&audited(AuditKind::Settings))
+            .session(&in_place(resetstat)),
         subcommand(413, "config", "rewrite", 2)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .in_group(Group::Server, "2.8.0")
@@ -44,7 +46,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "O(1)",
                 "",
             )
-            .facts(&UNAUDITED.session(&in_place(rewrite))),
+            .facts(&UNAUDITED)
+            .session(&in_place(rewrite)),
         subcommand(414, "config", "set", -4)
             .in_group(Group::Server, "2.0.0")
             .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
@@ -54,11 +57,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "O(N), N being the number of settings given",
                 "parameter value [parameter value ...]",
             )
-            .facts(
-                &audited_by(kind_of_set)
-                    .showing(AuditedWords::Parameters)
-                    .session(&in_place(set)),
-            ),
+            .facts(&audited_by(kind_of_set).showing(AuditedWords::Parameters))
+            .session(&in_place(set)),
     ])];
 
 /// `CONFIG GET pattern [pattern ...]`. A literal name is echoed as typed, and unknown names are

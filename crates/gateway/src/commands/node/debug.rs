@@ -16,12 +16,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "debug").subcommands(&[
             "O(1)",
             "<0 | 1>",
         )
-        .facts(&audited(AuditKind::Settings).session(&in_place(set_active_expire))),
+        .facts(&audited(AuditKind::Settings))
+        .session(&in_place(set_active_expire)),
     subcommand(453, "debug", "sleep", 3)
         .in_group(Group::Server, "2.4.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
         .docs("Makes the node stand still for a while.", "O(1)", "seconds")
-        .facts(&UNAUDITED.session(&alone(sleep_in_transaction).deferring(sleep))),
+        .facts(&UNAUDITED)
+        .session(&alone(sleep_in_transaction).deferring(sleep)),
 ])];
 
 /// The longest DEBUG SLEEP, in seconds: an hour.

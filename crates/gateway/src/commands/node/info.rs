@@ -82,7 +82,7 @@ pub(crate) fn needs_counts(
     spec: &CommandSpec,
     args: &[&[u8]],
 ) -> bool {
-    spec.shard_rule() == kv::ShardRule::Counts
+    spec.shard_rule == kv::ShardRule::Counts
         && answers_for_cluster(node, client)
         && (shows(args, "keyspace", true) || shows(args, "memory", true))
 }

@@ -20,11 +20,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
         latency_row(434, "doctor", 2, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs("Analyzes latency events.", "O(1)", "")
-            .facts(&UNAUDITED.session(&in_place(doctor))),
+            .facts(&UNAUDITED)
+            .session(&in_place(doctor)),
         latency_row(435, "graph", 3, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs("Draws the latency of an event over time.", "O(1)", "event")
-            .facts(&UNAUDITED.session(&in_place(graph))),
+            .facts(&UNAUDITED)
+            .session(&in_place(graph)),
         help_row(436, "latency", Group::Server, "2.8.13"),
         latency_row(437, "histogram", -2, "7.0.0")
             .tips(EACH_NODE_TIPS)
@@ -33,11 +35,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "O(N), N being the number of commands asked for",
                 "[command [command ...]]",
             )
-            .facts(&UNAUDITED.session(&in_place(histogram))),
+            .facts(&UNAUDITED)
+            .session(&in_place(histogram)),
         latency_row(438, "history", 3, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs("Returns the latency samples of an event.", "O(1)", "event")
-            .facts(&UNAUDITED.session(&in_place(history))),
+            .facts(&UNAUDITED)
+            .session(&in_place(history)),
         latency_row(439, "latest", 2, "2.8.13")
             .tips(EACH_NODE_TIPS)
             .docs(
@@ -45,11 +49,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(433, "latency", -2)
                 "O(1)",
                 "",
             )
-            .facts(&UNAUDITED.session(&in_place(latest))),
+            .facts(&UNAUDITED)
+            .session(&in_place(latest)),
         latency_row(440, "reset", -2, "2.8.13")
             .tips(&["request_policy:all_nodes", "response_policy:agg_sum"])
             .docs("Removes latency samples.", "O(1)", "[event [event ...]]")
-            .facts(&audited(AuditKind::Settings).session(&in_place(reset))),
+            .facts(&audited(AuditKind::Settings))
+            .session(&in_place(reset)),
     ])];
 
 /// The width of the longest bar in LATENCY GRAPH.

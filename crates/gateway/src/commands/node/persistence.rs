@@ -19,12 +19,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "",
         )
-        .facts(&UNAUDITED.session(&in_place(lastsave))),
+        .facts(&UNAUDITED)
+        .session(&in_place(lastsave)),
     command(463, "save", 1)
         .in_group(Group::Server, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
         .docs("Writes a snapshot of the data set to this node's disk.", "O(N)", "")
-        .facts(&UNAUDITED.session(&deferred(save))),
+        .facts(&UNAUDITED)
+        .session(&deferred(save)),
     command(464, "bgsave", -1)
         .in_group(Group::Server, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
@@ -33,7 +35,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "[SCHEDULE]",
         )
-        .facts(&UNAUDITED.session(&in_place(bgsave))),
+        .facts(&UNAUDITED)
+        .session(&in_place(bgsave)),
     command(465, "bgrewriteaof", 1)
         .in_group(Group::Server, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])

@@ -34,7 +34,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .docs("Stops the function that runs.", "O(1)", "")
             .shards(kv::ShardRule::EachAny)
-            .facts(&audited(AuditKind::Clients).session(&in_place(kill).deferring(begin_kill))),
+            .facts(&audited(AuditKind::Clients))
+            .session(&in_place(kill).deferring(begin_kill)),
     ]),
     data_row("", "script").subcommands(&[
         data_row("script", "exists"),
@@ -49,7 +50,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .docs("Stops the script that runs.", "O(1)", "")
             .shards(kv::ShardRule::EachAny)
-            .facts(&audited(AuditKind::Clients).session(&in_place(kill).deferring(begin_kill))),
+            .facts(&audited(AuditKind::Clients))
+            .session(&in_place(kill).deferring(begin_kill)),
     ]),
 ];
 

@@ -22,7 +22,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .flags(&[NOSCRIPT, LOADING, STALE, FAST])
         .categories(&[category::ADMIN, category::DANGEROUS])
         .docs("Returns the role of the node in its cluster.", "O(1)", "")
-        .facts(&UNAUDITED.session(&in_place(role::role))),
+        .facts(&UNAUDITED)
+        .session(&in_place(role::role)),
     command(441, "module", -2)
         .in_group(Group::Server, "4.0.0")
         .docs(
@@ -37,7 +38,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .flags(&[ADMIN, NOSCRIPT])
                 .tips(&["nondeterministic_output_order"])
                 .docs("Lists the loaded modules.", "O(1)", "")
-                .facts(&UNAUDITED.session(&in_place(|_, _, _, out| modules::list(out)))),
+                .facts(&UNAUDITED)
+                .session(&in_place(|_, _, _, out| modules::list(out))),
             subcommand(444, "module", "load", -3)
                 .in_group(Group::Server, "4.0.0")
                 .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
@@ -66,7 +68,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
         )
-        .facts(&audited(AuditKind::Members).session(&alone(shutdown))),
+        .facts(&audited(AuditKind::Members))
+        .session(&alone(shutdown)),
     row(470, "failover", -1, "6.2.0")
         .flags(&[ADMIN, NOSCRIPT, STALE])
         .docs(
@@ -82,7 +85,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
     row(499, "monitor", 1, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE])
         .docs("Streams the commands of this node's clients.", "O(1)", "")
-        .facts(&audited(AuditKind::Copy).session(&alone(monitor))),
+        .facts(&audited(AuditKind::Copy))
+        .session(&alone(monitor)),
     row(478, "lolwut", -1, "5.0.0")
         .flags(&[READONLY, FAST])
         .docs(

@@ -21,7 +21,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of entries replied",
                     "[count]",
                 )
-                .facts(&UNAUDITED.session(&in_place(get))),
+                .facts(&UNAUDITED)
+                .session(&in_place(get)),
             help_row(430, "slowlog", Group::Server, "6.2.0"),
             subcommand(431, "slowlog", "len", 2)
                 .in_group(Group::Server, "2.2.12")
@@ -32,7 +33,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "nondeterministic_output",
                 ])
                 .docs("Counts the entries of the slow log.", "O(1)", "")
-                .facts(&UNAUDITED.session(&in_place(len))),
+                .facts(&UNAUDITED)
+                .session(&in_place(len)),
             subcommand(432, "slowlog", "reset", 2)
                 .in_group(Group::Server, "2.2.12")
                 .flags(&[ADMIN, LOADING, STALE])
@@ -42,7 +44,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of entries",
                     "",
                 )
-                .facts(&audited(AuditKind::Settings).session(&in_place(reset))),
+                .facts(&audited(AuditKind::Settings))
+                .session(&in_place(reset)),
         ]),
     command(1872, "commandlog", -2)
         .in_group(Group::Server, "8.1.0")
@@ -61,7 +64,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of entries replied",
                     "count <SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 )
-                .facts(&UNAUDITED.session(&in_place(get))),
+                .facts(&UNAUDITED)
+                .session(&in_place(get)),
             help_row(1874, "commandlog", Group::Server, "8.1.0").level(5),
             commandlog_row(1875, "len", 3)
                 .like(Equivalent::SlowlogLen)
@@ -75,7 +79,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(1)",
                     "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 )
-                .facts(&UNAUDITED.session(&in_place(len))),
+                .facts(&UNAUDITED)
+                .session(&in_place(len)),
             commandlog_row(1876, "reset", 3)
                 .like(Equivalent::SlowlogReset)
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
@@ -84,7 +89,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "O(N), N being the number of entries",
                     "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 )
-                .facts(&audited(AuditKind::Settings).session(&in_place(reset))),
+                .facts(&audited(AuditKind::Settings))
+                .session(&in_place(reset)),
         ]),
 ];
 

@@ -14,7 +14,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "",
         )
         .shards(kv::ShardRule::FullCopy)
-        .facts(&audited(AuditKind::Copy).session(&read_alone(sync))),
+        .facts(&audited(AuditKind::Copy))
+        .session(&read_alone(sync)),
     command(469, "psync", -3)
         .in_group(Group::Server, "2.8.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])
@@ -24,7 +25,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "replicationid offset",
         )
         .shards(kv::ShardRule::FullCopy)
-        .facts(&audited(AuditKind::Copy).session(&read_alone(sync))),
+        .facts(&audited(AuditKind::Copy))
+        .session(&read_alone(sync)),
     command(479, "replconf", -1)
         .in_group(Group::Server, "3.0.0")
         .flags(&[ADMIN, NOSCRIPT, LOADING, STALE, ALLOW_BUSY])
@@ -33,7 +35,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "[option value [option value ...]]",
         )
-        .facts(&UNAUDITED.session(&alone(replconf))),
+        .facts(&UNAUDITED)
+        .session(&alone(replconf)),
 ];
 
 /// The row of QUORATE DRAIN.
@@ -45,7 +48,8 @@ pub(crate) const DRAIN: CommandSpec = subcommand(480, "quorate", "drain", 3)
         "O(N), N being the number of blocked clients",
         "timeout",
     )
-    .facts(&UNAUDITED.session(&read_alone(drain)));
+    .facts(&UNAUDITED)
+    .session(&read_alone(drain));
 
 /// `SYNC` and `PSYNC replicationid offset`. They run at a read index, so the copy has every write that
 /// was acknowledged before. The end of the turn answers.

@@ -53,7 +53,8 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(1700, "sentinel", -2)
                 EACH_NODE,
                 "name [COORDINATED]",
             )
-            .facts(&audited(AuditKind::Members).session(&deferred(failover))),
+            .facts(&audited(AuditKind::Members))
+            .session(&deferred(failover)),
         row(1703, "get-master-addr-by-name", 3, "2.8.4")
             .docs("Returns the host and port of the leader.", "O(1)", "name")
             .session(&after_election(master_address)),

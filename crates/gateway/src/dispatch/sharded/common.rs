@@ -129,7 +129,7 @@ impl Node<'_> {
             caller: self.gateway.caller(client),
         };
         if matches!(
-            spec.shard_rule(),
+            spec.shard_rule,
             ShardRule::IndexChange | ShardRule::IndexRemoval
         ) {
             let database = self.connection(client).db();
@@ -150,11 +150,11 @@ impl Node<'_> {
 /// Returns true if a request only concerns its connection, shows how far the shard is, or adds a node to it.
 fn is_harmless(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     let flags = CommandFlags::ADMIN | CommandFlags::PUBSUB;
-    match spec.shard_rule() {
+    match spec.shard_rule {
         ShardRule::Status => args.len() == 2 || args[2].eq_ignore_ascii_case(b"status"),
         // Standbys join before slots arrive. A member gets data only through the peer port.
         // They must also fail over if they have missed the shard's enrolment.
-        _ if spec.stated_facts().served_early != ServedEarly::Never => true,
+        _ if spec.facts.served_early != ServedEarly::Never => true,
         _ => matches!(spec.handler, Handler::Session) && !spec.flags.intersects(flags),
     }
 }

@@ -65,5 +65,5 @@ pub(super) fn lists_feeds(spec: &CommandSpec, args: &[&[u8]]) -> bool {
 
 fn has_verb(spec: &CommandSpec, args: &[&[u8]], verb: &str) -> bool {
     let is_verb = |word: &&[u8]| word.eq_ignore_ascii_case(verb.as_bytes());
-    spec.shard_rule() == ShardRule::Feeds && args.get(2).is_some_and(is_verb)
+    spec.shard_rule == ShardRule::Feeds && args.get(2).is_some_and(is_verb)
 }

@@ -112,7 +112,7 @@ pub(super) fn pipelining(
 ) -> Pipelining {
     let is_plain = is_plain(connection);
     // No loan covers a channel, or the keys that the patterns of SORT name.
-    let is_bound = |it: &CommandSpec| it.shard_rule() == ShardRule::Sort || names_channels(it);
+    let is_bound = |it: &CommandSpec| it.shard_rule == ShardRule::Sort || names_channels(it);
     let (has_company, may_move) = match request.operation {
         Operation::Command(spec, args) => (
             request.is_joint_read,
@@ -121,7 +121,7 @@ pub(super) fn pipelining(
         Operation::Transaction(commands) => {
             // A listing would miss the keys that earlier requests have yet to write.
             let names_keys = |it: &CommandSpec| {
-                !it.key_specs.is_empty() || it.shard_rule() == ShardRule::Broadcast
+                !it.key_specs.is_empty() || it.shard_rule == ShardRule::Broadcast
             };
             let is_simple = request.need.is_some()
                 && request.operation.is_write()

@@ -101,7 +101,7 @@ impl Node<'_> {
             && !in_transaction
             && is_on_data(spec.id)
             && !spec.key_specs.is_empty();
-        let rule = spec.shard_rule();
+        let rule = spec.shard_rule;
         if rule == ShardRule::Tracking {
             self.pass_end_of_tracking(client, run)?;
             self.start_listening(client, run, spec, args)?;
@@ -245,14 +245,14 @@ impl Node<'_> {
             Err(_) if is_exec() => true,
             Err(Refusal::CrossSlot) if relay::is_split(spec, args) => true,
             // A misplaced password of MIGRATE looks like a key, and a loan would write it to the log.
-            Err(_) if names_channels(spec) || spec.shard_rule() == ShardRule::Migrate => false,
+            Err(_) if names_channels(spec) || spec.shard_rule == ShardRule::Migrate => false,
             Err(_) => connection()
                 .is_some_and(|it| Reach::default().add(spec, it.queued_db(), args).is_ok()),
         }
     }
 
     fn spans_shards(&self, client: ClientId, spec: &CommandSpec) -> bool {
-        match spec.shard_rule() {
+        match spec.shard_rule {
             ShardRule::EachWritten => self.counts_relayed_writes(client, spec),
             _ => relay::spans_shards(spec),
         }
@@ -262,7 +262,7 @@ impl Node<'_> {
     #[inline]
     pub(super) fn counts_relayed_writes(&self, client: ClientId, spec: &CommandSpec) -> bool {
         let gateway = &*self.gateway;
-        spec.shard_rule() == ShardRule::EachWritten
+        spec.shard_rule == ShardRule::EachWritten
             && (gateway.connections.find(client)).is_some_and(|it| it.multi().is_none())
             && (gateway.sharded.relaying.as_ref()).is_some_and(|it| it.relay.is_connected(client))
     }
@@ -300,7 +300,7 @@ impl Node<'_> {
         let Some(connection) = gateway.connections.find_mut(client) else {
             return Taken::No;
         };
-        if spec.shard_rule() == ShardRule::EachWritten
+        if spec.shard_rule == ShardRule::EachWritten
             && let Some(relaying) = &mut gateway.sharded.relaying
             && let index @ 1.. = std::mem::take(&mut connection.last_logged).0
         {

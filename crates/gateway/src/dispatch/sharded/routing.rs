@@ -113,7 +113,7 @@ impl Node<'_> {
                 return self.judge_by_keys(client, run, spec, args);
             }
             Err(_) if is_relayed => return self.judge_by_keys(client, run, spec, args),
-            Ok(Need::Nothing) if spec.shard_rule() == ShardRule::Broadcast => Need::Keyspace,
+            Ok(Need::Nothing) if spec.shard_rule == ShardRule::Broadcast => Need::Keyspace,
             Ok(Need::Nothing) if may_relay_later && matches!(spec.bound, Bound::Script) => {
                 Need::Keyspace
             }
@@ -184,7 +184,7 @@ impl Node<'_> {
         let error = unsharded_error(self, client);
         // A node that replays its log may find that it must relay the request.
         // One that lags would create a feed for its own shard alone.
-        let (rule, is_catching_up) = (spec.shard_rule(), self.is_catching_up());
+        let (rule, is_catching_up) = (spec.shard_rule, self.is_catching_up());
         let is_in_doubt = error.is_some() || is_catching_up || rule == ShardRule::Feeds;
         let may_span_shards = rule.needs_all_shards()
             || matches!(
@@ -222,7 +222,7 @@ impl Node<'_> {
                 let mut reader = Reader::new(&multi.commands);
                 // On the ordinary port, any shard takes a subscription.
                 let skips_channels = multi.changes_connection && self.relays_for(client);
-                let rule_of = |id| COMMANDS.by_id(id).map(CommandSpec::shard_rule);
+                let rule_of = |id| COMMANDS.by_id(id).map(|it| it.shard_rule);
                 let commands = std::iter::from_fn(|| reader.command().ok()).filter(|it| {
                     !(skips_channels && rule_of(it.id) == Some(ShardRule::ShardChannels))
                 });

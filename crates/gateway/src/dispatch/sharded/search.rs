@@ -36,7 +36,7 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> bool {
         let connection = || self.gateway.connections.find(client);
-        let needs_all = match spec.shard_rule() {
+        let needs_all = match spec.shard_rule {
             Rule::Query => connection().is_some_and(|it| it.queued_db() == 0),
             Rule::IndexChange => true,
             // The first shard deletes the documents of the other databases, and drops their index in the same entry.
@@ -56,7 +56,7 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken, Option<String>> {
-        let (is_query, store) = (spec.shard_rule() == Rule::Query, self.group.store());
+        let (is_query, store) = (spec.shard_rule == Rule::Query, self.group.store());
         let connection = self.gateway.connection(client);
         let may_relay = matches!(connection.info.port, ClientPort::Data | ClientPort::Direct);
         match store.shards().standing() {
@@ -99,7 +99,7 @@ impl Node<'_> {
         args: &[&[u8]],
     ) -> Option<Box<Sequel>> {
         let store = self.group.store();
-        let has_sequel = match (spec.shard_rule(), need) {
+        let has_sequel = match (spec.shard_rule, need) {
             (Rule::Query, _) => true,
             (Rule::IndexRemoval, Some(Need::Flush)) => true,
             (rule, Some(Need::Flush)) => {
@@ -125,7 +125,7 @@ pub(super) fn is_unrelayable(connection: &Connection, crosses: bool) -> bool {
     while let Ok(command) = reader.command() {
         let opens_cursor =
             || (command.args.iter()).any(|it| it.eq_ignore_ascii_case(b"withcursor"));
-        match COMMANDS.by_id(command.id).map(CommandSpec::shard_rule) {
+        match COMMANDS.by_id(command.id).map(|it| it.shard_rule) {
             Some(Rule::Cursor) => return true,
             Some(Rule::Query) if opens_cursor() => return true,
             rule => has_query |= rule == Some(Rule::Query),

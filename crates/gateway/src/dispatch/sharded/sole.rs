@@ -41,14 +41,14 @@ impl Node<'_> {
             .multi()
             .and_then(|it| Reader::new(&it.commands).command().ok());
         let first = first.and_then(|it| COMMANDS.by_id(it.id));
-        let is_flush = |it: &CommandSpec| match it.shard_rule() {
+        let is_flush = |it: &CommandSpec| match it.shard_rule {
             Rule::FlushAll => true,
             Rule::FlushDatabase => database == 0,
             Rule::FlushScripts => !is_only_shard(self),
             _ => false,
         };
         let is_count = |it: &CommandSpec| {
-            database == 0 && matches!(it.shard_rule(), Rule::KeyCount | Rule::RandomKey)
+            database == 0 && matches!(it.shard_rule, Rule::KeyCount | Rule::RandomKey)
         };
         match (first, kind) {
             (None, _) if is_flush(spec) => match self.is_paused(client, spec, args) {

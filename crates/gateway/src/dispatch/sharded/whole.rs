@@ -16,7 +16,7 @@ impl Node<'_> {
         spec: &CommandSpec,
     ) -> ControlFlow<Option<String>> {
         let name = || spec.full_name().replace('|', " ").to_uppercase();
-        let rule = spec.shard_rule();
+        let rule = spec.shard_rule;
         match rule {
             // Only this node knows a script that merely reads.
             Rule::EachAny

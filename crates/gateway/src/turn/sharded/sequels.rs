@@ -12,7 +12,7 @@ use crate::stats::slowlog::shortened;
 impl Node<'_> {
     /// Begins a sequel with the relay's reply. The client has one run in flight for it.
     pub(super) fn begin_sequel(&mut self, client: ClientId, sequel: Sequel, reply: Vec<u8>) {
-        match sequel.spec.shard_rule() {
+        match sequel.spec.shard_rule {
             _ if self.gateway.connections.find(client).is_none() => {}
             ShardRule::Query => self.join_shares(client, sequel, reply),
             _ => self.drop_indexes(client, &sequel),
@@ -60,7 +60,7 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         let args = Vec::from_iter(args.iter().map(Vec::as_slice));
         // The change has the name of the index, but neither DD nor the mode of a flush.
-        let kept_count = 1 + usize::from(spec.shard_rule() == ShardRule::IndexRemoval);
+        let kept_count = 1 + usize::from(spec.shard_rule == ShardRule::IndexRemoval);
         let mut kept = args[..kept_count].to_vec();
         if deletes_documents(spec, &kept) {
             kept.push(b"KEEPDOCS");

@@ -1,12 +1,6 @@
-//! The part of a row that grows: the facts by which the guards treat a command.
+//! The facts by which the guards treat a command.
 //!
-//! Releases have closed [`CommandSpec`], so a row points to its [`Facts`] from its untyped field `session`. The audit
-//! log, the gate and the memory limit read these facts, and never a command's name.
-//!
-//! The rule for shards and the equivalents are older, and stay in spare bits of the row. Their released builders take
-//! and return a row at compile time, where they cannot make a record.
-
-use std::any::Any;
+//! The audit log, the gate and the memory limit read a row's [`Facts`], and never a command's name.
 
 use super::spec::{CommandSpec, Group};
 use crate::runtime::gate::Prefetch;
@@ -24,8 +18,6 @@ pub struct Facts {
     reach: Option<Reach>,
     pub(crate) prefetch: Option<Prefetch>,
     pub(crate) growth: Growth,
-    /// The schedule and handler of a session command.
-    session: Option<&'static (dyn Any + Send + Sync)>,
 }
 
 /// The requests of a command that get a line in the audit log.
@@ -146,7 +138,6 @@ pub const USUAL: Facts = Facts {
     reach: None,
     prefetch: None,
     growth: Growth::ByFlag,
-    session: None,
 };
 
 /// The facts of a command that needs no line in the audit log.
@@ -179,12 +170,6 @@ impl Facts {
 
     pub const fn served(mut self, nodes: ServedEarly) -> Self {
         self.served_early = nodes;
-        self
-    }
-
-    /// Replaces [`CommandSpec::session`] in a row that has facts.
-    pub const fn session(mut self, code: &'static (dyn Any + Send + Sync)) -> Self {
-        self.session = Some(code);
         self
     }
 
@@ -231,29 +216,9 @@ impl AuditKind {
 }
 
 impl CommandSpec {
-    /// States the command's facts.
-    ///
-    /// # Panics
-    /// If the row has facts or a session handler already. That handler belongs into [`Facts::session`].
-    pub const fn facts(self, facts: &'static Facts) -> Self {
-        assert!(self.session.is_none(), "a row has one record of facts");
-        self.session(facts)
-    }
-
-    #[inline]
-    pub fn stated_facts(&self) -> &'static Facts {
-        (self.session.and_then(|it| it.downcast_ref())).unwrap_or(&USUAL)
-    }
-
-    /// Returns the schedule and handler of a session command.
-    pub fn session_code(&self) -> Option<&'static (dyn Any + Send + Sync)> {
-        let code = self.session?;
-        (code.downcast_ref::<Facts>()).map_or(Some(code), |it| it.session)
-    }
-
     /// Returns the kind of a request's line in the audit log, if it gets one. The arity must be right.
     pub fn audit_kind(&self, args: &[&[u8]]) -> Option<AuditKind> {
-        match self.stated_facts().audit? {
+        match self.facts.audit? {
             Audit::Never => None,
             Audit::Always(kind) => Some(kind),
             Audit::ByArguments(kind_of) => kind_of(args),
@@ -261,7 +226,7 @@ impl CommandSpec {
     }
 
     pub(crate) fn reach(&self) -> Reach {
-        self.stated_facts().reach.unwrap_or(match self.group {
+        self.facts.reach.unwrap_or(match self.group {
             Group::List => Reach::Ends,
             Group::Stream => Reach::Anywhere,
             _ => Reach::Nothing,
@@ -270,6 +235,6 @@ impl CommandSpec {
 
     #[inline]
     pub(crate) fn growth(&self) -> Growth {
-        self.stated_facts().growth
+        self.facts.growth
     }
 }

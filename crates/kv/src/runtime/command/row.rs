@@ -2,6 +2,7 @@
 
 use std::any::Any;
 
+use super::facts::{Facts, USUAL};
 use super::shard_rule::ShardRule;
 use super::spec::{
     AclCategories, ArgumentsLevel, Bound, CommandFlags, CommandId, CommandSpec, Deprecation, Group,
@@ -50,6 +51,9 @@ pub const fn subcommand(
         bound: Bound::Unknown,
         propagation: Propagation::Results,
         session: None,
+        facts: &USUAL,
+        shard_rule: ShardRule::Keys,
+        equivalents: &[],
         feature_level: 1,
         counted_from: 1,
         arguments_level: None,
@@ -376,6 +380,23 @@ impl CommandSpec {
     /// Attaches the schedule and handler of a session command.
     pub const fn session(mut self, code: &'static (dyn Any + Send + Sync)) -> Self {
         self.session = Some(code);
+        self
+    }
+
+    pub const fn facts(mut self, facts: &'static Facts) -> Self {
+        self.facts = facts;
+        self
+    }
+
+    /// Says how a sharded cluster treats the command.
+    pub const fn shards(mut self, rule: ShardRule) -> Self {
+        self.shard_rule = rule;
+        self
+    }
+
+    /// Declares the commands of Redis that do the same as this one.
+    pub const fn like(mut self, equivalent: Equivalent) -> Self {
+        self.equivalents = equivalent.names();
         self
     }
 

@@ -2,26 +2,10 @@
 //!
 //! [`crate::routing`], the relay and the gateway read the rule, and never a command's name.
 
-use super::spec::{CommandFlags, CommandSpec};
-
-/// The rule is stored in the top byte of the flags, where Redis has none. [`CommandSpec`] cannot gain
-/// a field, because other crates may construct it.
-const SHIFT: u32 = 24;
-const _: () = assert!(CommandFlags::all().bits() >> SHIFT == 0);
-
-/// Declares the enum, and the list that turns a number back into a variant.
-macro_rules! shard_rules {
-    ($($(#[$doc:meta])* $rule:ident,)*) => {
-        /// The treatment of a command in a sharded cluster. The numbers are never stored or sent.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        #[non_exhaustive]
-        pub enum ShardRule { $($(#[$doc])* $rule,)* }
-
-        const RULES: &[ShardRule] = &[$(ShardRule::$rule,)*];
-    };
-}
-
-shard_rules! {
+/// The treatment of a command in a sharded cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ShardRule {
     /// The default: runs in the one slot of its keys. A new row without keys needs another rule.
     Keys,
     /// Runs in the client's own shard, whatever its arguments name. If its answer depends on that shard,
@@ -156,20 +140,5 @@ impl ShardRule {
             self,
             Self::FlushScripts | Self::IndexChange | Self::IndexRemoval
         )
-    }
-}
-
-impl CommandSpec {
-    /// Says how a sharded cluster treats the command.
-    pub const fn shards(mut self, rule: ShardRule) -> Self {
-        let others = self.flags.bits() & ((1 << SHIFT) - 1);
-        self.flags = CommandFlags::from_bits_retain(others | (rule as u32) << SHIFT);
-        self
-    }
-
-    #[inline]
-    pub fn shard_rule(&self) -> ShardRule {
-        let rule = RULES.get((self.flags.bits() >> SHIFT) as usize);
-        rule.copied().unwrap_or(ShardRule::Keys)
     }
 }

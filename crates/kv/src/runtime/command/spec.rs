@@ -10,7 +10,8 @@ use std::fmt;
 use bitflags::bitflags;
 use resp::Encoder;
 
-use super::facts::Growth;
+use super::facts::{Facts, Growth};
+use super::shard_rule::ShardRule;
 use crate::runtime::{ReadContext, WriteContext};
 use crate::syntax::{KeySpec, names_of_bits, waits_for_entries};
 
@@ -292,7 +293,6 @@ pub struct CommandSpec {
     pub id: CommandId,
     /// The number of arguments, including the name. A negative value gives the minimum.
     pub arity: i32,
-    /// The command's flags. Unnamed bits hold its [rule for shards](CommandSpec::shard_rule).
     pub flags: CommandFlags,
     /// The positions of the keys, and the command's access to them.
     pub key_specs: &'static [KeySpec],
@@ -312,7 +312,6 @@ pub struct CommandSpec {
     pub complexity: &'static str,
     /// A summary in one line.
     pub summary: &'static str,
-    /// The command's categories. Unnamed bits hold its [equivalents](CommandSpec::equivalents).
     pub acl: AclCategories,
     /// Hints for proxies and cluster clients, as COMMAND INFO lists them.
     pub tips: &'static [&'static str],
@@ -325,8 +324,11 @@ pub struct CommandSpec {
     pub bound: Bound,
     pub propagation: Propagation,
     /// The schedule and handler of a session command. Only the session layer knows their type.
-    /// Any row can also keep further facts here.
     pub session: Option<&'static (dyn Any + Send + Sync)>,
+    pub facts: &'static Facts,
+    pub shard_rule: ShardRule,
+    /// The full names of the commands of Redis that do the same as this one.
+    pub equivalents: &'static [&'static str],
     /// The least feature level of a cluster that serves the command.
     pub feature_level: u32,
     /// The feature level from which the command counts as part of its entry. Below it, the previous

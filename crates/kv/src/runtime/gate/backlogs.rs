@@ -31,7 +31,7 @@ pub(super) fn request(
     // The ends are loose, unless consumers have outrun the disk.
     backlog.fetch_at(0, fetch);
     backlog.fetch_at(backlog.len() - 1, fetch);
-    if let Some(prefetch) = spec.stated_facts().prefetch
+    if let Some(prefetch) = spec.facts.prefetch
         && matches!(
             (spec.group, value),
             (Group::List, Value::List(_)) | (Group::Stream, Value::Stream(_))

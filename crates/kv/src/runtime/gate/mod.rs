@@ -170,7 +170,7 @@ fn visit_keys(spec: &CommandSpec, args: &[&[u8]], mut visit: impl FnMut(usize, K
 
 /// Returns false if a command needs no more of a value than its cold form has.
 fn opens_value(spec: &CommandSpec, flags: KeyFlags, args: &[&[u8]]) -> bool {
-    match spec.stated_facts().opens {
+    match spec.facts.opens {
         Opens::Never => false,
         Opens::ByAccess if matches!(spec.group, Group::Generic | Group::String) => {
             let flags = actual_flags(spec, flags, args);

@@ -262,7 +262,7 @@ pub(crate) fn find_misses_of(
     reach.add(spec, database, args)?;
     check_counts(state.feature_level(), &reach)?;
     find_misses(state, &reach, renews, misses);
-    if spec.shard_rule() == ShardRule::Sort
+    if spec.shard_rule == ShardRule::Sort
         && !has_stub(state, args[1])
         && database == 0
         && let Some(source) = state.database(0).live(args[1], state.time_ms())

@@ -221,7 +221,7 @@ impl State {
     /// Notes a command that a script has run, if it is a flush.
     #[inline]
     pub(crate) fn note_script_flush(&self, spec: &CommandSpec, database: u8) {
-        let bit = match spec.shard_rule() {
+        let bit = match spec.shard_rule {
             ShardRule::FlushDatabase => database,
             ShardRule::FlushAll => ScriptFlushes::ALL_BIT,
             ShardRule::SwapDatabases => ScriptFlushes::SWAP_BIT,

@@ -120,7 +120,7 @@ impl CommandRules {
         }
         let covering = self.rules.iter().filter(|it| it.target.covers(spec, args));
         let mut in_force = covering.rev().take_while(|it| it.allows);
-        let rows = spec.equivalents().iter();
+        let rows = spec.equivalents.iter();
         let mut rows = rows.filter_map(|name| table.lookup_full_name(name.as_bytes()));
         let mut databases = request::databases(spec, args).into_iter();
         in_force.any(|it| it.target.is_name())
@@ -148,7 +148,7 @@ impl CommandRules {
     /// database 0.
     fn allows_database(&self, number: &[u8]) -> bool {
         let mut named = self.rules.iter().filter_map(|rule| rule.target.row());
-        let select = named.find(|row| row.shard_rule() == ShardRule::Select);
+        let select = named.find(|row| row.shard_rule == ShardRule::Select);
         number == b"0" || select.is_none_or(|select| self.allows(select, &[b"", number]))
     }
 }
@@ -277,9 +277,9 @@ fn family(spec: &CommandSpec) -> impl Iterator<Item = &CommandSpec> {
 }
 
 fn has_indirect_effects(spec: &CommandSpec) -> bool {
-    !spec.equivalents().is_empty()
+    !spec.equivalents.is_empty()
         || matches!(
-            spec.shard_rule(),
+            spec.shard_rule,
             ShardRule::SwapDatabases | ShardRule::MoveToDatabase | ShardRule::CopyToDatabase
         )
 }

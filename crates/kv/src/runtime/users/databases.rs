@@ -37,7 +37,7 @@ impl Databases {
         database: u8,
         args: &[&[u8]],
     ) -> Option<Vec<u8>> {
-        let named = match (spec.shard_rule(), args) {
+        let named = match (spec.shard_rule, args) {
             (ShardRule::Select, [_, number]) => vec![*number],
             _ => request::databases(spec, args),
         };
@@ -46,7 +46,7 @@ impl Databases {
             (0..DATABASE_COUNT)
                 .any(|it| parse_integer(text) == Some(it.into()) && !self.contains(it))
         };
-        let is_allowed = match spec.shard_rule() {
+        let is_allowed = match spec.shard_rule {
             ShardRule::FlushAll => (0..DATABASE_COUNT).all(|it| self.contains(it)),
             // Only database 0 has slots.
             _ if spec.container == "cluster" && matches!(spec.handler, Handler::Read(_)) => {
@@ -103,7 +103,7 @@ fn uses_database(spec: &CommandSpec, args: &[&[u8]]) -> bool {
         | AclCategories::WRITE
         | AclCategories::KEYSPACE
         | AclCategories::SEARCH;
-    match spec.shard_rule() {
+    match spec.shard_rule {
         ShardRule::Select | ShardRule::SwapDatabases => false,
         // LIST and HELP name no stream.
         ShardRule::Feeds => args.len() > 3,

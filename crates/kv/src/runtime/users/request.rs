@@ -64,7 +64,7 @@ pub(super) fn channels(spec: &CommandSpec, args: &[&[u8]]) -> Range<usize> {
 
 /// Returns the arguments that name a database, except that of SELECT.
 pub(super) fn databases<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> Vec<&'a [u8]> {
-    match (spec.shard_rule(), args) {
+    match (spec.shard_rule, args) {
         (ShardRule::SwapDatabases, [_, both @ ..]) => both.to_vec(),
         (ShardRule::MoveToDatabase, [_, _, target]) => vec![*target],
         (ShardRule::CopyToDatabase, _) => {
@@ -77,7 +77,7 @@ pub(super) fn databases<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> Vec<&'a [u
 
 /// Returns true for the form STATUS of a command whose other forms change the cluster.
 pub(super) fn only_shows_status(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    spec.shard_rule() == ShardRule::Status
+    spec.shard_rule == ShardRule::Status
         && matches!(args, [_, _, form] if form.eq_ignore_ascii_case(b"status"))
 }
 
