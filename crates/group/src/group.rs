@@ -476,14 +476,6 @@ impl Group {
         }
     }
 
-    /// Handles the bytes of a [`PeerMessage::ArchiveReport`], which may be a notice.
-    pub fn on_report(&mut self, from: NodeId, bytes: &[u8]) {
-        match Notice::decode(bytes) {
-            Some(notice) => self.on_notice(from, notice),
-            None => self.on_archive_report(from, bytes),
-        }
-    }
-
     /// Handles a peer's notice.
     pub fn on_notice(&mut self, from: NodeId, notice: Notice) {
         match notice {

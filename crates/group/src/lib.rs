@@ -18,7 +18,7 @@
 //! | [`admission`] | the handshake accepts or refuses a peer |
 //! | [`storage`] | Raft's entries as records of the log on disk |
 //! | `state/` | the state machine, which applies a batch exactly once, and its snapshots |
-//! | `notice` | all messages since feature level 7, and their bytes |
+//! | `notice` | the messages that tell a node's condition |
 //! | `message` | the older messages between nodes |
 //! | `compaction/` | decides when to take a snapshot, and how far to cut the log |
 //! | `consistency` | compares the members' state hashes |
@@ -69,8 +69,7 @@ pub use message::{
     AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,
     Stopping, Subscribers,
 };
-pub use notice::{Capacity, Demand, Lineage, Received};
-pub use notice::{Notice, Placement, SourcePassword};
+pub use notice::{Capacity, Demand, Lineage, Notice, Placement, SourcePassword};
 pub use peer_clock::PeerClock;
 pub use replay::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use state::restore::{HeadSummary, adopt, summary};

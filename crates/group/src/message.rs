@@ -5,8 +5,9 @@ use raft::{LogIndex, NodeId, Term};
 
 use crate::consistency::StateHash;
 use crate::log_clock::{ClockRequest, ClockResponse};
+use crate::notice::Notice;
 
-/// A message between two nodes. This enum is closed: each later message is a [`Notice`](crate::Notice).
+/// A message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMessage {
     /// A message of the Raft algorithm.
@@ -24,7 +25,6 @@ pub enum PeerMessage {
     /// The sender's disk is full, or the sender is not ready, or that has ended.
     DiskState(DiskState),
     /// A member tells the leader the bytes by which its data may still grow. 0 means that it is full.
-    /// The number can also be a [`Notice`](crate::Notice).
     MemoryRoom(u64),
     /// A [report](kv::Store::take_read_report) of the keys that the sender's clients have read.
     ReadReport(Bytes),
@@ -40,10 +40,11 @@ pub enum PeerMessage {
     AskCopies(AskCopies),
     /// The leader's answer.
     Copies(Copies),
-    /// The leader's [report](archive::Uploader::on_report) about the archive, or a [`Notice`](crate::Notice).
+    /// The leader's [report](archive::Uploader::on_report) about the archive.
     ArchiveReport(Bytes),
     /// Asks the leader to hand the leadership to this member.
     AskTransfer(NodeId),
+    Notice(Notice),
 }
 
 /// A follower subscribes to the members' durable indexes, up to `until`.

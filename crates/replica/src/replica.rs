@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 
 use buggify::Point;
 use gateway::{Gateway, Metrics, Node, Rejoin};
-use group::{Config, Group, Now, PeerInfo, PeerMessage, Received};
+use group::{Config, Group, Notice, Now, PeerInfo, PeerMessage};
 use raft::{Entry, NodeId, Raft, WriteId};
 
 use crate::apply_position::ApplyPosition;
@@ -135,17 +135,13 @@ impl Replica {
     /// Handles a peer's message. Invalid messages are dropped.
     pub fn peer_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
         self.set_now(now);
-        let message = match Received::from(message) {
-            Received::Plain(message) => message,
-            Received::Notice(group::Notice::SourcePassword(it)) => {
-                return self.gateway.duties.passwords.hold(it);
-            }
-            Received::Notice(notice) => return self.group.on_notice(from, notice),
-            Received::Unknown => return,
-        };
         match message {
             PeerMessage::Raft(message) => self.group.step(from, message),
             PeerMessage::Forward(forward) => self.group.forwarded(from, forward),
+            PeerMessage::Notice(Notice::SourcePassword(it)) => {
+                self.gateway.duties.passwords.hold(it)
+            }
+            PeerMessage::Notice(notice) => self.group.on_notice(from, notice),
             PeerMessage::StateHash(told) => self.group.on_state_hash(from, told),
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
             PeerMessage::MemoryRoom(bytes) => self.group.on_room(from, bytes),

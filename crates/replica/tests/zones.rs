@@ -1,6 +1,6 @@
 //! Members that are far apart: the round trips of a request, and the place of the leader.
 
-use group::{Notice, Placement};
+use group::{PeerMessage, Placement};
 
 use crate::common::{Fate, TICK_MS, World};
 
@@ -55,9 +55,7 @@ fn a_read_at_the_leader_sees_the_write_that_a_follower_has_committed() {
     let (mut world, leader, follower) = far();
     // The leader hears of no sync for a while, but its rounds go on.
     world.fate = Box::new(|_, _, message| match message {
-        group::PeerMessage::Raft(raft::Message::AppendEntriesResponse(_)) => {
-            Fate::IsLate { ms: 200 }
-        }
+        PeerMessage::Raft(raft::Message::AppendEntriesResponse(_)) => Fate::IsLate { ms: 200 },
         _ => Fate::Arrives,
     });
     assert_eq!(
@@ -73,10 +71,10 @@ fn a_read_outlives_an_announced_entry_that_is_lost_with_its_leader() {
     let (mut world, leader, follower) = far();
     let other = 6 - leader - follower;
     world.fate = Box::new(|_, _, message| match message {
-        group::PeerMessage::Raft(raft::Message::AppendEntries(it)) if !it.entries.is_empty() => {
+        PeerMessage::Raft(raft::Message::AppendEntries(it)) if !it.entries.is_empty() => {
             Fate::IsLost
         }
-        _ if Notice::of(message).is_some() => Fate::IsLost,
+        PeerMessage::Notice(_) => Fate::IsLost,
         _ => Fate::Arrives,
     });
     for _ in 0..5 {

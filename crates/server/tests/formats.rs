@@ -55,6 +55,7 @@ impl Frame {
             Frame::Incoming(Incoming::Refused(refused)) => {
                 encode_refusal(SCOPE, refused, &mut out);
             }
+            Frame::Incoming(Incoming::UnknownNotice) => unreachable!("no node sends it"),
             Frame::Transfer(transfer) => encode_transfer(SCOPE, transfer, &mut out),
         }
         out

@@ -24,6 +24,7 @@ use wal::PeerRun;
 use super::compression::{self, BatchCompressor};
 use super::frame::{begin_frame, finish_frame};
 use super::handshake::{Hello, MAGIC, Purpose, RefusalReason, Refused, TEXT_BYTES_MAX};
+use super::notices;
 use super::wire::{self, Body, GreetingBody};
 
 /// The maximum number of entries in a message. An empty entry takes 2 bytes on the wire but about
@@ -42,6 +43,8 @@ pub struct Scope {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Incoming {
     Message(PeerMessage),
+    /// A notice that is damaged, or comes from a newer release. The receiver drops it.
+    UnknownNotice,
     /// A liveness probe from the dialler.
     Ping(u64),
     /// The acceptor's reply, with the ping's number.
@@ -202,8 +205,15 @@ pub fn decode_message(scope: Scope, body: Bytes) -> Result<Incoming, DecodeError
         Body::Stopping(it) => PeerMessage::Stopping(Stopping {
             has_waiting_clients: it.has_waiting_clients,
         }),
-        Body::MemoryRoom(bytes) => PeerMessage::MemoryRoom(bytes),
+        Body::MemoryRoom(number) => match notices::decode_number(number) {
+            Some(notice) => PeerMessage::Notice(notice),
+            None => PeerMessage::MemoryRoom(number),
+        },
         Body::ReadReport(report) => PeerMessage::ReadReport(report),
+        Body::ArchiveReport(bytes) if notices::is_notice(&bytes) => match notices::decode(&bytes) {
+            Some(notice) => PeerMessage::Notice(notice),
+            None => return Ok(Incoming::UnknownNotice),
+        },
         Body::ArchiveReport(report) => PeerMessage::ArchiveReport(report),
         Body::AskTransfer(to) => PeerMessage::AskTransfer(NodeId(to)),
         Body::KillScript(script) => PeerMessage::KillScript(script),
@@ -348,6 +358,7 @@ pub(super) fn message_body(message: &PeerMessage) -> Body {
         PeerMessage::MemoryRoom(bytes) => Body::MemoryRoom(*bytes),
         PeerMessage::ReadReport(report) => Body::ReadReport(report.clone()),
         PeerMessage::ArchiveReport(report) => Body::ArchiveReport(report.clone()),
+        PeerMessage::Notice(notice) => notices::encode(notice),
         PeerMessage::AskTransfer(to) => Body::AskTransfer(to.0),
         PeerMessage::KillScript(script) => Body::KillScript(*script),
         PeerMessage::AskCopies(asked) => Body::AskCopies(wire::AskCopies {

@@ -220,9 +220,11 @@ fn copies() -> impl Strategy<Value = PeerMessage> {
     });
     let kill = any::<u64>().prop_map(PeerMessage::KillScript);
     let transfer = any::<u64>().prop_map(|to| PeerMessage::AskTransfer(NodeId(to)));
-    let room = any::<u64>().prop_map(PeerMessage::MemoryRoom);
+    let room = prop_oneof![0..=u64::MAX / 2, Just(u64::MAX)].prop_map(PeerMessage::MemoryRoom);
     let reads = any::<Vec<u8>>().prop_map(|report| PeerMessage::ReadReport(report.into()));
-    let archive = any::<Vec<u8>>().prop_map(|report| PeerMessage::ArchiveReport(report.into()));
+    let archive = any::<Vec<u8>>()
+        .prop_filter("a notice", |it| !super::notices::is_notice(it))
+        .prop_map(|report| PeerMessage::ArchiveReport(report.into()));
     prop_oneof![
         copies,
         archive,

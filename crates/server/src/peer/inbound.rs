@@ -290,6 +290,7 @@ impl Inbound {
                     self.messages_received += 1;
                     deliver(node, message);
                 }
+                Ok(Incoming::UnknownNotice) => self.messages_received += 1,
                 Ok(Incoming::Ping(number)) => {
                     (self.report, self.kept_index) = super::reports::of_ping(body);
                     self.send_pong(context, number, now_us);

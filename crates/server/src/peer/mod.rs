@@ -37,6 +37,7 @@ mod history;
 mod inbound;
 mod large;
 mod links;
+mod notices;
 mod outbound;
 mod reports;
 mod returned;

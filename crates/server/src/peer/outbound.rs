@@ -338,7 +338,10 @@ impl Outbound {
                     self.compression
                         .note_round_trip(self.statistics.round_trip_us);
                 }
-                Incoming::Ping(_) | Incoming::Message(_) | Incoming::Refused(_) => {
+                Incoming::Ping(_)
+                | Incoming::Message(_)
+                | Incoming::UnknownNotice
+                | Incoming::Refused(_) => {
                     return Err(invalid_data(
                         "a message against the direction of its connection",
                     ));

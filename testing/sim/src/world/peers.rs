@@ -165,8 +165,10 @@ impl World {
         }
         let pair = self.network.pair(from, to);
         let (is_connected, epoch) = (pair.is_connected, pair.epoch);
-        let is_raft = matches!(message, PeerMessage::Raft(_))
-            || matches!(Notice::of(&message), Some(Notice::Signal(_)));
+        let is_raft = matches!(
+            message,
+            PeerMessage::Raft(_) | PeerMessage::Notice(Notice::Signal(_))
+        );
         if !is_connected || self.network.is_cut(from, to) {
             self.show_sent(from, to, None, &message);
             return;

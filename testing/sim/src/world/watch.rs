@@ -228,12 +228,9 @@ pub(super) fn operation_text(operation: &Operation) -> String {
 
 /// A message in a few words.
 pub(super) fn message_text(message: &PeerMessage) -> String {
-    match Notice::of(message) {
-        Some(Notice::Signal(signal)) => return signal.to_string(),
-        Some(notice) => return format!("{notice:?}"),
-        None => {}
-    }
     match message {
+        PeerMessage::Notice(Notice::Signal(signal)) => signal.to_string(),
+        PeerMessage::Notice(notice) => format!("{notice:?}"),
         PeerMessage::Raft(message) => message.to_string(),
         PeerMessage::Forward(forward) => {
             format!("Forward t{} {} bytes", forward.term.0, forward.batch.len())

@@ -19,6 +19,9 @@ const INTERVAL_US: u64 = 5 * SAMPLE_INTERVAL_US;
 /// From twice this size on, the memory is unknown.
 const UNCHECKED_BYTES: u64 = 1 << 59;
 
+/// The size that a node announces if it does not measure its memory. A notice holds no larger one.
+const UNKNOWN_BYTES: u64 = 4 * UNCHECKED_BYTES - 1;
+
 /// The voters' memory, as far as this node knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterSizes {
@@ -43,12 +46,13 @@ impl Control {
         }
         self.next_size_us = situation.now_us + INTERVAL_US;
         let bytes = match sample.total_bytes {
-            0 => u64::MAX,
+            0 => UNKNOWN_BYTES,
             bytes if sample.is_in_force() => bytes,
             bytes => bytes.saturating_add(UNCHECKED_BYTES),
         };
+        let notice = Notice::MemorySize(bytes.min(UNKNOWN_BYTES));
         let peers = situation.connected_peers();
-        (orders.messages).extend(peers.map(|it| (it.id, Notice::MemorySize(bytes).into())));
+        (orders.messages).extend(peers.map(|it| (it.id, notice.clone().into())));
     }
 
     /// Returns the memory that every member can spare for entries on their way. It equals the room,

@@ -106,10 +106,10 @@ impl Cluster {
         self.now_us += TICK_US;
         self.elect();
         for (from, to, message) in std::mem::take(&mut self.messages) {
-            let input = match (Notice::of(&message), message) {
-                (Some(notice), _) => Input::Notice(id(from), notice),
-                (None, PeerMessage::MemoryRoom(bytes)) => Input::Room(id(from), bytes),
-                (None, other) => panic!("the control has sent {other:?}"),
+            let input = match message {
+                PeerMessage::Notice(notice) => Input::Notice(id(from), notice),
+                PeerMessage::MemoryRoom(bytes) => Input::Room(id(from), bytes),
+                other => panic!("the control has sent {other:?}"),
             };
             self.step(to.0 as usize - 1, input);
         }
