@@ -4,7 +4,6 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use crate::schema::Extension;
 use crate::{Budget, Error};
 
 /// A key with its value at one moment. Later writes do not change it.
@@ -150,7 +149,6 @@ pub enum Item<'a> {
 #[derive(Clone, Debug)]
 pub struct Path {
     text: Vec<u8>,
-    pub(crate) extension: Extension,
     compiled: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
@@ -158,7 +156,6 @@ impl Path {
     pub fn new(text: &[u8]) -> Path {
         Path {
             text: text.to_vec(),
-            extension: Extension::default(),
             compiled: OnceLock::new(),
         }
     }
@@ -179,6 +176,6 @@ impl Path {
 
 impl PartialEq for Path {
     fn eq(&self, other: &Path) -> bool {
-        self.text == other.text && self.extension == other.extension
+        self.text == other.text
     }
 }

@@ -6,7 +6,7 @@
 use resp::{Encoder, Protocol};
 
 use crate::index::FieldFigures;
-use crate::schema::{Field, FieldKind, Stemming};
+use crate::schema::{Field, FieldKind, Language};
 use crate::{Definition, Figures};
 
 const COLLECTOR: [&str; 7] = [
@@ -159,13 +159,13 @@ fn rule(definition: &Definition) -> Entries<'_> {
         score_field,
         ..
     } = definition;
-    let stemming = definition.stemming();
+    let language = definition.language;
     let entries = [
         ("key_type", Some(Value::Word(definition.source.name()))),
         ("prefixes", Some(texts(&definition.prefixes))),
         (
             "default_language",
-            (stemming != Stemming::default()).then(|| Value::Word(stemming.name())),
+            (language != Language::default()).then(|| Value::Word(language.name())),
         ),
         (
             "language_field",

@@ -5,7 +5,7 @@ use super::load::read_sort_value;
 use super::{places, words};
 use crate::arguments::number;
 use crate::hits::SortValue;
-use crate::schema::{Field, FieldKind, Stemming, TagOptions};
+use crate::schema::{Field, FieldKind, Language, TagOptions};
 use crate::vector::Shape;
 use crate::{Budget, Definition, Document, Error, Item, Path, Source};
 
@@ -28,7 +28,7 @@ pub(super) struct Contents {
     pub(super) values: Vec<Option<Values>>,
     /// For each SORTABLE text or tag, the start of its sort value.
     pub(super) sort_terms: Vec<Option<Vec<u8>>>,
-    pub(super) language: Stemming,
+    pub(super) language: Language,
     pub(super) score: f32,
 }
 
@@ -103,15 +103,15 @@ fn language(
     document: &dyn Document,
     time_ms: u64,
     budget: &mut Budget,
-) -> Result<Stemming, Error> {
+) -> Result<Language, Error> {
     let Some(path) = &definition.language_field else {
-        return Ok(definition.stemming());
+        return Ok(definition.language);
     };
     let named = first(document, path, time_ms, budget, |it| match it {
-        Item::Text(name) => Stemming::named(name),
+        Item::Text(name) => Language::named(name),
         _ => None,
     })?;
-    Ok(named.unwrap_or(definition.stemming()))
+    Ok(named.unwrap_or(definition.language))
 }
 
 /// Converts the first item at a path.

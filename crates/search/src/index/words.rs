@@ -6,7 +6,7 @@ use rust_stemmers::{Algorithm, Stemmer};
 use waken_snowball::{SnowballEnv, algorithms::greek_stemmer};
 
 use crate::Definition;
-use crate::schema::{Language, Stemming, is_greek};
+use crate::schema::{Language, is_greek};
 
 /// A shorter word of a document has no stem, as in RediSearch.
 const STEMMED_SIZE_MIN: usize = 4;
@@ -80,9 +80,8 @@ pub(super) fn lower(text: &mut Vec<u8>) {
 }
 
 /// Returns the stem under which a document's word is indexed too.
-pub(super) fn indexed_stem(word: &[u8], stemming: Stemming) -> Option<Vec<u8>> {
-    (word.len() >= STEMMED_SIZE_MIN && stemming.knows(word))
-        .then(|| stem(word, stemming.language()))?
+pub(super) fn indexed_stem(word: &[u8], language: Language) -> Option<Vec<u8>> {
+    (word.len() >= STEMMED_SIZE_MIN && language.knows(word)).then(|| stem(word, language))?
 }
 
 /// Returns the stem of a word in lower case, unless the word is its own stem. A Greek word needs no `language`.
@@ -110,7 +109,8 @@ fn algorithm(language: Language) -> Algorithm {
         Language::Arabic => Algorithm::Arabic,
         Language::Danish => Algorithm::Danish,
         Language::Dutch => Algorithm::Dutch,
-        Language::English => Algorithm::English,
+        // A Greek query gets here only if its word has lost its Greek ending in lower case.
+        Language::English | Language::Greek => Algorithm::English,
         Language::Finnish => Algorithm::Finnish,
         Language::French => Algorithm::French,
         Language::German => Algorithm::German,

@@ -6,7 +6,7 @@ use super::parser::{Operator, Pair, Parser, too_deep};
 use super::ranges::{Bound, circle_clause, text_field};
 use super::{Clause, DEPTH_MAX, Node, Proximity, Query, Scorer, TextFields};
 use crate::arguments::{Arguments, MALFORMED, bad, integer, shown};
-use crate::schema::Stemming;
+use crate::schema::Language;
 use crate::{Budget, Definition, Error};
 
 /// PARAMS, DIALECT, VERBATIM, NOSTOPWORDS, LANGUAGE, SCORER, SLOP, INORDER, INKEYS, INFIELDS and TIMEOUT.
@@ -17,7 +17,7 @@ pub struct QueryOptions<'a> {
     timeout_ms: Option<u64>,
     is_verbatim: bool,
     keeps_stop_words: bool,
-    stemming: Option<Stemming>,
+    language: Option<Language>,
     scorer: Option<Scorer>,
     slop: Option<u32>,
     is_ordered: bool,
@@ -59,7 +59,7 @@ impl<'a> QueryOptions<'a> {
         } else if args.accept("NOSTOPWORDS") {
             self.keeps_stop_words = true;
         } else if args.accept("LANGUAGE") {
-            self.stemming = Some(Stemming::parse(
+            self.language = Some(Language::parse(
                 args.value("LANGUAGE")?,
                 "No such language",
             )?);
@@ -111,7 +111,7 @@ impl<'a> QueryOptions<'a> {
         budget.charge(text.len())?;
         budget.charge((self.fields.len() + self.filters.len()) * definition.fields.len() / 4)?;
         let dialect = self.dialect.unwrap_or(1);
-        let stemming = self.stemming.unwrap_or(definition.stemming());
+        let language = self.language.unwrap_or(definition.language);
         let named = self
             .fields
             .iter()
@@ -122,7 +122,7 @@ impl<'a> QueryOptions<'a> {
             parameters: &self.sorted_parameters(budget)?,
             budget,
             dialect,
-            stemming: (!self.is_verbatim).then_some(stemming),
+            stemming: (!self.is_verbatim).then_some(language),
             drops_stop_words: !self.keeps_stop_words,
             fields: named
                 .reduce(|all, it| all | it)
@@ -148,7 +148,7 @@ impl<'a> QueryOptions<'a> {
                 .keys
                 .map(|keys| sorted_keys(keys, parser.budget))
                 .transpose()?,
-            language: stemming.language(),
+            language,
             scorer: self.scorer.unwrap_or(Scorer::Bm25Std),
             dialect,
         })

@@ -5,7 +5,7 @@
 use super::lexer::{Form, Lexer, Stars, Term, Token};
 use super::{Clause, Nearest, Node, TextFields};
 use crate::arguments::shown;
-use crate::schema::Stemming;
+use crate::schema::Language;
 use crate::{Budget, Definition, Error};
 
 /// The most brackets and operators around a term. Clients nest a long union to the left, one pair of brackets for each part.
@@ -22,7 +22,7 @@ pub(super) struct Parser<'a> {
     pub(super) parameters: &'a [Pair<'a>],
     pub(super) dialect: u8,
     /// None with VERBATIM.
-    pub(super) stemming: Option<Stemming>,
+    pub(super) stemming: Option<Language>,
     pub(super) drops_stop_words: bool,
     /// The fields in which a word is sought at this point.
     pub(super) fields: TextFields,

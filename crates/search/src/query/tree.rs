@@ -17,7 +17,7 @@ pub struct Query {
     pub distance_names: Vec<Vec<u8>>,
     /// INKEYS: the only keys that may match, sorted and distinct.
     pub keys: Option<Vec<Vec<u8>>>,
-    /// The language in which the query's words are stemmed. Greek words need none, so it is the default for Greek.
+    /// The language in which the query's words are stemmed.
     pub language: Language,
     pub scorer: Scorer,
     pub dialect: u8,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use resp::format_double;
 
-use super::{Definition, Extension, Field, FieldKind, Flags, Language, Source, Stemming};
+use super::{Definition, Field, FieldKind, Flags, Language, Source};
 use crate::arguments::{Arguments, is, number, shown};
 use crate::{Error, Path};
 
@@ -36,7 +36,6 @@ impl Definition {
         }
         let mut altered = self.clone();
         altered.read_fields(args)?;
-        altered.set_extension(self.extension());
         altered.checked(is_path)
     }
 
@@ -57,9 +56,9 @@ impl Definition {
                 list.iter().for_each(|it| push(it));
             }
         }
-        if self.stemming() != Stemming::default() {
+        if self.language != Language::default() {
             push(b"LANGUAGE");
-            push(self.stemming().name().as_bytes());
+            push(self.language.name().as_bytes());
         }
         if self.score != 1.0 {
             push(b"SCORE");
@@ -94,23 +93,17 @@ impl Definition {
             flags: Flags::default(),
             fields: Vec::new(),
         };
-        let mut extension = Extension::default();
         while !args.accept("SCHEMA") {
-            definition.read_option(&mut args, &mut extension)?;
+            definition.read_option(&mut args)?;
         }
         if definition.prefixes.is_empty() {
             definition.prefixes.push(Vec::new());
         }
         definition.read_fields(args)?;
-        definition.set_extension(extension);
         Ok(definition)
     }
 
-    fn read_option(
-        &mut self,
-        args: &mut Arguments<'_>,
-        extension: &mut Extension,
-    ) -> Result<(), Error> {
+    fn read_option(&mut self, args: &mut Arguments<'_>) -> Result<(), Error> {
         args.refuse(&["FILTER", "PAYLOAD_FIELD", "SKIPINITIALSCAN", "TEMPORARY"])?;
         let option = args.take().ok_or(Error::invalid("No schema found"))?;
         match &option.to_ascii_uppercase()[..] {
@@ -126,9 +119,7 @@ impl Definition {
                 self.prefixes = args.list("PREFIX")?.iter().map(|it| it.to_vec()).collect()
             }
             b"LANGUAGE" => {
-                let stemming = Stemming::parse(args.value("LANGUAGE")?, "Invalid language")?;
-                self.language = stemming.language();
-                extension.stemming = Some(stemming).filter(|it| *it != Stemming::Of(self.language));
+                self.language = Language::parse(args.value("LANGUAGE")?, "Invalid language")?
             }
             b"LANGUAGE_FIELD" => {
                 self.language_field = Some(Path::new(args.value("LANGUAGE_FIELD")?))

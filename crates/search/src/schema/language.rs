@@ -13,6 +13,7 @@ pub enum Language {
     Finnish,
     French,
     German,
+    Greek,
     Hungarian,
     Italian,
     Norwegian,
@@ -25,7 +26,7 @@ pub enum Language {
     Turkish,
 }
 
-const NAMES: [(&str, Language); 17] = [
+const NAMES: [(&str, Language); 18] = [
     ("arabic", Language::Arabic),
     ("danish", Language::Danish),
     ("dutch", Language::Dutch),
@@ -33,6 +34,7 @@ const NAMES: [(&str, Language); 17] = [
     ("finnish", Language::Finnish),
     ("french", Language::French),
     ("german", Language::German),
+    ("greek", Language::Greek),
     ("hungarian", Language::Hungarian),
     ("italian", Language::Italian),
     ("norwegian", Language::Norwegian),
@@ -44,18 +46,6 @@ const NAMES: [(&str, Language); 17] = [
     ("tamil", Language::Tamil),
     ("turkish", Language::Turkish),
 ];
-
-/// A [`Language`], or Greek.
-///
-/// Release 0.4.0 exported `Language`, `Definition` and `Query` as exhaustive types, so none of them can name Greek.
-/// A Greek definition has the default `language`, and names Greek in its [`Extension`](super::Extension).
-/// A query needs no mark, because no other language stems Greek letters: the parser lets either the Greek words
-/// have stems or all others, and [`is_greek`] tells the index which stemmer a word needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stemming {
-    Of(Language),
-    Greek,
-}
 
 /// RediSearch also knows these.
 const LEFT_OUT: [&str; 12] = [
@@ -85,46 +75,18 @@ impl Language {
     pub fn name(self) -> &'static str {
         NAMES[self as usize].0
     }
-}
-
-impl Stemming {
-    pub(crate) fn named(name: &[u8]) -> Option<Stemming> {
-        let greek = is(name, "greek").then_some(Stemming::Greek);
-        greek.or_else(|| Language::named(name).map(Stemming::Of))
-    }
 
     /// Reads the argument of LANGUAGE. `unknown` is the error for a word that names no language.
-    pub(crate) fn parse(name: &[u8], unknown: &'static str) -> Result<Stemming, Error> {
-        Stemming::named(name).ok_or_else(|| match LEFT_OUT.iter().find(|it| is(name, it)) {
+    pub(crate) fn parse(name: &[u8], unknown: &'static str) -> Result<Language, Error> {
+        Language::named(name).ok_or_else(|| match LEFT_OUT.iter().find(|it| is(name, it)) {
             Some(name) => Error::Unsupported(format!("the language {name}").into()),
             None => Error::invalid(unknown),
         })
     }
 
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Stemming::Of(language) => language.name(),
-            Stemming::Greek => "greek",
-        }
-    }
-
-    /// Returns the value for a public field.
-    pub(crate) fn language(self) -> Language {
-        match self {
-            Stemming::Of(language) => language,
-            Stemming::Greek => Language::default(),
-        }
-    }
-
     /// Returns true if the stemmer knows the alphabet of a word.
     pub(crate) fn knows(self, word: &[u8]) -> bool {
-        is_greek(word) == (self == Stemming::Greek)
-    }
-}
-
-impl Default for Stemming {
-    fn default() -> Stemming {
-        Stemming::Of(Language::default())
+        is_greek(word) == (self == Language::Greek)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The definition of an index: the keys that it covers, and its fields.
 
 mod create;
-mod extension;
 mod field;
 mod field_options;
 mod language;
@@ -12,10 +11,9 @@ use std::collections::BTreeSet;
 
 use crate::Path;
 
-pub(crate) use self::extension::Extension;
 pub use self::field::{Field, FieldKind, TagOptions, TextOptions, VectorOptions};
 pub use self::language::Language;
-pub(crate) use self::language::{Stemming, is_greek};
+pub(crate) use self::language::is_greek;
 
 /// The words that an index ignores, unless STOPWORDS names others. They are sorted.
 const STOP_WORDS: [&str; 33] = [
@@ -31,7 +29,7 @@ pub struct Definition {
     pub source: Source,
     /// At least one. The empty prefix covers all keys.
     pub prefixes: Vec<Vec<u8>>,
-    /// The language of documents that name none, and of queries. It is the default for Greek.
+    /// The language of documents that name none, and of queries.
     pub language: Language,
     pub language_field: Option<Path>,
     /// The factor, from 0 to 1, in the scores of documents that have none of their own.
@@ -77,11 +75,6 @@ impl Definition {
     /// Returns the position of the field that queries call `name`.
     pub fn position(&self, name: &[u8]) -> Option<usize> {
         self.fields.iter().position(|it| it.name == name)
-    }
-
-    /// Returns the language of documents that name none, and of queries.
-    pub(crate) fn stemming(&self) -> Stemming {
-        (self.extension().stemming).unwrap_or(Stemming::Of(self.language))
     }
 
     /// Returns true for the names of LANGUAGE_FIELD and SCORE_FIELD. A reply has no field of such a name.

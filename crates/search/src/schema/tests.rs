@@ -47,11 +47,8 @@ fn greek_outlasts_a_record_and_an_alteration() {
     let altered = greek.alter(&words("SCHEMA ADD t TEXT"), is_path).unwrap();
     assert!(printed(&altered).ends_with("LANGUAGE greek SCHEMA n NUMERIC t TEXT"));
     assert!(altered.extends(&greek));
-    let mut shortened = altered;
-    shortened.fields.remove(0);
-    assert_eq!(shortened.stemming(), Stemming::Greek);
     let replaced = define("i LANGUAGE greek LANGUAGE german SCHEMA t TEXT").unwrap();
-    assert_eq!(replaced.stemming(), Stemming::Of(Language::German));
+    assert_eq!(replaced.language, Language::German);
 }
 
 #[test]

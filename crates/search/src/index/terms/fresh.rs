@@ -7,7 +7,7 @@ use super::STEM_MARK;
 use super::segment::{Builder, Posting, Segment, gaps, put};
 use crate::index::figures::tree_bytes;
 use crate::index::words;
-use crate::schema::Stemming;
+use crate::schema::Language;
 
 /// The steps for sorting one token, with its share of the stemming.
 const TOKEN_STEPS: usize = 8;
@@ -18,7 +18,7 @@ pub(super) struct Fresh {
     texts: Vec<u8>,
     tokens: Vec<Token>,
     /// The number and the language of each document, in the order of their arrival. A removed one has none.
-    documents: Vec<Option<(u32, Option<Stemming>)>>,
+    documents: Vec<Option<(u32, Option<Language>)>>,
     /// The place in `documents` of each number.
     places: BTreeMap<u32, u32>,
 }
@@ -46,7 +46,7 @@ impl Fresh {
         }
     }
 
-    pub(super) fn begin(&mut self, number: u32, language: Option<Stemming>) {
+    pub(super) fn begin(&mut self, number: u32, language: Option<Language>) {
         let known = self.places.insert(number, self.documents.len() as u32);
         assert!(known.is_none(), "{number} is indexed twice");
         self.documents.push(Some((number, language)));
@@ -136,7 +136,7 @@ impl Fresh {
     /// Returns a token for each word with a stem. It stems each word once for each language.
     fn stems(&mut self, sorted: &[Token]) -> Vec<Token> {
         // The stems of the current word, each with one of its tokens and a language.
-        let (mut stems, mut known) = (Vec::new(), Vec::<(&Token, Stemming, Option<Token>)>::new());
+        let (mut stems, mut known) = (Vec::new(), Vec::<(&Token, Language, Option<Token>)>::new());
         for token in sorted {
             let Some((_, Some(language))) = self.documents[token.document as usize] else {
                 continue;

@@ -27,7 +27,7 @@ use self::merge::Merge;
 pub(super) use self::postings::{Hit, Postings, Targets};
 use self::segment::Segment;
 use super::figures::bitmap_bytes;
-use crate::schema::Stemming;
+use crate::schema::Language;
 
 /// A stem is stored behind this byte. No word begins with it.
 pub(super) const STEM_MARK: u8 = 1;
@@ -67,7 +67,7 @@ impl Terms {
     }
 
     /// Begins a document that is not in the map. With a language, its words bring their stems. Adds the steps to `work`.
-    pub(super) fn begin(&mut self, number: u32, language: Option<Stemming>, work: &mut usize) {
+    pub(super) fn begin(&mut self, number: u32, language: Option<Language>, work: &mut usize) {
         if self.fresh.bytes() >= FRESH_BYTES_MAX {
             *work += self.seal();
         }
