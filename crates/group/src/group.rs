@@ -179,25 +179,9 @@ pub struct Progress {
 
 impl Group {
     /// Starts from the recovered log, and from the snapshot before it if there is one.
+    ///
+    /// An empty state gets `spill`. A snapshot keeps the spill of its loader.
     pub fn new(
-        config: Config,
-        commands: &'static CommandTable,
-        recovered: Recovered,
-        snapshot: Option<LoadedSnapshot>,
-        now: Now,
-    ) -> Result<Self, StartError> {
-        Group::with_spill(
-            config,
-            commands,
-            recovered,
-            snapshot,
-            Spill::in_memory(),
-            now,
-        )
-    }
-
-    /// Like [`Group::new`], but an empty state gets `spill`. A snapshot keeps the spill of its loader.
-    pub fn with_spill(
         config: Config,
         commands: &'static CommandTable,
         mut recovered: Recovered,

@@ -333,7 +333,8 @@ fn idle_group(commands: &'static CommandTable) -> Group {
         state_check_entries: 0,
         ..Config::new(ClusterId(1), NodeId(1), members, [0; 16])
     };
-    let group = Group::new(config, commands, Recovered::default(), None, Now::default());
+    let (recovered, spill) = (Recovered::default(), kv::Spill::in_memory());
+    let group = Group::new(config, commands, recovered, None, spill, Now::default());
     group.expect("the default settings are valid")
 }
 

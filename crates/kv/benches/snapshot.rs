@@ -116,7 +116,12 @@ fn through_blocks(store: &Store, key_count: u64) {
     );
     let resident = resident_bytes();
     let start = Instant::now();
-    let mut loader = SnapshotLoader::new(SECRET, store.applied(), store.time_ms());
+    let mut loader = SnapshotLoader::new(
+        SECRET,
+        store.applied(),
+        store.time_ms(),
+        kv::Spill::in_memory(),
+    );
     for block in &blocks {
         loader.block(block).expect("our own block");
     }

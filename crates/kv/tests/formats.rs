@@ -27,7 +27,12 @@ fn strings() -> Store {
 
 /// Loads a file of blocks, each preceded by a four-byte length.
 fn load(mut file: &[u8], like: &Store) -> Store {
-    let mut loader = SnapshotLoader::new(SECRET, like.applied(), like.time_ms());
+    let mut loader = SnapshotLoader::new(
+        SECRET,
+        like.applied(),
+        like.time_ms(),
+        kv::Spill::in_memory(),
+    );
     while let Some((length, rest)) = file.split_first_chunk() {
         let (block, rest) = rest.split_at(u32::from_le_bytes(*length) as usize);
         loader.block(block).expect("a block of a release");

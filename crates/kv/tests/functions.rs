@@ -69,7 +69,12 @@ fn libraries_are_part_of_a_snapshot() {
     let list = replica.run("FUNCTION LIST WITHCODE");
     let frozen = replica.store.freeze();
     let secret = *b"0123456789abcdef";
-    let mut loader = kv::SnapshotLoader::new(secret, frozen.applied(), frozen.time_ms());
+    let mut loader = kv::SnapshotLoader::new(
+        secret,
+        frozen.applied(),
+        frozen.time_ms(),
+        kv::Spill::in_memory(),
+    );
     for block in frozen.blocks() {
         loader.block(&block).expect("a good block");
     }

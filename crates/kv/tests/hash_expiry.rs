@@ -11,7 +11,12 @@ const SECRET: [u8; 16] = *b"0123456789abcdef";
 /// Copies a store through a snapshot.
 fn reloaded(store: &Store) -> Store {
     let frozen = store.freeze();
-    let mut loader = SnapshotLoader::new(SECRET, store.applied(), store.time_ms());
+    let mut loader = SnapshotLoader::new(
+        SECRET,
+        store.applied(),
+        store.time_ms(),
+        kv::Spill::in_memory(),
+    );
     for block in frozen.blocks() {
         loader.block(&block).expect("our own block");
     }

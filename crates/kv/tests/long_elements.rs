@@ -43,7 +43,12 @@ fn filled(lines: &[&str], element: &[u8]) -> Replica {
 
 fn load(replica: &Replica, blocks: &[Vec<u8>]) -> Result<SnapshotLoader, LoadError> {
     let store = &replica.store;
-    let mut loader = SnapshotLoader::new(SECRET, store.applied(), store.time_ms());
+    let mut loader = SnapshotLoader::new(
+        SECRET,
+        store.applied(),
+        store.time_ms(),
+        kv::Spill::in_memory(),
+    );
     blocks.iter().try_for_each(|it| loader.block(it))?;
     Ok(loader)
 }
@@ -60,7 +65,7 @@ fn a_snapshot_never_holds_a_long_element_and_each_reader_joins_it() {
         assert!(meter.peak_bytes() < 4 * MIB, "{}", meter.peak_bytes());
         assert!(longest < Some(MIB as usize + 100), "{lines:?}");
 
-        let mut reader = KeyReader::default();
+        let mut reader = KeyReader::new(kv::Spill::in_memory());
         for block in replica.store.freeze().compressed_blocks() {
             reader.block(&block).expect("a valid block");
         }

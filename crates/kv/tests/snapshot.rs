@@ -10,12 +10,17 @@ use resp::Protocol;
 const SECRET: [u8; 16] = *b"0123456789abcdef";
 
 fn loader(applied: u64) -> SnapshotLoader {
-    SnapshotLoader::new(SECRET, applied, 1)
+    SnapshotLoader::new(SECRET, applied, 1, kv::Spill::in_memory())
 }
 
 /// Encodes a frozen view and loads it into a new store.
 fn load(frozen: Frozen) -> Store {
-    let mut loader = SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms());
+    let mut loader = SnapshotLoader::new(
+        SECRET,
+        frozen.applied(),
+        frozen.time_ms(),
+        kv::Spill::in_memory(),
+    );
     let key_count = frozen.key_count();
     for block in frozen.compressed_blocks() {
         loader.block(&block).expect("our own block");

@@ -36,7 +36,12 @@ fn blocks_of(store: &Store) -> Vec<Vec<u8>> {
 }
 
 fn load(like: &Store, blocks: &[Vec<u8>], job_sizes: &[usize]) -> Result<Store, LoadError> {
-    let loader = SnapshotLoader::new(SECRET, like.applied(), like.time_ms());
+    let loader = SnapshotLoader::new(
+        SECRET,
+        like.applied(),
+        like.time_ms(),
+        kv::Spill::in_memory(),
+    );
     load_in_jobs(loader, blocks.iter().cloned(), job_sizes)
 }
 

@@ -144,7 +144,12 @@ impl Model {
 
 fn loaded(store: &Store) -> Store {
     let frozen = store.freeze();
-    let mut loader = SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms());
+    let mut loader = SnapshotLoader::new(
+        SECRET,
+        frozen.applied(),
+        frozen.time_ms(),
+        kv::Spill::in_memory(),
+    );
     for block in frozen.blocks() {
         loader.block(&block).expect("our own block");
     }

@@ -152,7 +152,7 @@ impl Replica {
     fn reload(&mut self) {
         let frozen = self.store.freeze();
         let (applied, time_ms) = (frozen.applied(), frozen.time_ms());
-        let mut loader = SnapshotLoader::new(SECRET, applied, time_ms);
+        let mut loader = SnapshotLoader::new(SECRET, applied, time_ms, kv::Spill::in_memory());
         for block in frozen.blocks() {
             loader.block(&block).expect("a block");
         }

@@ -158,7 +158,7 @@ fn a_damaged_record_is_refused() {
         [&[4, 17, 0, 0, 0, 0, 0, 0][..], &[0; 256], &trace].concat()
     );
     let loads = |block: &[u8], applied| {
-        kv::SnapshotLoader::new([0; 16], applied, 1)
+        kv::SnapshotLoader::new([0; 16], applied, 1, kv::Spill::in_memory())
             .block(block)
             .is_ok()
     };

@@ -218,8 +218,8 @@ fn look_at_all(arguments: &RecoverArguments) -> Result<Vec<SurvivingData>, Failu
         .map(|it| &it.data_dir);
     let mut all: Vec<SurvivingData> = Vec::new();
     for path in arguments.data_dir.iter().chain(configured_path) {
-        let survivor = SurvivingData::with_spill(path, name, crate::spill::temporary())
-            .map_err(Failure::usage)?;
+        let survivor =
+            SurvivingData::of(path, name, crate::spill::temporary()).map_err(Failure::usage)?;
         if let Some(first) = all.first()
             && first.cluster() != survivor.cluster()
         {
@@ -360,7 +360,7 @@ mod tests {
         assert!(!to.exists());
         arguments.data_dir.remove(1);
         run(&arguments).expect("made");
-        let made = SurvivingData::of(&to, "quorate").expect("a node");
+        let made = SurvivingData::of(&to, "quorate", kv::Spill::in_memory()).expect("a node");
         assert_eq!(made.node(), 2);
         assert_eq!(made.last().index, LogIndex(3), "and who belongs");
     }

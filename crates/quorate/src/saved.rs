@@ -230,7 +230,7 @@ impl Backup {
         watch: &mut dyn FnMut(u64, u64) -> bool,
     ) -> Result<ControlFlow<()>, Failure> {
         let (_, mut reader) = self.open()?;
-        let mut keys = KeyReader::with_spill(crate::spill::temporary());
+        let mut keys = KeyReader::new(crate::spill::temporary());
         while let Some(block) = reader.next_block().map_err(Failure::running)? {
             if take(&keys.block(&block).map_err(|error| self.failure(error))?).is_break() {
                 return Ok(ControlFlow::Break(()));

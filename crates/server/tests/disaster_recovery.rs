@@ -68,7 +68,7 @@ fn not_a_byte_of_the_old_directory_changes() {
         let number = number.to_string();
         assert_eq!(client.call(&["SET", "behind it", &number]), ok());
     }
-    let in_use = SurvivingData::of(&old, "quorate")
+    let in_use = SurvivingData::of(&old, "quorate", kv::Spill::in_memory())
         .map(|_| ())
         .expect_err("in use");
     assert!(in_use.to_string().contains("in use"), "{in_use}");
@@ -78,7 +78,8 @@ fn not_a_byte_of_the_old_directory_changes() {
     add_damaged_snapshot(&old.join("snapshots"));
 
     let before = image(&old);
-    let survivor = SurvivingData::of(&old, "quorate").expect("something is left");
+    let survivor =
+        SurvivingData::of(&old, "quorate", kv::Spill::in_memory()).expect("something is left");
     survivor.found_cluster(&new).expect("a new cluster");
     drop(survivor);
     let after = image(&old);

@@ -77,7 +77,7 @@ fn each_block(
     mut take: impl FnMut(&BlockKeys) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, String> {
     let unreadable = |error| format!("a shard has sent unreadable data ({error})");
-    let (mut bytes, mut reader) = (Vec::new(), KeyReader::with_spill(Arc::clone(spill)));
+    let (mut bytes, mut reader) = (Vec::new(), KeyReader::new(Arc::clone(spill)));
     loop {
         bytes.extend(fetch()?);
         let mut rest = &bytes[..];

@@ -49,8 +49,15 @@ impl TestNode {
             matched: 7,
             ..Member::default()
         };
-        let mut group = Group::new(config, &COMMANDS, raft::Recovered::default(), None, STARTED)
-            .expect("a valid configuration");
+        let mut group = Group::new(
+            config,
+            &COMMANDS,
+            raft::Recovered::default(),
+            None,
+            kv::Spill::in_memory(),
+            STARTED,
+        )
+        .expect("a valid configuration");
         let members = (1..=count).map(|id| (NodeId(id), member(id))).collect();
         let consensus = Consensus {
             role: Role::Leader,

@@ -183,14 +183,9 @@ impl LoadedSnapshot {
 }
 
 impl SnapshotLoader {
-    /// Starts loading into memory. Fails if the head is malformed or too new.
-    pub fn new(head: &[u8]) -> Result<Self, SnapshotError> {
-        SnapshotLoader::with_spill(head, Spill::in_memory())
-    }
-
     /// Like [`snapshot::Load::begin`], for a state that can move data to `spill`.
     pub fn begin_with(meta: &snapshot::Meta, spill: &Arc<Spill>) -> Result<Self, Unloadable> {
-        let loader = SnapshotLoader::with_spill(&meta.head, Arc::clone(spill))?;
+        let loader = SnapshotLoader::new(&meta.head, Arc::clone(spill))?;
         let last = loader.meta().last;
         if (last.index.0, last.term.0) == (meta.index, meta.term) {
             return Ok(loader);
@@ -202,8 +197,8 @@ impl SnapshotLoader {
         Err(SnapshotError::new(reason).into())
     }
 
-    /// Like [`SnapshotLoader::new`], for a state that can move data to `spill`.
-    pub fn with_spill(head: &[u8], spill: Arc<Spill>) -> Result<Self, SnapshotError> {
+    /// Starts loading a state that can move data to `spill`. Fails if the head is malformed or too new.
+    pub fn new(head: &[u8], spill: Arc<Spill>) -> Result<Self, SnapshotError> {
         let bytes = head.len() as u64;
         let head = Head::decode(head)?;
         if head.meta.conf.is_empty() {
@@ -211,7 +206,7 @@ impl SnapshotLoader {
                 "the snapshot names no members".to_owned(),
             ));
         }
-        let keys = kv::SnapshotLoader::with_spill(
+        let keys = kv::SnapshotLoader::new(
             head.bootstrap.secret,
             head.meta.last.index.0,
             head.meta.time_ms,
@@ -267,5 +262,10 @@ impl SnapshotLoader {
 /// only some of the blocks.
 pub fn key_loader(meta: &snapshot::Meta) -> Result<kv::SnapshotLoader, SnapshotError> {
     let secret = Head::decode(&meta.head)?.bootstrap.secret;
-    Ok(kv::SnapshotLoader::new(secret, meta.index, meta.time_ms))
+    Ok(kv::SnapshotLoader::new(
+        secret,
+        meta.index,
+        meta.time_ms,
+        Spill::in_memory(),
+    ))
 }

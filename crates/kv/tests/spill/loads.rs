@@ -92,7 +92,7 @@ fn a_load_holds_little_more_than_it_had_when_the_memory_became_critical() {
         let replica = filled(&[line], 2_000, 8_000);
         let meter = Meter::start();
         replica.reloaded_with(critical_after(40).1);
-        let mut reader = KeyReader::with_spill(critical_after(40).1);
+        let mut reader = KeyReader::new(critical_after(40).1);
         for block in replica.store.freeze().blocks() {
             reader.block(&block).expect("our own block");
         }

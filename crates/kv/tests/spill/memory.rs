@@ -35,7 +35,7 @@ fn snapshots_loads_and_exports_hold_little() {
         let mut node = filled(line);
         let hash = node.store().rolling_hash();
         assert_small(|| {
-            let mut reader = KeyReader::with_spill(node.spill.clone());
+            let mut reader = KeyReader::new(node.spill.clone());
             for block in node.store().freeze().blocks() {
                 node.disk.serve(&node.spill);
                 reader.block(&block).expect("our own block");

@@ -37,7 +37,6 @@ struct Shared {
 }
 
 /// The facts that the blocks of a snapshot give while it is stored.
-#[derive(Default)]
 struct Tally {
     /// The keys of this shard's clients. The count in the head includes the records of loans.
     key_count: u64,
@@ -170,8 +169,10 @@ fn store_one(
     };
     let name_of = |_: &snapshot::Meta| Some(Part::file_name(share.number));
     let mut tally = Tally {
-        reader: KeyReader::with_spill(crate::spill::temporary()),
-        ..Tally::default()
+        key_count: 0,
+        reader: KeyReader::new(crate::spill::temporary()),
+        loans: LoanRecords::default(),
+        error: None,
     };
     let look = &mut |block: &[u8]| tally.add(block, share.has_departed_keys);
     let (_, report) = upload::upload(connection, offer, bucket, name_of, look, watch)?;

@@ -99,7 +99,7 @@ impl Replica {
             let is_same = Arc::ptr_eq(snapshot.store().spill(), &startup.spill);
             assert!(is_same, "the snapshot was loaded with another spill");
         }
-        let mut group = Group::with_spill(
+        let mut group = Group::new(
             startup.config,
             &COMMANDS,
             startup.recovered,

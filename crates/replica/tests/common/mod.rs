@@ -95,7 +95,7 @@ impl Stored {
     }
 
     fn load_with(&self, spill: Arc<Spill>) -> LoadedSnapshot {
-        let mut loader = SnapshotLoader::with_spill(&self.head, spill).expect("a head");
+        let mut loader = SnapshotLoader::new(&self.head, spill).expect("a head");
         assert_eq!(*loader.meta(), self.meta);
         for block in &self.blocks {
             loader.block(block).expect("a block");

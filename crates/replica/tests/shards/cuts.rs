@@ -315,7 +315,7 @@ fn a_home_is_restored_with_the_keys_that_it_had_lent_at_every_step() {
             continue;
         };
         let whole = export([&first, &home].map(|it| it.store().freeze())).expect("a cut");
-        let mut reader = KeyReader::default();
+        let mut reader = KeyReader::new(kv::Spill::in_memory());
         for block in first.store().freeze().blocks() {
             values.add_block(&reader.block(&block).expect("a block"));
         }

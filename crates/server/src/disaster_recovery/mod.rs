@@ -154,12 +154,9 @@ impl std::fmt::Debug for SurvivingData {
 
 impl SurvivingData {
     /// Locks and reads a data directory. Fails if it is empty, in use or damaged.
-    pub fn of(path: &Path, cluster_name: &str) -> Result<SurvivingData, RecoverError> {
-        SurvivingData::with_spill(path, cluster_name, Spill::in_memory())
-    }
-
-    /// Like [`SurvivingData::of`], for data that may exceed the memory.
-    pub fn with_spill(
+    ///
+    /// Data that exceeds the memory goes to `spill`.
+    pub fn of(
         path: &Path,
         cluster_name: &str,
         spill: Arc<Spill>,

@@ -24,16 +24,9 @@ pub struct BlockKeys {
     entries: Vec<Entry>,
 }
 
-impl Default for KeyReader {
-    /// Creates a reader that keeps each value in memory.
-    fn default() -> Self {
-        KeyReader::with_spill(Spill::in_memory())
-    }
-}
-
 impl KeyReader {
     /// Creates a reader that can move the middle of a long list or stream to `spill`.
-    pub fn with_spill(spill: Arc<Spill>) -> Self {
+    pub fn new(spill: Arc<Spill>) -> Self {
         KeyReader {
             open: None,
             spill,

@@ -99,13 +99,8 @@ pub struct SnapshotLoader {
 
 impl SnapshotLoader {
     /// Creates a loader for the state at log index `applied` and log time `time_ms`. See
-    /// [`Store::bootstrap`] for `secret`. All data stays in memory.
-    pub fn new(secret: [u8; 16], applied: u64, time_ms: u64) -> Self {
-        Self::with_spill(secret, applied, time_ms, Spill::in_memory())
-    }
-
-    /// Like [`SnapshotLoader::new`], but the loader and its store can move data to `spill`.
-    pub fn with_spill(secret: [u8; 16], applied: u64, time_ms: u64, spill: Arc<Spill>) -> Self {
+    /// [`Store::bootstrap`] for `secret`. The loader and its store can move data to `spill`.
+    pub fn new(secret: [u8; 16], applied: u64, time_ms: u64, spill: Arc<Spill>) -> Self {
         SnapshotLoader {
             secret,
             applied,

@@ -13,7 +13,7 @@ fn a_frozen_view_can_go_to_another_thread() {
 
 #[test]
 fn a_segment_is_given_back_when_it_is_written_out() {
-    let store = crate::SnapshotLoader::new([7; 16], 1, 1).finish();
+    let store = crate::SnapshotLoader::new([7; 16], 1, 1, crate::Spill::in_memory()).finish();
     let mut filled = store;
     filled.begin_entry(2, 2);
     for number in 0..20_000 {
