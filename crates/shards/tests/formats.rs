@@ -34,7 +34,7 @@ fn steps() -> [Step; 4] {
 fn applied(steps: impl IntoIterator<Item = Step>) -> State {
     let mut state = State::default();
     for step in steps {
-        let _ = state.apply(step, &Facts::default());
+        let _ = state.apply(levels::NEWEST, step, &Facts::default());
     }
     state
 }
@@ -62,7 +62,10 @@ fn steps_and_records_keep_their_bytes() {
 fn a_repeated_or_late_step_changes_no_owner() {
     let mut state = applied(steps());
     for step in steps().into_iter().chain([Step::Abort { id: 1 }]) {
-        assert_eq!(state.apply(step, &Facts::default()), Effect::None);
+        assert_eq!(
+            state.apply(levels::NEWEST, step, &Facts::default()),
+            Effect::None
+        );
         assert_eq!(state.route(5), Route::Elsewhere(ShardId(2)));
         assert_eq!(state.route(4), Route::Here);
     }

@@ -10,8 +10,8 @@ use shards::common::{Ledger, Records, Stored};
 use shards::loans::{self, Pair, Piece};
 use shards::{
     Agent, Chunk, Contact, Digest, Effect, Facts, Figures, Host, Limits, Local, Member, Output,
-    Record, Request, Route, SLOT_COUNT, ShardId, SlotRange, SlotSize, Standing, State, Status,
-    Step,
+    Record, Request, Route, SLOT_COUNT, ShardId, SlotRange, SlotSize, Space, Standing, State,
+    Status, Step,
 };
 
 const TICK_US: u64 = 10_000;
@@ -89,6 +89,62 @@ impl Host for Group {
             members: vec![member],
             ..Contact::default()
         }
+    }
+
+    fn log_delay_ms(&self) -> u64 {
+        0
+    }
+
+    fn has_whole_log(&self) -> bool {
+        false
+    }
+
+    fn applied(&self) -> u64 {
+        0
+    }
+
+    fn survives_failover(&self, _index: u64) -> bool {
+        true
+    }
+
+    fn is_displaced(&self) -> bool {
+        false
+    }
+
+    fn committed(&self) -> (u64, u64) {
+        (0, 0)
+    }
+
+    fn lacks_entry(&self, _entry: (u64, u64)) -> bool {
+        false
+    }
+
+    fn disk_room_bytes(&self) -> u64 {
+        0
+    }
+
+    fn space(&self) -> Space {
+        let figures = self.local().figures;
+        Space {
+            limit_bytes: None,
+            evicts: false,
+            key_bytes: figures.bytes,
+            evictable_bytes: 0,
+            other_bytes: 0,
+            memory_room_bytes: figures.room_bytes,
+        }
+    }
+
+    fn feeds(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn has_unsent_changes(&self) -> bool {
+        false
+    }
+
+    fn has_lent(&self, _range: SlotRange) -> bool {
+        false
     }
 
     fn measure(&self, slot: u16, _: u64) -> SlotSize {
@@ -188,7 +244,7 @@ impl Disk {
     /// Returns the disk of a group that is restored from this one.
     pub fn restored(&self) -> Disk {
         let mut disk = self.clone();
-        disk.state.close();
+        disk.state.close(levels::NEWEST);
         disk.store();
         disk
     }
@@ -207,7 +263,7 @@ impl Disk {
         };
         let effect = self
             .state
-            .apply(Step::decode(step).expect("a step"), &facts);
+            .apply(levels::NEWEST, Step::decode(step).expect("a step"), &facts);
         self.store();
         match &effect {
             Effect::None | Effect::Found | Effect::Notice(_) => {}

@@ -31,7 +31,7 @@ impl SurvivingData {
             for step in steps.filter_map(|command| Step::decode(command.args.last()?)) {
                 // A piece needs the keys, and concerns only slots.
                 if !matches!(step, Step::Piece(_)) {
-                    let _ = state.apply(step, &Facts::default());
+                    let _ = state.apply(kv::FEATURE_LEVEL, step, &Facts::default());
                 }
             }
             Ok(ControlFlow::Continue(()))

@@ -25,77 +25,45 @@ pub trait Host {
     fn contact(&self) -> Contact;
 
     /// Returns the time that an entry has lately needed until it was applied.
-    fn log_delay_ms(&self) -> u64 {
-        0
-    }
+    fn log_delay_ms(&self) -> u64;
 
     /// Returns true if this group was recovered from the whole log of a node, and not from an earlier moment.
-    fn has_whole_log(&self) -> bool {
-        false
-    }
+    fn has_whole_log(&self) -> bool;
 
     /// Returns the index of the last applied entry.
-    fn applied(&self) -> u64 {
-        0
-    }
+    fn applied(&self) -> u64;
 
     /// Returns false while a failover to the group's standbys could lose the entry at an index.
-    fn survives_failover(&self, _index: u64) -> bool {
-        true
-    }
+    fn survives_failover(&self, index: u64) -> bool;
 
     /// Returns true if a node of this enrolled shard has left its recorded address, and this node reaches none that
     /// has stayed. The group may then be a copy.
-    fn is_displaced(&self) -> bool {
-        false
-    }
+    fn is_displaced(&self) -> bool;
 
     /// Returns the term and the index of the last committed entry.
-    fn committed(&self) -> (u64, u64) {
-        (0, 0)
-    }
+    fn committed(&self) -> (u64, u64);
 
     /// Returns true if the log certainly lacks the entry with this term and index.
-    fn lacks_entry(&self, _entry: (u64, u64)) -> bool {
-        false
-    }
+    fn lacks_entry(&self, entry: (u64, u64)) -> bool;
 
     /// Returns the part of [`Space::memory_room_bytes`] that is room on a spill disk.
-    fn disk_room_bytes(&self) -> u64 {
-        0
-    }
+    fn disk_room_bytes(&self) -> u64;
 
     /// Returns the sizes that decide whether another shard's keys fit here.
-    fn space(&self) -> Space {
-        let figures = self.local().figures;
-        Space {
-            limit_bytes: None,
-            evicts: false,
-            key_bytes: figures.bytes,
-            evictable_bytes: 0,
-            other_bytes: 0,
-            memory_room_bytes: figures.room_bytes,
-        }
-    }
+    fn space(&self) -> Space;
 
     /// Measures a slot of database 0. It may stop counting once the slot exceeds `bytes_max`.
     fn measure(&self, slot: u16, bytes_max: u64) -> SlotSize;
 
     /// Encodes the shard's change feeds with their last ids, for the target of a departed range.
-    fn feeds(&self) -> Vec<u8> {
-        Vec::new()
-    }
+    fn feeds(&self) -> Vec<u8>;
 
     /// Returns true if an outbox of a [merged feed](crate::feeds) has entries, or a borrowed key is not yet back at
     /// its home. The shard cannot leave then.
-    fn has_unsent_changes(&self) -> bool {
-        false
-    }
+    fn has_unsent_changes(&self) -> bool;
 
     /// Returns true if a key of a range may be [lent](crate::loans). The range cannot depart then.
-    fn has_lent(&self, _range: SlotRange) -> bool {
-        false
-    }
+    fn has_lent(&self, range: SlotRange) -> bool;
 
     /// Continues a *round* over the keys of the outgoing range, or begins the next.
     ///

@@ -180,20 +180,16 @@ impl State {
         records.map(|it| (it, self.record(it))).collect()
     }
 
-    /// Applies a step by the newest rules. Store [`State::take_changes`] afterwards.
-    pub fn apply(&mut self, step: Step, facts: &Facts) -> Effect {
-        self.apply_at(u32::MAX, step, facts)
-    }
-
     /// Applies a step by the rules of a feature level. The caller skips a step of a higher [`Step::level`].
-    pub fn apply_at(&mut self, level: u32, step: Step, facts: &Facts) -> Effect {
+    /// Store [`State::take_changes`] afterwards.
+    pub fn apply(&mut self, level: u32, step: Step, facts: &Facts) -> Effect {
         let is_following = level >= levels::LASTING_NOTICES && self.is_removed();
         let is_open = self.own.standing == Standing::Open;
         let effect = match step {
             Step::Found { identity, contact } => self.found(identity, contact),
             Step::Identify { identity, contact } => self.identify(identity, contact, facts),
             Step::Close => {
-                self.close_at(level);
+                self.close(level);
                 None
             }
             Step::Post { number } if is_following => self.post(number, level),
@@ -249,13 +245,9 @@ impl State {
         effect.unwrap_or(Effect::None)
     }
 
-    /// Closes the state of a recovered or restored shard. It contacts nobody until it is enrolled again.
-    pub fn close(&mut self) {
-        self.close_at(u32::MAX);
-    }
-
-    /// Closes the state by the rules of a feature level.
-    pub fn close_at(&mut self, level: u32) {
+    /// Closes the state of a recovered or restored shard, by the rules of a feature level. The shard contacts
+    /// nobody until it is enrolled again.
+    pub fn close(&mut self, level: u32) {
         if matches!(self.own.standing, Standing::Open | Standing::Closed) {
             (self.own.standing, self.own.cluster) = (Standing::Closed, 0);
             self.own.identity = 0;

@@ -79,7 +79,7 @@ mod tests {
 
     fn apply(state: &mut State, steps: impl IntoIterator<Item = Step>) {
         for step in steps {
-            let _ = state.apply(step, &Facts::default());
+            let _ = state.apply(levels::NEWEST, step, &Facts::default());
         }
     }
 
@@ -128,7 +128,7 @@ mod tests {
         apply(&mut first, [found, enrol]);
         apply(&mut second, [Step::Merge(first.catalog())]);
         assert_eq!(second.steps_to_resume(ORIGIN, &[known(2, 1, true)]), []);
-        second.close();
+        second.close(levels::NEWEST);
         identify(&mut second, 10);
         assert_eq!(second.steps_to_resume(ORIGIN, &[known(2, 1, false)]), []);
         assert_eq!(second.steps_to_resume(ORIGIN + 1, &[known(2, 1, true)]), []);

@@ -349,7 +349,7 @@ fn only_a_lasting_silence_or_lag_is_reported() {
         accepts_loss: false,
     });
     for step in [found].into_iter().chain(enrolments) {
-        let _ = state.apply(step, &Facts::default());
+        let _ = state.apply(kv::FEATURE_LEVEL, step, &Facts::default());
     }
     let view = |number, common_version| ShardView {
         number: ShardId(number),
