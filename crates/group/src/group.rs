@@ -421,7 +421,7 @@ impl Group {
         !self.held.is_empty() || self.raft.awaits_disk()
     }
 
-    /// Returns the number of messages that wait for the disk.
+    /// Returns the number of messages that wait for the disk. The simulator checks that it stays bounded.
     pub fn held_messages(&self) -> usize {
         self.held.iter().map(|(_, envelopes)| envelopes.len()).sum()
     }

@@ -286,8 +286,8 @@ fn batch_meaning(preview: &[u8]) -> Option<String> {
     let first = match first.map(|id| gateway::COMMANDS.by_id(id).ok_or(id.0)) {
         None => "a transaction".to_owned(),
         Some(Ok(spec)) => spec.full_name().replace('|', " ").to_ascii_uppercase(),
-        Some(Err(id)) if id == replica::inspect::PART.0 => "a part of a bulk write".to_owned(),
-        Some(Err(id)) if id == replica::inspect::RELAYED.0 => "a batch of a relay".to_owned(),
+        Some(Err(id)) if id == group::entry::parts::PART.0 => "a part of a bulk write".to_owned(),
+        Some(Err(id)) if id == group::entry::relayed::RELAYED.0 => "a batch of a relay".to_owned(),
         Some(Err(id)) if id == kv::WAIT_NOTE.0 => "a note about a waiting client".to_owned(),
         Some(Err(id)) => format!("command {id}, which this release does not know"),
     };

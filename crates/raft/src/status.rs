@@ -141,7 +141,7 @@ impl Raft {
         }
     }
 
-    /// Returns the age of this leader's leadership transfer, if one is in progress.
+    /// Returns the age of this leader's leadership transfer, if one is in progress. The simulator checks that each ends.
     pub fn transfer_ticks(&self) -> Option<u32> {
         match &self.state {
             State::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.ticks),

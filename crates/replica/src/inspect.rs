@@ -13,8 +13,6 @@ use kv::CommandId;
 use raft::{EntryKind, NodeId};
 
 pub use self::decoder::{DecodedBatch, DecodedWrite, DecoderLoader, LogDecoder, Remark};
-pub use group::entry::parts::{PART, Part};
-pub use group::entry::relayed::{RELAYED, is_relay};
 
 /// The writes of one gateway that entered the log together.
 #[derive(Clone, Debug, PartialEq, Eq)]

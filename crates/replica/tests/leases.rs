@@ -77,7 +77,8 @@ fn every_member_reads_by_itself_while_leases_are_on() {
             }
             world.run_ms(170);
         }
-        assert_eq!(world.replica(leader).gateway.leased_read_counts(), (40, 0));
+        let metrics = world.replica(leader).metrics();
+        assert_eq!((metrics.reads_leased, metrics.reads_unleased), (40, 0));
         assert_eq!(ask(&mut world, 1, "CONFIG SET read-lease off"), "OK");
         world.run_ms(2 * TICK_MS);
         for node in 1..=count {

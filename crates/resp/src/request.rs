@@ -47,8 +47,6 @@ pub struct RequestParser {
     quoted: bool,
     /// Bytes still to drop of the current argument, while a request is discarded.
     discarding: Option<usize>,
-    /// The number of arguments after the last [split](Self::split_after), or 0 without one.
-    rest_count: usize,
     /// The number of the first arguments whose lengths were added up, and that sum.
     summed: (usize, usize),
 }
@@ -125,32 +123,10 @@ impl RequestParser {
         self.args_left
     }
 
-    /// Drops the first `count` [`args`](Self::args) of an incomplete multibulk request, and returns
-    /// the bytes that the caller takes away now. The parser then returns only the request's *rest*.
-    ///
-    /// # Panics
-    /// If `count` is 0, or more than the request has so far.
-    pub fn split_after(&mut self, count: usize) -> usize {
-        let bytes = self.args[count - 1].end + 2;
-        self.rest_count = self.args.len() - count + self.args_left;
-        self.rewind();
-        bytes
-    }
-
-    /// Returns true if the current or last request was [split](Self::split_after).
-    pub fn is_rest(&self) -> bool {
-        self.rest_count > 0
-    }
-
-    /// Goes back to the start of the current or last request, or of its rest, to parse it again.
+    /// Goes back to the start of the current or last request, to parse it again.
     pub fn rewind(&mut self) {
-        let rest_count = self.rest_count;
         self.reset();
-        (self.rest_count, self.args_left) = (rest_count, rest_count);
-        self.stage = match rest_count {
-            0 => Stage::Start,
-            _ => Stage::ArgumentLength,
-        };
+        self.stage = Stage::Start;
     }
 
     /// Returns the announced bytes of an incomplete request's arguments. It visits each argument only once.
@@ -250,7 +226,6 @@ impl RequestParser {
         }
         self.position = 0;
         self.args_left = 0;
-        self.rest_count = 0;
         self.bytes_needed = 1;
     }
 
@@ -389,7 +364,6 @@ impl RequestParser {
         let Some(name) = self
             .args
             .first()
-            .filter(|_| !self.is_rest())
             .and_then(|range| self.source(input).get(range.clone()))
         else {
             return Ok(());

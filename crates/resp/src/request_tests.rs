@@ -184,30 +184,3 @@ fn a_discarded_request_ends_at_its_last_byte_however_it_is_cut() {
         }
     }
 }
-
-#[test]
-fn a_split_request_yields_its_rest_wherever_the_input_ended() {
-    let args = ["DEL", "a", "post", "", "host:", "last"];
-    let mut input = Vec::new();
-    encode_request(&mut input, &args);
-    let limits = Limits::AUTHENTICATED;
-    for end in 0..input.len() {
-        for count in 1..args.len() {
-            let mut parser = RequestParser::new();
-            assert_eq!(parser.parse(&input[..end], &limits), Ok(None));
-            if parser.args().len() < count {
-                continue;
-            }
-            let rest = &input[parser.split_after(count)..];
-            for _ in 0..2 {
-                parser.rewind();
-                assert_eq!(parser.parse(rest, &limits), Ok(Some(rest.len())));
-                let found = parser.args().iter().map(|range| &rest[range.clone()]);
-                assert!(found.eq(args[count..].iter().map(|arg| arg.as_bytes())));
-                assert!(parser.is_rest());
-            }
-            assert_eq!(parser.parse(&input, &limits), Ok(Some(input.len())));
-            assert!(!parser.is_rest());
-        }
-    }
-}

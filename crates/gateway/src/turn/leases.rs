@@ -23,11 +23,6 @@ impl Gateway {
     pub fn count_unleased_reads(&mut self) {
         self.stats.reads_unleased += self.reads.gathering().read_count();
     }
-
-    /// Returns the number of reads that a lease has served, and of those that it has not although leases were on.
-    pub fn leased_read_counts(&self) -> (u64, u64) {
-        (self.stats.reads_leased, self.stats.reads_unleased)
-    }
 }
 
 impl Node<'_> {

@@ -404,7 +404,7 @@ impl Store {
         hasher.finish()
     }
 
-    /// Returns the bytes of the keyspace's arrays, excluding allocations of keys and values.
+    /// Returns the bytes of the keyspace's arrays, without keys and values. A test checks that they shrink.
     pub fn keyspace_bytes(&self) -> usize {
         self.databases()
             .iter()

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use gateway::COMMANDS;
 use group::SnapshotError;
 use group::entry::batch::{BatchHeader, BatchReader, HEADER_LENGTH};
+use group::entry::parts::Part;
 use group::entry::relayed::Relayed;
 use kv::users::{CHANGE, Caller, DEFAULT_NAME, Proof};
 use kv::{Effects, PARTS_KEPT_MS, RequestId, SHARD_COMMON, Store};
@@ -15,7 +16,7 @@ use raft::{Entry, EntryKind, NodeId};
 use resp::{Encoder, Protocol};
 use snapshot::{Load, Meta, Unloadable};
 
-use super::{BatchRecord, Part};
+use super::BatchRecord;
 
 /// Decodes the entries of a log in order. The log may begin anywhere, and may have gaps.
 #[derive(Debug)]

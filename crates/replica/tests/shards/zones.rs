@@ -70,6 +70,6 @@ fn every_shard_takes_leases() {
             count.to_string()
         );
     }
-    let leased = [1, 2, 3].map(|id| shards.group(2).replica(id).gateway.leased_read_counts().0);
+    let leased = [1, 2, 3].map(|id| shards.group(2).replica(id).metrics().reads_leased);
     assert!(leased.iter().sum::<u64>() >= 20, "{leased:?}");
 }

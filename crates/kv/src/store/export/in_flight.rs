@@ -89,7 +89,7 @@ impl InFlight {
         self.entries().map(|entry| entry.key)
     }
 
-    /// Returns an unsharded store that has these keys in database 0, for reading their values. Its time is 0.
+    /// Returns an unsharded store that has these keys in database 0, so that checkers can read their values. Its time is 0.
     pub fn to_store(&self) -> Store {
         let mut store = Store::new();
         for entry in self.keys.values().flatten() {

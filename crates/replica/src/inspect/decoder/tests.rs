@@ -1,10 +1,9 @@
 use bytes::Bytes;
 use group::entry::batch::{HEADER_LENGTH, Watch, push_chain, push_transaction};
 use group::entry::command::push_command;
+use group::entry::parts::PART;
 use kv::{CommandId, WAIT_NOTE, WaitId, WaitNote};
 use raft::{EntryId, Random};
-
-use crate::inspect::PART;
 
 use super::*;
 

@@ -37,7 +37,7 @@ pub fn left_over(replica: &Replica, shadow: &Shadow) -> Option<String> {
     // that has restarted or stopped stay for a quarter of an hour.
     let may_stay = |node: NodeId| {
         let is_member = replica.raft().conf_committed().1.contains(node);
-        let is_away = replica::inspect::is_relay(node) || (is_member && !shadow.node(node).up);
+        let is_away = group::entry::relayed::is_relay(node) || (is_member && !shadow.node(node).up);
         is_away && replica.store().waits_of(node.0).next().is_none()
     };
     if let Some(gateway) = replica
