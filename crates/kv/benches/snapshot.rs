@@ -106,7 +106,7 @@ fn write_beside_frozen(store: &mut Store, key_count: u64, value: &[u8]) {
 fn through_blocks(store: &Store, key_count: u64) {
     let frozen = store.freeze();
     let start = Instant::now();
-    let blocks: Vec<Vec<u8>> = frozen.blocks().collect();
+    let blocks: Vec<Vec<u8>> = frozen.blocks().map(Result::unwrap).collect();
     let bytes: usize = blocks.iter().map(Vec::len).sum();
     println!(
         "write blocks   {:>9.0} ns/key, {} blocks, {:.1} bytes/key",

@@ -89,7 +89,6 @@ pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 pub use runtime::StoppedScript;
-pub use runtime::ViewLease;
 pub use runtime::indexes::{
     Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,
     SearchJobKind, Share,
@@ -106,6 +105,7 @@ pub use runtime::{
     command_keys, command_keys_and_flags,
 };
 pub use runtime::{ChangePart, Flush, LargeChange};
+pub use runtime::{Revoked, ViewLease};
 pub use runtime::{error_text, routing, users};
 pub use spill::{
     FILE_BYTES as SPILL_FILE_BYTES, Fetch, FileRange, Spill, SpillDisk, SpillFigures, SpillHealth,

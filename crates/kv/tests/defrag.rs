@@ -95,7 +95,7 @@ fn every_block_moves_once_and_the_state_stays() {
                     usage,
                     hashes,
                     store.data_bytes(),
-                    Vec::from_iter(store.freeze().blocks()),
+                    Vec::from_iter(store.freeze().blocks().map(Result::unwrap)),
                 )
             };
             let blocks = block_count();

@@ -17,7 +17,7 @@ fn reloaded(store: &Store) -> Store {
         store.time_ms(),
         kv::Spill::in_memory(),
     );
-    for block in frozen.blocks() {
+    for block in frozen.blocks().map(Result::unwrap) {
         loader.block(&block).expect("our own block");
     }
     let loaded = loader.finish();

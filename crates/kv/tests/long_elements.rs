@@ -61,12 +61,23 @@ fn a_snapshot_never_holds_a_long_element_and_each_reader_joins_it() {
         replica.run("MSET a 1 b 2 c 3 d 4");
         assert!(replica.store.longest_element_bytes() > 4 * MIB, "{lines:?}");
         let meter = Meter::start();
-        let longest = replica.store.freeze().blocks().map(|it| it.len()).max();
+        let longest = replica
+            .store
+            .freeze()
+            .blocks()
+            .map(Result::unwrap)
+            .map(|it| it.len())
+            .max();
         assert!(meter.peak_bytes() < 4 * MIB, "{}", meter.peak_bytes());
         assert!(longest < Some(MIB as usize + 100), "{lines:?}");
 
         let mut reader = KeyReader::new(kv::Spill::in_memory());
-        for block in replica.store.freeze().compressed_blocks() {
+        for block in replica
+            .store
+            .freeze()
+            .compressed_blocks()
+            .map(Result::unwrap)
+        {
             reader.block(&block).expect("a valid block");
         }
         assert_eq!(reader.finish(), Ok(()));
@@ -82,7 +93,7 @@ fn a_snapshot_never_holds_a_long_element_and_each_reader_joins_it() {
 #[test]
 fn a_load_copies_a_long_element_only_once() {
     let replica = filled(FILLS[2], &element(17 * MIB));
-    let blocks = Vec::from_iter(replica.store.freeze().blocks());
+    let blocks = Vec::from_iter(replica.store.freeze().blocks().map(Result::unwrap));
     let meter = Meter::start();
     load(&replica, &blocks).expect("valid blocks");
     assert!(meter.peak_bytes() < 37 * MIB, "{}", meter.peak_bytes());
@@ -96,7 +107,12 @@ fn elements_around_the_size_of_a_fragment_survive_at_both_levels() {
         let mut replica = filled(&lines, &element(bytes));
         for (level, count) in [(11, 3 * fragment_count), (10, 0)] {
             replica.store.set_feature_level(level);
-            let fragments = replica.store.freeze().blocks().filter(|it| it[0] == 5);
+            let fragments = replica
+                .store
+                .freeze()
+                .blocks()
+                .map(Result::unwrap)
+                .filter(|it| it[0] == 5);
             assert_eq!(fragments.count(), count, "{bytes}");
             let loaded = replica.reloaded();
             assert_eq!(loaded.store.rolling_hash(), replica.store.rolling_hash());
@@ -107,7 +123,7 @@ fn elements_around_the_size_of_a_fragment_survive_at_both_levels() {
 #[test]
 fn misplaced_fragments_are_refused() {
     let replica = filled(FILLS[0], &element(2 * MIB + 100));
-    let mut blocks = replica.store.freeze().blocks();
+    let mut blocks = replica.store.freeze().blocks().map(Result::unwrap);
     let [head, first, second, last] = [(); 4].map(|()| blocks.next().expect("a block"));
     let mut longer = second.clone();
     longer[8] += 1;
@@ -129,7 +145,13 @@ fn misplaced_fragments_are_refused() {
 fn the_room_for_a_long_element_is_kept_until_a_snapshot_has_missed_it() {
     let mut replica = filled(&["RPUSH k a @", "SET ballast @"], &element(5 * MIB));
     let longest_after = |replica: &Replica, block_count: usize| {
-        (replica.store.freeze().blocks().take(block_count)).for_each(drop);
+        (replica
+            .store
+            .freeze()
+            .blocks()
+            .map(Result::unwrap)
+            .take(block_count))
+        .for_each(drop);
         replica.store.longest_element_bytes() / MIB
     };
     assert_eq!(longest_after(&replica, usize::MAX), 5);

@@ -262,7 +262,7 @@ fn scripts_are_part_of_a_snapshot() {
         frozen.time_ms(),
         kv::Spill::in_memory(),
     );
-    for block in frozen.blocks() {
+    for block in frozen.blocks().map(Result::unwrap) {
         loader.block(&block).expect("a good block");
     }
     let hash = replica.store.state_hash();

@@ -52,13 +52,13 @@ fn run_commands(replica: &mut Replica) -> Vec<String> {
 
 fn exported(replica: &Replica) -> String {
     let frozen = replica.store.freeze();
-    let (survey, mut bytes) = (Survey::of(Contents::ALL, &frozen), Vec::new());
+    let (survey, mut bytes) = (Survey::of(Contents::ALL, &frozen).unwrap(), Vec::new());
     let mut sink = |piece: &[u8]| {
         bytes.extend_from_slice(piece);
         ControlFlow::Continue(())
     };
     let mut export = Export::new(&survey, Target::Redis74, &mut sink);
-    assert!(export.add_frozen(frozen).is_continue() && export.finish().is_continue());
+    assert!(export.add_frozen(frozen).unwrap().is_continue() && export.finish().is_continue());
     bytes.escape_ascii().to_string()
 }
 

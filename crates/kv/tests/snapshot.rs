@@ -1,9 +1,12 @@
 //! A store loaded from a snapshot equals the original and behaves identically. Invalid blocks are
 //! refused.
 
+use std::ops::ControlFlow;
+
 use crate::support::{Recorder, Replica};
 use kv::compression::{Compressor, INPUT_BYTES_MAX, decompress};
-use kv::{BLOCK_BYTES_TARGET, DATABASE_COUNT, Frozen, LoadError, SnapshotLoader, Store};
+use kv::export::{Contents, Export, Survey, Target};
+use kv::{BLOCK_BYTES_TARGET, DATABASE_COUNT, Frozen, LoadError, Revoked, SnapshotLoader, Store};
 use proptest::prelude::*;
 use resp::Protocol;
 
@@ -22,7 +25,7 @@ fn load(frozen: Frozen) -> Store {
         kv::Spill::in_memory(),
     );
     let key_count = frozen.key_count();
-    for block in frozen.compressed_blocks() {
+    for block in frozen.compressed_blocks().map(Result::unwrap) {
         loader.block(&block).expect("our own block");
     }
     assert_eq!(loader.key_count(), key_count);
@@ -67,11 +70,21 @@ fn replica_of(store: Store, like: &Replica) -> Replica {
 fn an_empty_store_has_one_block_and_is_loaded() {
     let mut replica = Replica::with_secret(SECRET);
     replica.advance(5);
-    let blocks: Vec<Vec<u8>> = replica.store.freeze().blocks().collect();
+    let blocks: Vec<Vec<u8>> = replica
+        .store
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .collect();
     assert_eq!(blocks, [[2, 0, 0, 0, 0, 0, 0, 0]]);
     assert_same(&load(replica.store.freeze()), &replica.store);
     replica.store.set_feature_level(1);
-    let blocks: Vec<Vec<u8>> = replica.store.freeze().blocks().collect();
+    let blocks: Vec<Vec<u8>> = replica
+        .store
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .collect();
     assert_eq!(blocks, [[1, 0, 0, 0, 0, 0, 0, 0]]);
 }
 
@@ -104,7 +117,13 @@ fn compare_bytes(encoding: u8) {
     let mut c = vec![2, 0];
     c.extend(version(3));
     c.extend(b"\x01\0\0\0c\x05\0\0\0grows");
-    let grown = replica.store.freeze().blocks().next().expect("a block");
+    let grown = replica
+        .store
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .next()
+        .expect("a block");
     // The order is that of slots: CRC16 of the key.
     let mut by_slot = [
         (kv::key_slot(b"a"), a),
@@ -151,9 +170,19 @@ fn blocks_are_of_the_target_size_and_depend_on_the_data_alone() {
             replica.run_in_entry(&[b"SET", key(number).as_bytes(), b"same"]);
         }
     }
-    let blocks: Vec<Vec<u8>> = replica.store.freeze().blocks().collect();
+    let blocks: Vec<Vec<u8>> = replica
+        .store
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .collect();
     // The record of deletions follows the keys.
-    let of_keys = backwards.store.freeze().blocks().filter(|it| it[0] < 4);
+    let of_keys = backwards
+        .store
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .filter(|it| it[0] < 4);
     assert_eq!(blocks, of_keys.collect::<Vec<_>>());
     let (last, full) = blocks.split_last().expect("there are blocks");
     assert!(full.iter().all(|block| block.len() >= BLOCK_BYTES_TARGET));
@@ -176,7 +205,12 @@ fn a_long_value_goes_on_in_the_next_blocks() {
         replica.run_args(&[b"APPEND", &[key, key], b"more"]);
         replica.database = key;
     }
-    let blocks: Vec<Vec<u8>> = replica.store.freeze().blocks().collect();
+    let blocks: Vec<Vec<u8>> = replica
+        .store
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .collect();
     let (last, full) = blocks.split_last().expect("there are blocks");
     assert!(full.len() > 10 * long.len() / BLOCK_BYTES_TARGET);
     assert!(
@@ -362,9 +396,14 @@ fn blocks_are_compressed_from_level_3_on() {
     replica.run_args(&[b"SET", b"text", &b"many words ".repeat(20_000)]);
     for level in 1..=3 {
         replica.store.set_feature_level(level);
-        let plain: Vec<u8> = replica.store.freeze().blocks().flatten().collect();
+        let plain: Vec<u8> = replica
+            .store
+            .freeze()
+            .blocks()
+            .flat_map(Result::unwrap)
+            .collect();
         let mut blocks = replica.store.freeze().compressed_blocks();
-        let written: Vec<u8> = blocks.by_ref().flatten().collect();
+        let written: Vec<u8> = blocks.by_ref().flat_map(Result::unwrap).collect();
         assert_eq!(blocks.saved_bytes(), (plain.len() - written.len()) as u64);
         match level {
             3 => assert!(written.len() < plain.len() / 10),
@@ -381,7 +420,13 @@ fn a_compressed_block_is_read_as_documented() {
     block.extend(b"\x01\0\0\0k\x14\0\0\0v\x01\0\x50vvvvv");
     let mut good = loader(1);
     assert_eq!(good.block(&block), Ok(()));
-    let plain = good.finish().freeze().blocks().next().expect("a block");
+    let plain = good
+        .finish()
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .next()
+        .expect("a block");
     assert_eq!(plain[27..], [b'v'; 20]);
     for length in [0, 38, 40, 1 << 20, u32::MAX] {
         block[8..12].copy_from_slice(&length.to_le_bytes());
@@ -473,7 +518,7 @@ proptest! {
         prop_assert_eq!(apply(&mut loaded, &after), apply(&mut original, &after));
         assert_same(&loaded.store, &original.store);
         // Later writes do not affect the frozen view.
-        prop_assert_eq!(frozen.state_hash(), hash);
+        prop_assert_eq!(frozen.state_hash().unwrap(), hash);
         prop_assert_eq!(load(frozen).state_hash(), hash);
     }
 
@@ -490,7 +535,7 @@ proptest! {
             replica.run(&format!("SET key:{number} value PX 1000"));
             replica.run(&format!("SET integer:{number} {number}"));
         }
-        let mut block = replica.store.freeze().compressed_blocks().next().expect("a block");
+        let mut block = replica.store.freeze().compressed_blocks().map(Result::unwrap).next().expect("a block");
         for (place, byte) in edits {
             let place = place.index(block.len());
             block[place] = byte;
@@ -513,18 +558,80 @@ fn a_revoked_view_frees_its_old_values_although_its_consumer_lives() {
     write(&mut replica, b'a');
     let frozen = replica.store.freeze();
     let (mut blocks, meter) = (frozen.clone().blocks(), crate::allocations::Meter::start());
-    assert!(blocks.next().is_some());
+    assert!(matches!(blocks.next(), Some(Ok(_))));
     write(&mut replica, b'b');
     assert!(
         !replica.store.revoke_stalled_views(),
         "the first call only notes the progress"
     );
-    assert!(blocks.next().is_some() && !replica.store.revoke_stalled_views());
+    assert!(matches!(blocks.next(), Some(Ok(_))) && !replica.store.revoke_stalled_views());
     assert!(meter.bytes() > 2_000_000);
 
     assert!(replica.store.revoke_stalled_views());
     while replica.store.tidy() {}
     assert!(meter.bytes() < 1_000_000, "{}", meter.bytes());
     assert!(!replica.store.keeps_old_values() && frozen.lease().is_revoked());
-    assert!(blocks.next().is_none() && !blocks.is_complete());
+    assert_eq!(blocks.next(), Some(Err(Revoked)));
+}
+
+/// Returns a replica whose keys need several blocks, and several pieces of an RDB file.
+fn with_many_blocks() -> Replica {
+    let mut replica = Replica::new();
+    for number in 0..200_u32 {
+        let scattered = |at: u32| ((at + number).wrapping_mul(at * at + 0x9e37_79b9) >> 24) as u8;
+        let value = Vec::from_iter((0..5_000).map(scattered));
+        replica.run_args(&[b"SET", format!("{number}").as_bytes(), &value]);
+    }
+    replica
+}
+
+#[test]
+fn a_snapshot_that_is_revoked_at_any_block_of_keys_never_ends() {
+    let replica = with_many_blocks();
+    let whole = Vec::from_iter(replica.store.freeze().blocks().map(Result::unwrap));
+    // The record of deletions follows the keys, and needs no view.
+    let count = whole.iter().filter(|it| it[0] < 4).count();
+    assert!(count > 1, "{count} blocks");
+    for passed in 0..count {
+        let mut blocks = replica.store.freeze().blocks();
+        assert!(blocks.by_ref().take(passed).all(|it| it.is_ok()));
+        blocks.lease().revoke();
+        assert_eq!(
+            [blocks.next(), blocks.next()],
+            [Some(Err(Revoked)), Some(Err(Revoked))]
+        );
+    }
+}
+
+#[test]
+fn an_export_that_is_revoked_at_any_piece_fails() {
+    let replica = with_many_blocks();
+    let survey = Survey::of(Contents::ALL, &replica.store.freeze()).unwrap();
+    // Returns the result, and the number of pieces.
+    let export = |revoked_at: usize| {
+        let frozen = replica.store.freeze();
+        let (lease, mut count) = (frozen.lease(), 0);
+        let mut sink = |_: &[u8]| {
+            count += 1;
+            if count == revoked_at {
+                lease.revoke();
+            }
+            ControlFlow::Continue(())
+        };
+        let result = Export::new(&survey, Target::Redis74, &mut sink).add_frozen(frozen);
+        (result, count)
+    };
+    let (result, count) = export(usize::MAX);
+    assert!(
+        result == Ok(ControlFlow::Continue(())) && count > 1,
+        "{count} pieces"
+    );
+    for revoked_at in 1..=count {
+        assert_eq!(export(revoked_at).0, Err(Revoked), "piece {revoked_at}");
+    }
+
+    let frozen = replica.store.freeze();
+    frozen.lease().revoke();
+    assert_eq!(Survey::of(Contents::ALL, &frozen).err(), Some(Revoked));
+    assert_eq!(frozen.state_hash(), Err(Revoked));
 }

@@ -32,7 +32,7 @@ fn filled() -> Replica {
 }
 
 fn blocks_of(store: &Store) -> Vec<Vec<u8>> {
-    store.freeze().blocks().collect()
+    store.freeze().blocks().map(Result::unwrap).collect()
 }
 
 fn load(like: &Store, blocks: &[Vec<u8>], job_sizes: &[usize]) -> Result<Store, LoadError> {

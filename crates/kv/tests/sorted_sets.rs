@@ -158,7 +158,7 @@ fn reload(store: &Store) -> Store {
         frozen.time_ms(),
         kv::Spill::in_memory(),
     );
-    for block in frozen.blocks() {
+    for block in frozen.blocks().map(Result::unwrap) {
         loader.block(&block).expect("our own block");
     }
     loader.finish()
@@ -202,10 +202,10 @@ fn a_large_set_is_cut_and_keeps_both_orders() {
     for (start, stop) in [(100, 200), (5_000, 15_000), (0, 0)] {
         let (line, number) = apply(&mut model, &Change::RemoveRanks(start, stop));
         let frozen = replica.store.freeze();
-        let before = frozen.state_hash();
+        let before = frozen.state_hash().unwrap();
         assert_eq!(replica.run(&line), format!(":{}|", number.unwrap_or(0)));
         compare(&mut replica, &model);
-        assert_eq!(frozen.state_hash(), before);
+        assert_eq!(frozen.state_hash().unwrap(), before);
     }
     assert_eq!(replica.run("ZREMRANGEBYSCORE z -inf +inf"), ":9897|");
     assert_eq!(replica.run("EXISTS z"), ":0|");

@@ -150,7 +150,7 @@ fn loaded(store: &Store) -> Store {
         frozen.time_ms(),
         kv::Spill::in_memory(),
     );
-    for block in frozen.blocks() {
+    for block in frozen.blocks().map(Result::unwrap) {
         loader.block(&block).expect("our own block");
     }
     loader.finish()

@@ -153,7 +153,7 @@ impl Replica {
         let frozen = self.store.freeze();
         let (applied, time_ms) = (frozen.applied(), frozen.time_ms());
         let mut loader = SnapshotLoader::new(SECRET, applied, time_ms, kv::Spill::in_memory());
-        for block in frozen.blocks() {
+        for block in frozen.blocks().map(Result::unwrap) {
             loader.block(&block).expect("a block");
         }
         let mut store = loader.finish();

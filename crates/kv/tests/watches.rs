@@ -102,7 +102,15 @@ fn the_record_is_bounded_and_misses_nothing() {
     run_on_keys(&mut replica, ("DEL", ""), "newer", 55_000);
     assert!(matches!(counts(&replica), [1_000, 1..1_000]));
     assert_eq!(counts(&replica.reloaded()), counts(&replica));
-    assert!(replica.store.freeze().blocks().flatten().count() < 800 << 10);
+    assert!(
+        replica
+            .store
+            .freeze()
+            .blocks()
+            .flat_map(Result::unwrap)
+            .count()
+            < 800 << 10
+    );
 }
 
 #[test]
@@ -138,7 +146,14 @@ fn an_older_level_keeps_no_record_and_its_watches_outlast_the_rise() {
     assert_eq!(replica.store.setting_text(&kv::PIPELINE_ORDER), "wakes");
     replica.store.raise_feature_level(levels::DELETIONS);
     assert!(replica.store.holds_watch(0, b"k", seen));
-    assert!(replica.store.freeze().blocks().all(|it| it[0] < 4));
+    assert!(
+        replica
+            .store
+            .freeze()
+            .blocks()
+            .map(Result::unwrap)
+            .all(|it| it[0] < 4)
+    );
     assert_eq!(replica.store.setting_text(&kv::PIPELINE_ORDER), "full");
 }
 
@@ -147,7 +162,13 @@ fn a_damaged_record_is_refused() {
     let mut replica = Replica::new();
     replica.run("SET k 1");
     replica.run("DEL k");
-    let good = replica.store.freeze().blocks().last().expect("a block");
+    let good = replica
+        .store
+        .freeze()
+        .blocks()
+        .map(Result::unwrap)
+        .last()
+        .expect("a block");
     let trace = [
         &kv::key_hash(b"k").to_le_bytes()[..],
         &(1_u64 << 20 | 1).to_le_bytes(),

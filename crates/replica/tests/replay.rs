@@ -141,7 +141,10 @@ fn position(state: &LoadedSnapshot) -> Position {
 fn assert_gives(replay: Replay, stored: &Stored) {
     let written = replay.finish().freeze();
     assert_eq!((&written.meta, &written.head), (&stored.meta, &stored.head));
-    assert_eq!(Vec::from_iter(written.frozen.blocks()), stored.blocks);
+    assert_eq!(
+        Vec::from_iter(written.frozen.blocks().map(Result::unwrap)),
+        stored.blocks
+    );
 }
 
 /// Records writes of many kinds, with expiries, a waiting client, a user and a change of leader.

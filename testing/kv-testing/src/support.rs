@@ -131,7 +131,8 @@ impl Replica {
     pub fn reloaded_in_jobs(&self, spill: Arc<Spill>, job_sizes: &[usize]) -> Self {
         let frozen = self.store.freeze();
         let loader = kv::SnapshotLoader::new(SECRET, frozen.applied(), frozen.time_ms(), spill);
-        let store = load_in_jobs(loader, frozen.blocks(), job_sizes).expect("our own blocks");
+        let store = load_in_jobs(loader, frozen.blocks().map(Result::unwrap), job_sizes)
+            .expect("our own blocks");
         Replica {
             store: store.with_commands(&TABLE),
             index: self.index,

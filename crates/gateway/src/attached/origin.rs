@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use kv::export::{BlockKeys, Contents, Export, KeyReader, Survey};
-use kv::{Frozen, Spill, ViewLease};
+use kv::{Frozen, Spill};
 
 use crate::sharded::all_shards::{BLOCK_HEAD_BYTES, Cut};
 
@@ -23,7 +23,7 @@ impl Origin {
     pub(super) fn survey(&self, contents: Contents, fetch: Fetch<'_>) -> Result<Survey, String> {
         let (cut, spill) = match self {
             Origin::Own(frozen) => {
-                return unless_revoked(Survey::of(contents, frozen), &frozen.lease());
+                return Survey::of(contents, frozen).map_err(|it| it.to_string());
             }
             Origin::Shards(cut, spill) => (cut, spill),
         };
@@ -46,10 +46,7 @@ impl Origin {
         fetch: Fetch<'_>,
     ) -> Result<ControlFlow<()>, String> {
         let (cut, spill) = match self {
-            Origin::Own(frozen) => {
-                let lease = frozen.lease();
-                return unless_revoked(export.add_frozen(frozen), &lease);
-            }
+            Origin::Own(frozen) => return export.add_frozen(frozen).map_err(|it| it.to_string()),
             Origin::Shards(cut, spill) => (cut, spill),
         };
         for _ in cut.parts {
@@ -59,14 +56,6 @@ impl Origin {
             }
         }
         Ok(ControlFlow::Continue(()))
-    }
-}
-
-/// Returns the result of a pass, unless the pass may have missed keys.
-fn unless_revoked<T>(result: T, lease: &ViewLease) -> Result<T, String> {
-    match lease.is_revoked() {
-        true => Err("this node has run short of memory".to_owned()),
-        false => Ok(result),
     }
 }
 
@@ -114,7 +103,7 @@ mod tests {
             shard.run(&format!("RPUSH jobs {number:01000}"));
         }
         let frozen = shard.store.freeze();
-        let mut blocks = frozen.blocks();
+        let mut blocks = frozen.blocks().map(Result::unwrap);
         let mut fetch = || {
             let block = blocks.next().unwrap_or_default();
             Ok([&(block.len() as u64).to_le_bytes()[..], &block].concat())

@@ -49,7 +49,7 @@ pub(crate) struct Memories {
     spare_bytes: Option<u64>,
     disk_sample: Option<DiskSample>,
     allocator: Option<&'static dyn Allocator>,
-    /// False if the shell would take the blocks of a revoked view for a whole snapshot.
+    /// False if the shell cannot give up a snapshot whose view is revoked.
     may_revoke_views: bool,
     /// The view of the last snapshot that this node has begun.
     pub(super) snapshot_view: Option<ViewLease>,
@@ -85,7 +85,7 @@ impl Group {
         self.memories.allocator = Some(allocator);
     }
 
-    /// Lets views give way if the memory runs short. The shell must then check [`kv::Blocks::is_complete`].
+    /// Lets views give way if the memory runs short. The shell must then handle [`kv::Revoked`].
     pub fn allow_revocation(&mut self) {
         self.memories.may_revoke_views = true;
     }

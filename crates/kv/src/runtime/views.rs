@@ -12,6 +12,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::data::{EntryRef, FrozenKeyspace, FrozenSegment};
 
+/// The store has taken a view back before its consumer had all keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this node has run short of memory")]
+pub struct Revoked;
+
 /// The record of one view and its clones, which outlasts their keys.
 #[derive(Clone, Debug, Default)]
 pub struct ViewLease(Arc<Lease>);
@@ -26,12 +31,12 @@ struct Lease {
 }
 
 impl ViewLease {
-    /// Ends the view and its clones. They yield no further key.
+    /// Ends the view and its clones. They yield [`Revoked`] instead of further keys.
     pub fn revoke(&self) {
         self.0.is_revoked.store(true, Relaxed);
     }
 
-    /// Returns true if the view has given way. A consumer that finds this at its end may have missed keys.
+    /// Returns true if the view has given way.
     pub fn is_revoked(&self) -> bool {
         self.0.is_revoked.load(Relaxed)
     }
@@ -80,9 +85,12 @@ pub(crate) struct View {
 
 impl View {
     /// Lends the keys, unless the view is revoked. `work` must not wait for a reader or for the data disk.
-    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Rest) -> T) -> Option<T> {
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Rest) -> T) -> Result<T, Revoked> {
         let mut rest = lock(&self.rest);
-        (!self.lease.is_revoked()).then(|| work(&mut rest))
+        if self.lease.is_revoked() {
+            return Err(Revoked);
+        }
+        Ok(work(&mut rest))
     }
 
     pub(crate) fn lease(&self) -> &ViewLease {

@@ -127,7 +127,7 @@ fn a_request_beyond_its_steps_is_stopped_and_has_no_effect() {
 /// Returns all that a stopped write must leave as it was.
 fn state(world: &World) -> impl PartialEq + use<> {
     let store = &world.replica.store;
-    let blocks: Vec<_> = store.freeze().blocks().collect();
+    let blocks: Vec<_> = store.freeze().blocks().map(Result::unwrap).collect();
     (blocks, store.data_bytes(), store.next_expiry())
 }
 

@@ -54,12 +54,12 @@ fn a_snapshot_spans_blocks_and_does_not_see_later_changes() {
     let text = wide(12_000);
     let mut replica = with_document(&text);
     let snapshot = replica.store.freeze();
-    let blocks = Vec::from_iter(replica.store.freeze().blocks());
+    let blocks = Vec::from_iter(replica.store.freeze().blocks().map(Result::unwrap));
     assert!(blocks.len() > 2, "{} blocks", blocks.len());
     assert_eq!(run(&mut assert_reloads(&replica), "JSON.GET k"), text);
     run(&mut replica, "JSON.SET k $.*[5] 0");
     run(&mut replica, "JSON.DEL k $.object");
-    assert!(snapshot.blocks().eq(blocks));
+    assert!(snapshot.blocks().map(Result::unwrap).eq(blocks));
 }
 
 #[test]
@@ -196,13 +196,17 @@ fn an_export_holds_no_whole_text() {
     let mut replica = with_document("[0,0,0,0]");
     call(&mut replica, &["JSON.SET", "k", "$[*]", &string]);
     let frozen = replica.store.freeze();
-    let (survey, meter, mut bytes) = (Survey::of(Contents::ALL, &frozen), Meter::start(), 0);
+    let (survey, meter, mut bytes) = (
+        Survey::of(Contents::ALL, &frozen).unwrap(),
+        Meter::start(),
+        0,
+    );
     let mut sink = |piece: &[u8]| {
         bytes += piece.len();
         ControlFlow::Continue(())
     };
     let mut export = Export::new(&survey, Target::Redis70, &mut sink);
-    assert!(export.add_frozen(frozen).is_continue());
+    assert!(export.add_frozen(frozen).unwrap().is_continue());
     assert_eq!(export.finish(), ControlFlow::Continue(1));
     assert!(
         bytes > 4 << 20 && meter.peak_bytes() < 1 << 20,

@@ -74,7 +74,10 @@ fn container(brackets: &str, count: usize, child: impl Fn(usize) -> String) -> S
 /// Returns all that a stopped write must leave as it was.
 fn contents(replica: &Replica) -> (Vec<Vec<u8>>, u64) {
     let store = &replica.store;
-    (store.freeze().blocks().collect(), store.data_bytes())
+    (
+        store.freeze().blocks().map(Result::unwrap).collect(),
+        store.data_bytes(),
+    )
 }
 
 /// Checks that a snapshot restores the contents, and the sums that the changes have maintained.

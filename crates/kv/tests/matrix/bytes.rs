@@ -183,7 +183,7 @@ fn check_limit(fixture: &mut Fixture, request: &Request) -> Result<(), String> {
     let (before, bytes) = (fixture.store().freeze(), fixture.store().data_bytes());
     let (limited, peak) = measure(fixture, request, Mode::Alone);
     let growth = fixture.store().data_bytes().saturating_sub(bytes);
-    let blocks = |state: Frozen| Vec::from_iter(state.blocks());
+    let blocks = |state: Frozen| Vec::from_iter(state.blocks().map(Result::unwrap));
     let is_undone = limited.stop.is_some() && spec_of(&request.args()).is_write();
     // A client that waits leaves its request in the state.
     let is_waiting = fixture.store().waiting_gateways().next().is_some();

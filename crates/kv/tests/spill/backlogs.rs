@@ -118,7 +118,14 @@ fn change(pair: &mut Pair, lines: &str, dice: &mut u64) {
             pair.run("QUORATE SET command-steps-max 5000 script-steps-max 5000");
             let before = pair.cold.store().freeze();
             assert!(pair.run_in(&request, Mode::Alone).contains("5000 steps"));
-            assert!(before.blocks().eq(pair.cold.store().freeze().blocks()));
+            assert!(
+                before.blocks().map(Result::unwrap).eq(pair
+                    .cold
+                    .store()
+                    .freeze()
+                    .blocks()
+                    .map(Result::unwrap))
+            );
             pair.run("QUORATE SET command-steps-max 300000000 script-steps-max 300000000");
         } else {
             let modes = Mode::all_of(&request);

@@ -55,7 +55,7 @@ fn a_load_can_begin_to_spill_within_any_value() {
         replica.run_args(&[b"JSON.ARRAPPEND", b"json", b"$", element.as_bytes()]);
     }
     replica.run("COPY list copy");
-    let blocks = Vec::from_iter(replica.store.freeze().blocks());
+    let blocks = Vec::from_iter(replica.store.freeze().blocks().map(Result::unwrap));
     for count in 0..blocks.len() - 2 {
         let store = replica.reloaded_with(critical_after(count).1).store;
         assert!(
@@ -64,7 +64,11 @@ fn a_load_can_begin_to_spill_within_any_value() {
         );
         assert_eq!(store.rolling_hash(), replica.store.rolling_hash());
         assert!(
-            store.freeze().blocks().eq(blocks.iter().cloned()),
+            store
+                .freeze()
+                .blocks()
+                .map(Result::unwrap)
+                .eq(blocks.iter().cloned()),
             "{count}"
         );
     }
@@ -79,7 +83,11 @@ fn snapshots_of_every_level_are_the_same_with_bales() {
         store.set_feature_level(level);
         replica.store.set_feature_level(level);
         assert!(
-            (store.freeze().compressed_blocks()).eq(replica.store.freeze().compressed_blocks())
+            (store.freeze().compressed_blocks().map(Result::unwrap)).eq(replica
+                .store
+                .freeze()
+                .compressed_blocks()
+                .map(Result::unwrap))
         );
         assert_eq!(store.data_bytes(), replica.store.data_bytes());
     }
@@ -93,7 +101,7 @@ fn a_load_holds_little_more_than_it_had_when_the_memory_became_critical() {
         let meter = Meter::start();
         replica.reloaded_with(critical_after(40).1);
         let mut reader = KeyReader::new(critical_after(40).1);
-        for block in replica.store.freeze().blocks() {
+        for block in replica.store.freeze().blocks().map(Result::unwrap) {
             reader.block(&block).expect("our own block");
         }
         let peak_bytes = meter.peak_bytes() as usize;
@@ -109,7 +117,13 @@ fn jobs_bale_their_values_once_the_memory_has_been_short() {
     let peak_bytes = meter.peak_bytes();
     assert!(peak_bytes < 2_000 * 8_000 / 3, "{peak_bytes} bytes");
     assert_eq!(store.rolling_hash(), replica.store.rolling_hash());
-    assert!(store.freeze().blocks().eq(replica.store.freeze().blocks()));
+    assert!(
+        store.freeze().blocks().map(Result::unwrap).eq(replica
+            .store
+            .freeze()
+            .blocks()
+            .map(Result::unwrap))
+    );
 }
 
 #[test]

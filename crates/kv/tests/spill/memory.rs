@@ -36,7 +36,7 @@ fn snapshots_loads_and_exports_hold_little() {
         let hash = node.store().rolling_hash();
         assert_small(|| {
             let mut reader = KeyReader::new(node.spill.clone());
-            for block in node.store().freeze().blocks() {
+            for block in node.store().freeze().blocks().map(Result::unwrap) {
                 node.disk.serve(&node.spill);
                 reader.block(&block).expect("our own block");
             }

@@ -278,7 +278,12 @@ impl Pair {
     pub(super) fn compare(&self) {
         let (cold, resident) = (self.cold.store(), &self.resident.store);
         assert_eq!(resident.baled_bytes(), 0);
-        assert!(cold.freeze().blocks().eq(resident.freeze().blocks()));
+        assert!(
+            cold.freeze()
+                .blocks()
+                .map(Result::unwrap)
+                .eq(resident.freeze().blocks().map(Result::unwrap))
+        );
         let [found, expected] = [cold, resident].map(|store| {
             let mut file = Vec::new();
             export(store, |piece| file.extend_from_slice(piece));
@@ -341,11 +346,11 @@ pub(super) fn text(number: usize, bytes: usize) -> String {
 
 pub(super) fn export(store: &Store, mut take: impl FnMut(&[u8])) {
     let frozen = store.freeze();
-    let survey = Survey::of(Contents::ALL, &frozen);
+    let survey = Survey::of(Contents::ALL, &frozen).unwrap();
     let sink = &mut |piece: &[u8]| {
         take(piece);
         ControlFlow::Continue(())
     };
     let mut export = Export::new(&survey, Target::Redis74, sink);
-    assert!(export.add_frozen(frozen).is_continue() && export.finish().is_continue());
+    assert!(export.add_frozen(frozen).unwrap().is_continue() && export.finish().is_continue());
 }

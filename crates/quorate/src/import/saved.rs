@@ -128,7 +128,7 @@ fn replay_shards(
         let survey = joined.get_or_insert_with(|| begin_survey(frozen.time_ms(), selection));
         let counts = survey.key_counts();
         survey.begin_part(None);
-        survey.add_frozen(&frozen);
+        survey.add_frozen(&frozen).map_err(Failure::running)?;
         parts.push(Part {
             number,
             timeline: timeline.number,
@@ -167,7 +167,7 @@ fn survey(
             let frozen = replayed.state.freeze().frozen;
             let mut survey = begin_survey(frozen.time_ms(), selection);
             survey.begin_part(None);
-            survey.add_frozen(&frozen);
+            survey.add_frozen(&frozen).map_err(Failure::running)?;
             survey.end_parts().map_err(Failure::running)?;
             return Ok((Keys::InMemory(frozen), survey));
         }
@@ -223,7 +223,7 @@ fn export(keys: Keys, survey: &Survey, mut pipe: PipeWriter) -> Result<(), Failu
         Keys::Unread(snapshots) => snapshots.export(&mut export, &mut |_, _| true)?,
         Keys::InMemory(frozen) => {
             export.begin_part();
-            let _ = export.add_frozen(frozen);
+            let _ = export.add_frozen(frozen).map_err(Failure::running)?;
         }
         Keys::Archived(archive, parts) => export_archived(&archive, &parts, &mut export)?,
     }
@@ -246,7 +246,8 @@ fn export_archived(
         let (_, replayed) = (archive.of_shard(part.number)).state_in(Some(part.timeline), point)?;
         let frozen = replayed.state.freeze().frozen;
         drop(replayed);
-        if export.add_frozen(frozen).is_break() {
+        let flow = export.add_frozen(frozen).map_err(Failure::running)?;
+        if flow.is_break() {
             break;
         }
     }

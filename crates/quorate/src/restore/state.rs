@@ -222,7 +222,9 @@ impl Blocks {
             writer.block(&block).map_err(Failure::running)
         };
         match self {
-            Blocks::InMemory(frozen) => frozen.compressed_blocks().try_for_each(write),
+            Blocks::InMemory(frozen) => frozen
+                .compressed_blocks()
+                .try_for_each(|block| write(block.map_err(Failure::running)?)),
             Blocks::Unread(backup) => {
                 let (_, mut reader) = backup.open()?;
                 while let Some(block) = reader.next_block().map_err(Failure::running)? {

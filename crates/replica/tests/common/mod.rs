@@ -81,7 +81,7 @@ impl Stored {
         Stored {
             meta: snapshot.meta,
             head: snapshot.head,
-            blocks: snapshot.frozen.blocks().collect(),
+            blocks: snapshot.frozen.blocks().map(Result::unwrap).collect(),
         }
     }
 

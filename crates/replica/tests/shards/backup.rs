@@ -37,14 +37,19 @@ fn exported(parts: &[(&LoadedSnapshot, Option<bool>)]) -> u64 {
     let mut survey = Survey::new(Contents::ALL, 0);
     for (snapshot, has_departed_keys) in parts {
         survey.begin_part(*has_departed_keys);
-        survey.add_frozen(&snapshot.store().freeze());
+        survey.add_frozen(&snapshot.store().freeze()).unwrap();
     }
     survey.end_parts().expect("a cut");
     let mut sink = |_: &[u8]| ControlFlow::Continue(());
     let mut export = Export::new(&survey, Target::Redis70, &mut sink);
     for (snapshot, _) in parts {
         export.begin_part();
-        assert!(export.add_frozen(snapshot.store().freeze()).is_continue());
+        assert!(
+            export
+                .add_frozen(snapshot.store().freeze())
+                .unwrap()
+                .is_continue()
+        );
     }
     let count = export
         .finish()
@@ -104,7 +109,7 @@ fn a_caught_move_ends_after_a_restore() {
             world.node(1).stored = Some(Stored {
                 meta: closed.meta,
                 head: closed.head,
-                blocks: closed.frozen.blocks().collect(),
+                blocks: closed.frozen.blocks().map(Result::unwrap).collect(),
             });
             world.start(1);
         }

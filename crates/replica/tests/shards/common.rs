@@ -82,7 +82,7 @@ pub fn restore(shards: &mut Shards, backup: &Stored, has_users: bool) -> usize {
     world.node(1).vfs = MemVfs::new(1);
     world.node(1).stored = Some(Stored {
         head: group::adopt(&snapshot.head, &members).expect("a head"),
-        blocks: snapshot.frozen.blocks().collect(),
+        blocks: snapshot.frozen.blocks().map(Result::unwrap).collect(),
         meta: snapshot.meta,
     });
     world.start(1);

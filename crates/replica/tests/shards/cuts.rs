@@ -41,7 +41,7 @@ fn export(states: impl IntoIterator<Item = Frozen>) -> Result<Keys, CutError> {
     let (states, mut survey) = (Vec::from_iter(states), Survey::new(Contents::ALL, 0));
     for frozen in &states {
         survey.begin_part(Some(false));
-        survey.add_frozen(frozen);
+        survey.add_frozen(frozen).unwrap();
     }
     survey.end_parts()?;
     let mut bytes = Vec::new();
@@ -52,7 +52,7 @@ fn export(states: impl IntoIterator<Item = Frozen>) -> Result<Keys, CutError> {
     let mut export = Export::new(&survey, Target::Redis70, &mut sink);
     for frozen in states {
         export.begin_part();
-        assert!(export.add_frozen(frozen).is_continue());
+        assert!(export.add_frozen(frozen).unwrap().is_continue());
     }
     assert!(export.finish().is_continue());
     let (mut reader, mut keys) = (Reader::new(&bytes[..], None).expect("RDB"), Keys::new());
@@ -316,7 +316,7 @@ fn a_home_is_restored_with_the_keys_that_it_had_lent_at_every_step() {
         };
         let whole = export([&first, &home].map(|it| it.store().freeze())).expect("a cut");
         let mut reader = KeyReader::new(kv::Spill::in_memory());
-        for block in first.store().freeze().blocks() {
+        for block in first.store().freeze().blocks().map(Result::unwrap) {
             values.add_block(&reader.block(&block).expect("a block"));
         }
         assert_eq!(home.add_lent_values(values), Ok(0));
@@ -332,7 +332,11 @@ fn a_home_is_restored_with_the_keys_that_it_had_lent_at_every_step() {
     );
 
     let last = lent.pop().expect("a step");
-    let (meta, head, blocks) = (last.meta, last.head, last.frozen.blocks().collect());
+    let (meta, head, blocks) = (
+        last.meta,
+        last.head,
+        last.frozen.blocks().map(Result::unwrap).collect(),
+    );
     shards.group(2).crash(1);
     let new = restore(&mut shards, &Stored { meta, head, blocks }, true);
     assert_eq!(

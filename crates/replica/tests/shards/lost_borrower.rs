@@ -109,7 +109,11 @@ fn a_key_that_came_and_went_during_its_loan_stays_absent_at_a_restored_home() {
     values.add_store(store(&mut shards, 1));
     assert_eq!(home.add_lent_values(values), Ok(0));
     let state = home.freeze();
-    let (meta, head, blocks) = (state.meta, state.head, state.frozen.blocks().collect());
+    let (meta, head, blocks) = (
+        state.meta,
+        state.head,
+        state.frozen.blocks().map(Result::unwrap).collect(),
+    );
     assert_eq!(plain.ask(&mut shards, &format!("DEL {b}")), "1");
     shards.group(2).crash(1);
     let new = restore(&mut shards, &Stored { meta, head, blocks }, true);

@@ -219,6 +219,7 @@ impl Writing {
             while goes_on()
                 && let Some(block) = blocks.next()
             {
+                let block = block.map_err(|kv::Revoked| Failure::GaveWay)?;
                 let began = Instant::now();
                 writer.block(&block)?;
                 let now = Instant::now();
@@ -246,9 +247,6 @@ impl Writing {
         };
         in_background(|| write_while(&|| !self.urgency.lifts_priority.load(Ordering::Relaxed)))?;
         write_while(&|| true)?;
-        if !blocks.is_complete() {
-            return Err(Failure::GaveWay);
-        }
         drop(blocks);
         let found = writer.finish()?;
         let uncompressed_bytes = found.bytes + saved_bytes;

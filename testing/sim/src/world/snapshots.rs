@@ -111,7 +111,7 @@ impl Writing {
             return Ok(None);
         };
         if let Some(block) = self.blocks.next() {
-            writer.block(&block)?;
+            writer.block(&block.expect("a revoked view has given way before its step"))?;
             return Ok(None);
         }
         match self.writer.take() {

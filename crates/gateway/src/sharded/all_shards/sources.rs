@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use group::{Group, MarkProgress, MarkStep};
-use kv::{Blocks, Frozen};
+use kv::{Blocks, Frozen, Revoked};
 use raft::LogIndex;
 
 use super::collector::SILENT_US_MAX;
@@ -226,7 +226,7 @@ impl Pieces {
             return None;
         }
         if number == self.next_number {
-            self.fill();
+            self.fill().ok()?;
             let rest = &self.encoded[self.sent_bytes..];
             let bytes = rest[..rest.len().min(PIECE_BYTES)].to_vec();
             let is_last = self.blocks.is_none() && bytes.len() == rest.len();
@@ -243,19 +243,21 @@ impl Pieces {
     }
 
     /// Encodes blocks if all bytes are sent.
-    fn fill(&mut self) {
+    fn fill(&mut self) -> Result<(), Revoked> {
         if self.sent_bytes < self.encoded.len() {
-            return;
+            return Ok(());
         }
         (self.encoded, self.sent_bytes) = (Vec::new(), 0);
         let mut blocks = (self.blocks.take()).unwrap_or_else(|| self.frozen.clone().blocks());
         while self.encoded.len() + kv::BLOCK_BYTES_TARGET < PIECE_BYTES {
-            let Some(block) = blocks.next() else {
-                return self.encoded.extend([0; BLOCK_HEAD_BYTES]);
+            let Some(block) = blocks.next().transpose()? else {
+                self.encoded.extend([0; BLOCK_HEAD_BYTES]);
+                return Ok(());
             };
             self.encoded.extend((block.len() as u64).to_le_bytes());
             self.encoded.extend(block);
         }
         self.blocks = Some(blocks);
+        Ok(())
     }
 }

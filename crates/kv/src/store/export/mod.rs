@@ -29,6 +29,7 @@ use rdb::{FileWriter, KeyHead, Sink, Target};
 
 use super::snapshot::{BlockKeys, Frozen};
 use crate::data::{EntryRef, List, Skew, Value, ZSetValue};
+use crate::runtime::Revoked;
 use crate::system::Parcel;
 
 pub use self::in_flight::{CutError, InFlight, LoanRecords};
@@ -115,10 +116,10 @@ impl<'a> Export<'a> {
     }
 
     /// Writes the keys of a state, and releases each part of it as soon as that is written.
-    pub fn add_frozen(&mut self, frozen: Frozen) -> ControlFlow<()> {
+    pub fn add_frozen(&mut self, frozen: Frozen) -> Result<ControlFlow<()>, Revoked> {
         match self.survey.contents().has_keys {
             true => frozen.consume(|database, entry| self.add(database, entry)),
-            false => ControlFlow::Continue(()),
+            false => Ok(ControlFlow::Continue(())),
         }
     }
 

@@ -7,6 +7,7 @@ use rdb::{SearchIndex, Target};
 
 use super::{Contents, CutError, InFlight, LoanRecords, Setup};
 use crate::data::{EntryRef, JsonValue, Skew, Stream, Value, ValueRef};
+use crate::runtime::Revoked;
 use crate::store::snapshot::{BlockKeys, Frozen};
 use crate::syntax::glob;
 use crate::system::scripts::source_in;
@@ -91,10 +92,10 @@ impl Survey {
     }
 
     /// Surveys a whole state.
-    pub fn of(contents: Contents, frozen: &Frozen) -> Self {
+    pub fn of(contents: Contents, frozen: &Frozen) -> Result<Self, Revoked> {
         let mut survey = Survey::new(contents, frozen.time_ms());
-        survey.add_frozen(frozen);
-        survey
+        survey.add_frozen(frozen)?;
+        Ok(survey)
     }
 
     /// Leaves out the keys that match none of these patterns, unless there is no pattern. Call it
@@ -147,11 +148,12 @@ impl Survey {
     }
 
     /// Adds the keys of a state.
-    pub fn add_frozen(&mut self, frozen: &Frozen) {
-        let _ = frozen.clone().consume(|database, entry| {
+    pub fn add_frozen(&mut self, frozen: &Frozen) -> Result<(), Revoked> {
+        let visited = frozen.clone().consume(|database, entry| {
             self.add(database, entry);
             ControlFlow::Continue(())
         });
+        visited.map(drop)
     }
 
     /// Adds the keys of a snapshot's block.

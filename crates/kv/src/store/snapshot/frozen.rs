@@ -10,7 +10,7 @@ use crate::data::tree::AHEAD_BYTES;
 use crate::data::{
     Compressor, Entry, EntryRef, FrozenKeyspace, FrozenSegment, ValueRef, state_hash,
 };
-use crate::runtime::{Rest, View, ViewLease};
+use crate::runtime::{Rest, Revoked, View, ViewLease};
 use crate::spill::{Fetch, Slot};
 
 /// The bytes of cold values that are read ahead. The values of a bale lie anywhere in their segment, so
@@ -86,40 +86,38 @@ impl Frozen {
     }
 
     /// Computes the [`Store::state_hash`](crate::Store::state_hash) of this view, reading all keys.
-    pub fn state_hash(&self) -> u64 {
-        let hash = self.view.with(|rest| {
+    pub fn state_hash(&self) -> Result<u64, Revoked> {
+        self.view.with(|rest| {
             let databases = (0..).zip(&rest.databases);
             let entries =
                 databases.flat_map(|(number, it)| it.entries().map(move |it| (number, it)));
             state_hash(self.applied, self.time_ms, entries)
-        });
-        hash.unwrap_or(0)
+        })
     }
 
-    /// Visits the entries until `visit` breaks, and releases each segment after its last entry. It also breaks if
-    /// the view is revoked.
+    /// Visits the entries until `visit` breaks, and releases each segment after its last entry.
     ///
     /// `visit` may wait for long, so it holds only a [`Portion`] of the view.
     pub(crate) fn consume(
         self,
         mut visit: impl FnMut(u8, EntryRef<'_>) -> ControlFlow<()>,
-    ) -> ControlFlow<()> {
-        while let Some(next) = self.view.with(Portion::take) {
-            let Some((number, portion)) = next else {
-                return ControlFlow::Continue(());
-            };
+    ) -> Result<ControlFlow<()>, Revoked> {
+        while let Some((number, portion)) = self.view.with(Portion::take)? {
             let mut bytes = 0;
             let mut visit = |entry: EntryRef<'_>| {
                 bytes += entry.key.len() + entry.value.data_bytes();
                 visit(number, entry)
             };
-            match portion {
-                Portion::Records(it) => (0..it.len()).try_for_each(|rank| visit(it.entry(rank)))?,
-                Portion::Entries(it) => it.iter().try_for_each(|entry| visit(entry.view()))?,
+            let flow = match portion {
+                Portion::Records(it) => (0..it.len()).try_for_each(|rank| visit(it.entry(rank))),
+                Portion::Entries(it) => it.iter().try_for_each(|entry| visit(entry.view())),
+            };
+            if flow.is_break() {
+                return Ok(flow);
             }
             self.view.lease().note_passed(bytes);
         }
-        ControlFlow::Break(())
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Returns uncompressed blocks of about [`BLOCK_BYTES_TARGET`](crate::BLOCK_BYTES_TARGET), for
@@ -186,6 +184,8 @@ impl Portion {
 }
 
 /// The blocks of a [`Frozen`]. Each segment is released when its last key is in a block.
+///
+/// A view that is revoked before its last key never ends: each further item is the error.
 #[derive(Debug)]
 pub struct Blocks {
     view: View,
@@ -211,7 +211,7 @@ impl Blocks {
         self.view.lease().clone()
     }
 
-    /// Returns true after the last block. The blocks of a revoked view end before that.
+    /// Returns true after the last block.
     pub fn is_complete(&self) -> bool {
         self.encoder.block.is_none() && self.deletions.is_empty()
     }
@@ -326,12 +326,15 @@ impl Window {
 }
 
 impl Iterator for Blocks {
-    type Item = Vec<u8>;
+    type Item = Result<Vec<u8>, Revoked>;
 
-    fn next(&mut self) -> Option<Vec<u8>> {
+    fn next(&mut self) -> Option<Self::Item> {
         let encoder = &mut self.encoder;
         let mut block = match encoder.block {
-            Some(_) => self.view.with(|rest| encoder.encode_next(rest))??,
+            Some(_) => match self.view.with(|rest| encoder.encode_next(rest)) {
+                Ok(block) => block?,
+                Err(revoked) => return Some(Err(revoked)),
+            },
             None => block_of_deletions(&self.deletions.pop_front()?),
         };
         self.view.lease().note_passed(block.len());
@@ -345,6 +348,6 @@ impl Iterator for Blocks {
             compress(&mut block, compressor);
             encoder.saved_bytes += (before - block.len()) as u64;
         }
-        Some(block)
+        Some(Ok(block))
     }
 }

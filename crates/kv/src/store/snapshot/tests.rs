@@ -36,7 +36,7 @@ fn a_segment_is_given_back_when_it_is_written_out() {
     while let Some(block) = blocks.next() {
         let now = shared(&filled);
         // Segments are released as their keys are encoded.
-        assert!(now <= left && block.len() < 2 * BLOCK_BYTES_TARGET);
+        assert!(now <= left && block.unwrap().len() < 2 * BLOCK_BYTES_TARGET);
         assert!(
             now * 400 <= blocks.keys_left() + 1_024,
             "{now} of {all} segments"

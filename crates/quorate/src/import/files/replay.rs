@@ -295,7 +295,9 @@ impl Replay {
     pub(super) fn search_indexes(&self) -> Vec<SearchIndex> {
         match self.store.index_count() {
             0 => Vec::new(),
-            _ => Survey::of(Contents::ALL, &self.store.freeze()).search_indexes(),
+            _ => Survey::of(Contents::ALL, &self.store.freeze())
+                .expect("nobody revokes the views of an import")
+                .search_indexes(),
         }
     }
 

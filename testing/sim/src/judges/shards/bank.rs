@@ -174,14 +174,14 @@ fn exported_sum(store: &Store, names: Vec<Vec<u8>>) -> i64 {
     let (frozen, mut file) = (store.freeze(), Vec::new());
     let mut survey = Survey::new(Contents::ALL, store.time_ms()).matching(names);
     survey.begin_part(Some(true));
-    survey.add_frozen(&frozen);
+    survey.add_frozen(&frozen).unwrap();
     let mut sink = |piece: &[u8]| {
         file.extend_from_slice(piece);
         ControlFlow::Continue(())
     };
     let mut export = Export::new(&survey, Target::Redis74, &mut sink);
     export.begin_part();
-    assert!(export.add_frozen(frozen).is_continue() && export.finish().is_continue());
+    assert!(export.add_frozen(frozen).unwrap().is_continue() && export.finish().is_continue());
     let (mut reader, mut sum) = (Reader::new(&file[..], None).expect("an RDB file"), 0);
     let mut add = |element: Element<'_>| {
         if let Element::String(text) = element {

@@ -110,7 +110,7 @@ fn write(
         &Path::new(DATA_DIR).join("snapshots"),
     )?;
     let mut writer = Writer::create(&directory, meta)?;
-    for block in state.freeze().frozen.blocks() {
+    for block in state.freeze().frozen.blocks().map(Result::unwrap) {
         writer.block(&block)?;
     }
     writer.finish()?;
