@@ -206,10 +206,10 @@ impl AttachedReplicas {
         changes: Result<Vec<ChangePart>, ChangesLost>,
         store: &Store,
     ) {
-        if let Some(key) = store.omitted_field_times() {
+        if let Some(key) = store.state().changes.omitted_times() {
             self.stream.report_omitted_times(key);
         }
-        if store.has_taken_module_changes() {
+        if store.state().changes.has_taken_module() {
             // A replica without the module would skip the write, and differ from then on.
             self.drop_where(connections, |_, replica| {
                 (replica.next_offset.is_some() && !replica.has_modules).then_some(MODULE_WRITTEN)
@@ -267,7 +267,7 @@ impl AttachedReplicas {
                 false => None,
                 true if !replica.handshake.is_copy_only => Some(Err(ONE_SHARD.to_owned())),
                 true if store.shards().standing() == Standing::Closed => {
-                    Some(Err(store.down_error()))
+                    Some(Err(store.state().down_error()))
                 }
                 true => match all_shards.cut_for(client, random, now.mono_us) {
                     Some(cut) => Some(cut.map_err(|reason| copy::incomplete(&reason))),

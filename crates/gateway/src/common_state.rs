@@ -16,7 +16,7 @@ pub(crate) fn owns_common_state(group: &Group) -> bool {
 
 /// Returns true on a new shard that has not got the cluster's users yet.
 pub(crate) fn lacks_users(group: &Group) -> bool {
-    is_shard(group) && group.store().common_version() == 0
+    is_shard(group) && group.store().state().common_version() == 0
 }
 
 /// Returns true if no read index shows that the users are current, because other shards may have newer ones.

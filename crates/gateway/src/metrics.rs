@@ -252,7 +252,7 @@ metrics! {
         has_current_settings: bool =
             is_current(gateway, group) && gateway.duties.configured.changed(group).next().is_none();
         /// The bytes by which the data may still grow on the tightest member, if the log says so.
-        memory_room_bytes: Option<u64> = store.memory_room();
+        memory_room_bytes: Option<u64> = store.state().memory_room();
         /// The newest entry after which a majority was found to have this node's data.
         state_agreed_index: u64 = group.consistency().agreed().0;
         /// Members whose data differs from this node's.

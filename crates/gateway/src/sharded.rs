@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 use group::{Config, Group, Now};
 use kv::RangeCopy;
 use shards::common::{Change, Stored};
+use shards::feeds::Stored as _;
 use shards::{Agent, Chunk, Contact, Figures, Host, Local, Member, Request, SlotRange, SlotSize};
 
 use crate::client::ClientId;
@@ -188,8 +189,8 @@ impl Sharded {
     #[inline]
     pub(crate) fn is_idle(&self, group: &Group, now_us: u64) -> bool {
         self.inbox.is_empty()
-            && self.feed_activity == group.store().feed_activity()
-            && self.loan_stamp == group.store().loan_stamp()
+            && self.feed_activity == group.store().state().feeds.activity()
+            && self.loan_stamp == group.store().state().loans.stamp()
             && !self.is_shipment_due(group)
             && self.agent.is_idle(group.store().shards(), now_us)
     }
@@ -219,17 +220,14 @@ impl Sharded {
             self.agent.receive(&host, &bytes, now_us);
         }
         self.agent.poll(&host, now_us);
-        self.feed_activity = group.store().feed_activity();
-        let (feeds, bytes_max) = (
-            group.store().merged_feeds(),
-            group.config().entry_bytes_max / 2,
-        );
+        self.feed_activity = group.store().state().feeds.activity();
+        let (feeds, bytes_max) = (group.store().state(), group.config().entry_bytes_max / 2);
         self.agent.poll_feeds(&host, feeds, bytes_max, now_us)
     }
 
     /// Follows [`Sharded::poll`]. Returns the agent's entries about loans.
     pub(crate) fn poll_loans(&mut self, group: &Group, now_us: u64) -> Vec<Vec<u8>> {
-        self.loan_stamp = group.store().loan_stamp();
+        self.loan_stamp = group.store().state().loans.stamp();
         self.agent
             .poll_loans(&GroupHost(group), group.store(), now_us)
     }
@@ -301,7 +299,7 @@ impl Host for GroupHost<'_> {
                 },
                 level: group.machine().feature_level(),
                 level_max: levels.min().unwrap_or(0),
-                common_version: store.common_version(),
+                common_version: store.state().common_version(),
             },
         }
     }
@@ -351,13 +349,13 @@ impl Host for GroupHost<'_> {
     }
 
     fn has_unsent_changes(&self) -> bool {
-        let (feeds, loans) = (self.0.store().merged_feeds(), self.0.store().loan_figures());
+        let (feeds, loans) = (self.0.store().state(), self.0.store().loan_figures());
         (feeds.progress().outboxes.keys()).any(|feed| !feeds.numbers(*feed).is_empty())
             || loans.key_count + loans.unconfirmed_bytes > 0
     }
 
     fn has_lent(&self, range: SlotRange) -> bool {
-        self.0.store().has_lent(&range.into())
+        self.0.store().state().loans.lends_any(&range.into())
     }
 
     fn next_chunk(&self, copy: &mut RangeCopy, range: SlotRange, bytes_max: usize) -> Chunk {

@@ -82,11 +82,17 @@ impl Group {
         has_new_reader: bool,
     ) {
         let store = &mut self.machine.store;
-        store.record_changes(has_field_times.is_some());
-        store.record_field_times(has_field_times == Some(true));
-        store.limit_changes(bytes_max);
+        store
+            .state_mut()
+            .changes
+            .set_recording(has_field_times.is_some());
+        store
+            .state_mut()
+            .changes
+            .set_field_times(has_field_times == Some(true));
+        store.state_mut().changes.set_bytes_max(bytes_max);
         if has_new_reader {
-            store.restart_changes();
+            store.state_mut().changes.restart();
         }
     }
 
@@ -141,7 +147,7 @@ impl Group {
     pub fn end_entry(&mut self, index: LogIndex) {
         self.check_state(index);
         let store = &self.machine.store;
-        let steps = store.applied_steps() + store.waited_steps();
+        let steps = store.applied_steps() + store.state().work().waited_steps();
         let spilled_bytes = store.uses_bales().then(|| store.spilled_bytes());
         self.compaction
             .note_steps(steps, spilled_bytes.unwrap_or(0));
@@ -285,7 +291,7 @@ fn apply_records(
                 }
                 let store = &mut group.machine.store;
                 store.set_request(batch.numbered().map(|it| it.id));
-                store.begin_record(batch.caller());
+                store.state_mut().begin_record(batch.caller());
                 sink.begin_record(batch.origin());
                 if buggify::ENABLED && !store.is_paused() {
                     let data_bytes = store.data_bytes();
@@ -421,7 +427,7 @@ fn begin_transaction(
         return Ok(start);
     }
     if can_grow && store.is_full() {
-        return Ok(Start::OutOfMemory(store.memory_error()));
+        return Ok(Start::OutOfMemory(store.state().memory_error()));
     }
     if !watches_hold(store, watches) {
         return Ok(Start::Overtaken);
@@ -437,7 +443,9 @@ fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> Writ
     let spec = store.commands().by_id(command.id);
     // A paused command was checked when it began.
     if let Some(spec) = spec.filter(|_| !store.is_paused())
-        && let Err(denial) = store.authorize_write_in(spec, command.db, &command.args)
+        && let Err(denial) = store
+            .state()
+            .authorize_write(spec, command.db, &command.args)
     {
         sink.deny(group, command, &denial);
         return WriteOutcome::Done;

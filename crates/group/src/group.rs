@@ -272,14 +272,14 @@ impl Group {
         self.tick_producers();
     }
 
-    /// See [`kv::Store::defrag`].
+    /// See [`kv::State::defrag`].
     pub fn defrag(
         &mut self,
         allocator: &dyn kv::Allocator,
         pass: &mut kv::DefragPass,
         work: usize,
     ) -> bool {
-        self.machine.store.defrag(allocator, pass, work)
+        self.machine.store.state_mut().defrag(allocator, pass, work)
     }
 
     /// Does the periodic work that needs no gateway. `is_paused` is true during CLIENT PAUSE.
@@ -597,7 +597,7 @@ impl Group {
         let store = &self.machine.store;
         let for_expiry = self.expiry.end_round(store, time_ms) * u64::from(!is_paused);
         let is_due = (store.next_wait_end()).is_some_and(|at| at <= time_ms.max(store.time_ms()));
-        let is_due = is_due || (!is_paused && store.needs_eviction());
+        let is_due = is_due || (!is_paused && store.state().needs_eviction());
         let is_due = is_due || self.archive_needs_time(time_ms);
         let is_due = is_due || buggify::point(Point::TimeEntryUnasked);
         for _ in 0..for_expiry.max(is_due.into()) {

@@ -26,7 +26,7 @@ pub enum PeerMessage {
     DiskState(DiskState),
     /// A member tells the leader the bytes by which its data may still grow. 0 means that it is full.
     MemoryRoom(u64),
-    /// A [report](kv::Store::take_read_report) of the keys that the sender's clients have read.
+    /// A [report](kv::State::take_read_report) of the keys that the sender's clients have read.
     ReadReport(Bytes),
     /// A client of the sender asks about subscribers or other clients.
     AskSubscribers(AskSubscribers),

@@ -265,7 +265,7 @@ impl Replay {
     /// Returns true if the paused script should see more of the log before it continues. Below feature
     /// level 5, a script that never writes can end without a verdict.
     fn wants_verdict(&self) -> bool {
-        let script = self.group.store().killable_script();
+        let script = self.group.store().state().paused_script.killable();
         script.is_some_and(|it| it.is_waiting || self.unapplied.bytes < READ_AHEAD_BYTES_MAX)
     }
 

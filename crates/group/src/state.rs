@@ -193,7 +193,7 @@ impl Machine {
     pub(crate) fn raise_feature_level(&mut self, level: u32) -> bool {
         let is_higher = level > self.feature_level();
         if is_higher {
-            self.store.raise_feature_level(level);
+            self.store.state_mut().raise_feature_level(level);
         }
         is_higher
     }

@@ -51,7 +51,7 @@
 //! Hash fields expire in the same way and count towards the same limit.
 //!
 //! # Changes
-//! [`Store::record_changes`] makes a node record each write as plain commands, for replicas that run
+//! A node can record each write as plain commands in [`State::changes`], for replicas that run
 //! Redis. A row's [`Propagation`] chooses the form of these commands.
 //!
 //! # Feeds
@@ -78,17 +78,16 @@ mod system;
 mod types;
 mod work;
 
-pub use commands::cursor;
 pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, early_refusal, lookup,
     lookup_request,
 };
 pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
+pub use commands::{cursor, early_refusal};
 pub use data::Skew;
 pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
-pub use runtime::StoppedScript;
 pub use runtime::indexes::{
     Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,
     SearchJobKind, Share,
@@ -106,6 +105,7 @@ pub use runtime::{
 };
 pub use runtime::{ChangePart, Flush, LargeChange};
 pub use runtime::{Revoked, ViewLease};
+pub use runtime::{State, StoppedScript};
 pub use runtime::{error_text, routing, users};
 pub use spill::{
     FILE_BYTES as SPILL_FILE_BYTES, Fetch, FileRange, Spill, SpillDisk, SpillFigures, SpillHealth,

@@ -128,7 +128,7 @@ fn a_known_item_is_no_change() {
     replica.run("BF.ADD k a");
     let event = (kv::KeyEvent::Module("bf.add"), 0, "k".to_owned());
     assert_eq!(std::mem::take(&mut replica.effects.events), [event]);
-    replica.store.record_changes(true);
+    replica.store.state_mut().changes.set_recording(true);
     replica.expect(&[("BF.MADD k a a", "*2|:0|:0|")]);
     assert_eq!(replica.effects.events, []);
     assert_eq!(replica.store.take_changes(), Ok(Vec::new()));
@@ -259,7 +259,7 @@ fn no_damage_to_a_header_or_a_payload_causes_a_panic() {
 fn a_filter_appears_with_its_last_piece_and_a_repeated_piece_changes_nothing() {
     let source = with_large_filter();
     let (mut replica, mut copy) = (Replica::new(), Replica::new());
-    replica.store.record_changes(true);
+    replica.store.state_mut().changes.set_recording(true);
     let mut count = "0".to_owned();
     for piece in pieces_of(&dump(&source, "k"), 400_000) {
         assert_eq!(replica.run("BF.EXISTS t m0"), ":0|");
@@ -280,17 +280,17 @@ fn a_filter_appears_with_its_last_piece_and_a_repeated_piece_changes_nothing() {
 #[test]
 fn a_replica_gets_the_sizes_and_the_new_items() {
     let (mut source, mut copy) = (Replica::new(), Replica::new());
-    source.store.record_changes(true);
+    source.store.state_mut().changes.set_recording(true);
     source.run("BF.INSERT k CAPACITY 2 NONSCALING ITEMS a a b c");
     assert_eq!(
         replay(&mut source, &mut copy),
         ["DEL", "BF.LOADCHUNK", "BF.MADD"]
     );
-    assert!(source.store.has_taken_module_changes());
+    assert!(source.store.state().changes.has_taken_module());
     // RedisBloom refuses COPY.
     source.run("COPY k copied");
     assert_eq!(replay(&mut source, &mut copy), ["RESTORE"]);
-    assert!(source.store.has_taken_module_changes());
+    assert!(source.store.state().changes.has_taken_module());
     assert_eq!(digest(&copy, "copied"), digest(&source, "k"));
     assert_eq!(digest(&copy, "k"), digest(&source, "k"));
 
@@ -300,7 +300,7 @@ fn a_replica_gets_the_sizes_and_the_new_items() {
     source.run("COPY large other");
     let names = replay(&mut source, &mut copy);
     assert!((3..=10).contains(&names.len()), "{names:?}");
-    assert!(source.store.has_taken_module_changes());
+    assert!(source.store.state().changes.has_taken_module());
     assert_eq!(digest(&copy, "other"), digest(&source, "large"));
 }
 

@@ -70,7 +70,7 @@ fn compact(replica: &mut Replica) -> isize {
     let mut pass = DefragPass::default();
     loop {
         let before = pass.moved_blocks;
-        let has_more = replica.store.defrag(&Sparse, &mut pass, 1);
+        let has_more = replica.store.state_mut().defrag(&Sparse, &mut pass, 1);
         assert!(pass.moved_blocks - before <= 5, "{before}, then {pass:?}");
         if !has_more {
             return pass.moved_blocks as isize;
@@ -137,7 +137,7 @@ fn a_pass_ends_although_the_value_at_its_cursor_changes_its_type() {
         replica.run("DEL 1:");
         fill(&mut replica, lines, 1, 150);
         let hash = replica.store.state_hash();
-        pass_count += u32::from(!replica.store.defrag(&Sparse, &mut pass, 200));
+        pass_count += u32::from(!replica.store.state_mut().defrag(&Sparse, &mut pass, 200));
         assert_eq!(replica.store.state_hash(), hash);
     }
     assert!((2..60).contains(&pass_count), "{pass_count}");

@@ -82,7 +82,7 @@ proptest! {
         }
         let mut pass = kv::DefragPass::default();
         for entry in &entries {
-            second.store.defrag(&crate::defrag::Sparse, &mut pass, 300);
+            second.store.state_mut().defrag(&crate::defrag::Sparse, &mut pass, 300);
             let replies = apply(&mut first, entry);
             prop_assert_eq!(&replies, &apply(&mut second, entry));
             prop_assert_eq!(&replies, &apply(&mut elsewhere, entry));

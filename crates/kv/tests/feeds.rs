@@ -522,7 +522,7 @@ fn the_stream_is_never_evicted_and_a_full_store_takes_no_new_feed() {
             &format!("SET k v; QUORATE SET maxmemory 1 maxmemory-policy {policy}"),
         );
         replica.advance(1);
-        assert!(!replica.store.needs_eviction());
+        assert!(!replica.store.state().needs_eviction());
         assert_eq!(drain(&mut replica, "f"), "set k; evicted k;");
         assert_starts(&replica.run("QUORATE FEED CREATE other"), "-OOM");
         run_all(

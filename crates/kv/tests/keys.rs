@@ -287,15 +287,48 @@ fn the_keys_of_a_slot_are_counted_and_listed() {
     let others = (0..3_000)
         .filter(|n| kv::key_slot(format!("key{n}").as_bytes()) == slot)
         .count();
-    assert_eq!(replica.store.count_keys_in_slot(slot), 3_001 + others);
-    assert_eq!(replica.store.keys_in_slot(slot, 10).len(), 10);
-    let all = replica.store.keys_in_slot(slot, usize::MAX);
+    assert_eq!(
+        replica
+            .store
+            .state()
+            .count_keys_in_slot(slot, Default::default()),
+        3_001 + others
+    );
+    assert_eq!(
+        replica
+            .store
+            .state()
+            .keys_in_slot(slot, 10, Default::default())
+            .len(),
+        10
+    );
+    let all = replica
+        .store
+        .state()
+        .keys_in_slot(slot, usize::MAX, Default::default());
     assert_eq!(all.len(), 3_001 + others);
     assert!(all.iter().all(|key| kv::key_slot(key) == slot));
     let total: usize = (0..kv::SLOT_COUNT)
-        .map(|slot| replica.store.count_keys_in_slot(slot))
+        .map(|slot| {
+            replica
+                .store
+                .state()
+                .count_keys_in_slot(slot, Default::default())
+        })
         .sum();
     assert_eq!(total, 6_001);
-    assert_eq!(replica.store.count_keys_in_slot(kv::SLOT_COUNT), 0);
-    assert!(replica.store.keys_in_slot(u16::MAX, 10).is_empty());
+    assert_eq!(
+        replica
+            .store
+            .state()
+            .count_keys_in_slot(kv::SLOT_COUNT, Default::default()),
+        0
+    );
+    assert!(
+        replica
+            .store
+            .state()
+            .keys_in_slot(u16::MAX, 10, Default::default())
+            .is_empty()
+    );
 }

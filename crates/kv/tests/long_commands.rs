@@ -274,7 +274,7 @@ fn a_script_is_killed_within_a_read_but_not_within_a_write() {
         let args = [command.as_bytes(), source.as_bytes(), b"0"];
         replica.store.begin_turn(100);
         assert_eq!(replica.execute_for_a_turn(&args).1, ReadOutcome::Paused);
-        assert_eq!(replica.store.kill_script(false), kill);
+        assert_eq!(replica.store.state().paused_script.kill(false), kill);
         assert!(replica.run_in_entry(&args).starts_with(reply));
         assert!(!replica.store.is_paused());
     }

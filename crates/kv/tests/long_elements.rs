@@ -174,13 +174,13 @@ fn a_full_node_moves_a_long_job_without_a_copy() {
     ] {
         let args = Vec::from_iter(line.split(' ').map(str::as_bytes));
         let (spec, meter) = (crate::support::spec_of(&args), Meter::start());
-        let charged_bytes = replica.store.charged_bytes();
+        let charged_bytes = replica.store.state().work().charged_bytes();
         replica.begin_entry();
         let out = &mut resp::Encoder::discard(resp::Protocol::Resp2);
         let outcome = (replica.store).write(spec, 0, &args, &mut replica.effects, out);
         assert_eq!(outcome, kv::WriteOutcome::Done, "{line}");
         assert!(meter.peak_bytes() < MIB / 4, "{line}");
-        assert!(replica.store.charged_bytes() - charged_bytes < 1_000);
+        assert!(replica.store.state().work().charged_bytes() - charged_bytes < 1_000);
     }
     replica.expect(&[("LINDEX jobs 0", "$1|a|"), ("LLEN jobs", ":2|")]);
     replica.expect(&[("LLEN busy", ":1|"), ("EXISTS new", ":0|")]);

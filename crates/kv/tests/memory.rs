@@ -165,7 +165,7 @@ fn volatile_policies_evict_only_keys_with_a_time_to_live() {
         ]);
         assert!(policy != "volatile-ttl" || evicted(&replica) == ["a", "b"]);
         assert_eq!(replica.store.stats().evicted_keys, 2);
-        assert!(!replica.store.needs_eviction());
+        assert!(!replica.store.state().needs_eviction());
     }
 }
 
@@ -201,7 +201,7 @@ fn an_entry_evicts_a_bounded_number_of_keys_and_writes_are_refused_meanwhile_bel
     }
     limit(&mut replica, 10_000, "allkeys-random");
     assert!(evicted(&replica).len() < EVICT_PER_ENTRY_MAX + 10);
-    assert!(replica.store.needs_eviction());
+    assert!(replica.store.state().needs_eviction());
     replica.expect(&[("SET k v", OOM)]);
     assert_eq!(replica.store.take_expired().len(), EVICT_PER_ENTRY_MAX);
     replica.expect(&[("SET k v", "+OK|")]);
@@ -236,7 +236,7 @@ fn a_cache_refuses_nothing_while_it_evicts_down_to_a_lowered_limit() {
         }
         limit(&mut replica, maxmemory, policy);
         let (mut loaded, mut entry_count) = (replica.reloaded(), 0);
-        while replica.store.needs_eviction() {
+        while replica.store.state().needs_eviction() {
             assert!(!replica.store.stays_full(), "{policy}");
             let (before, evicted) = (
                 replica.store.data_bytes(),
@@ -286,7 +286,7 @@ fn a_lowered_limit_refuses_writes_once_eviction_can_do_no_more() {
         limit(&mut replica, 10_000, "volatile-ttl");
         replica.expect(&[("SET k v", "+OK|")]);
         limit(&mut replica, 10_000, policy);
-        while replica.store.needs_eviction() {
+        while replica.store.state().needs_eviction() {
             replica.begin_entry();
         }
         assert!(replica.store.stays_full(), "{policy}");
@@ -315,16 +315,16 @@ fn a_write_that_displaces_thousands_of_keys_refuses_no_later_one_from_level_7() 
 fn growth_uses_up_the_room_and_deletions_do_not_enlarge_it() {
     let mut replica = Replica::new();
     replica.run("SETRANGE old 4999 x");
-    assert_eq!(replica.store.memory_room(), None);
+    assert_eq!(replica.store.state().memory_room(), None);
     assert_eq!(report_room(&mut replica, 10_000), "+OK|");
     assert_eq!(replica.store.total_key_count(), 1);
     replica.run("SETRANGE k 918 x");
-    assert_eq!(replica.store.memory_room(), Some(9_000));
-    assert_eq!(replica.reloaded().store.memory_room(), Some(9_000));
+    assert_eq!(replica.store.state().memory_room(), Some(9_000));
+    assert_eq!(replica.reloaded().store.state().memory_room(), Some(9_000));
     replica.run("DEL k old");
-    assert_eq!(replica.store.memory_room(), Some(10_000));
+    assert_eq!(replica.store.state().memory_room(), Some(10_000));
     report_room(&mut replica, MemoryRoom::UNLIMITED_BYTES);
-    assert_eq!(replica.reloaded().store.memory_room(), None);
+    assert_eq!(replica.reloaded().store.state().memory_room(), None);
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn neither_a_client_nor_an_older_level_sets_the_room() {
     assert!(reply.starts_with("-ERR Unknown option"), "{reply}");
     replica.store.set_feature_level(4);
     assert!(report_room(&mut replica, 0).starts_with("-ERR Unknown option"));
-    assert_eq!(replica.store.memory_room(), None);
+    assert_eq!(replica.store.state().memory_room(), None);
 }
 
 #[test]
@@ -354,7 +354,7 @@ fn a_store_without_room_refuses_growth_and_evicts_nothing() {
         let reply = replica.run_args(&[b"EVAL", script.as_bytes(), b"0"]);
         assert!(reply.starts_with("-OOM a node of the cluster"), "{reply}");
     }
-    assert!(!replica.store.needs_eviction() && evicted(&replica).is_empty());
+    assert!(!replica.store.state().needs_eviction() && evicted(&replica).is_empty());
     report_room(&mut replica, 1_000);
     replica.expect(&[("SET k v", "+OK|")]);
 }
@@ -382,7 +382,7 @@ fn a_relief_evicts_by_the_policy_and_refuses_nothing() {
         }
         assert_eq!(replica.run("DBSIZE"), if evicts { ":4|" } else { ":20|" });
         order_relief(&mut replica, None);
-        assert_eq!(replica.reloaded().store.relief(), Relief::default());
+        assert_eq!(replica.reloaded().store.state().relief(), Relief::default());
     }
 }
 
@@ -396,7 +396,7 @@ fn neither_a_client_nor_an_older_level_orders_a_relief() {
     );
     replica.store.set_feature_level(6);
     assert!(order_relief(&mut replica, Some(0)).starts_with("-ERR Unknown option"));
-    assert_eq!(replica.store.relief(), Relief::default());
+    assert_eq!(replica.store.state().relief(), Relief::default());
 }
 
 #[test]

@@ -30,7 +30,10 @@ fn at(log_ms: u64) -> Replica {
     let mut replica = Replica::new();
     replica.time_ms = log_ms;
     replica.begin_entry();
-    replica.store.set_skew(Skew::between(log_ms, WALL_MS));
+    replica
+        .store
+        .state_mut()
+        .set_skew(Skew::between(log_ms, WALL_MS));
     replica
 }
 
@@ -66,8 +69,8 @@ fn exported(replica: &Replica) -> String {
 fn replies_replicas_and_files_show_no_skew() {
     let [plain, lagging, ahead] = LOG_TIMES_MS.map(|log_ms| {
         let mut replica = at(log_ms);
-        replica.store.record_changes(true);
-        replica.store.record_field_times(true);
+        replica.store.state_mut().changes.set_recording(true);
+        replica.store.state_mut().changes.set_field_times(true);
         let mut seen = run_commands(&mut replica);
         let changes = replica.store.take_changes().expect("they are few");
         seen.push(changes.escape_ascii().to_string());
@@ -124,13 +127,18 @@ fn the_time_of_scripts_goes_back_with_the_clocks_and_an_ended_skew_leaves_no_rec
     let (mut replica, time) = (at(WALL_MS), "EVAL return(redis.call('time')[1]) 0");
     let sizes = |it: &Replica| (it.store.total_key_count(), it.store.data_bytes());
     let before = (sizes(&replica), replica.store.state_hash());
-    replica.store.set_skew(Skew::between(WALL_MS, 5));
+    replica
+        .store
+        .state_mut()
+        .set_skew(Skew::between(WALL_MS, 5));
     assert_eq!(sizes(&replica), before.0);
     assert_ne!(replica.store.state_hash(), before.1);
-    replica.store.set_skew(Skew::default());
+    replica.store.state_mut().set_skew(Skew::default());
     assert_eq!((sizes(&replica), replica.store.state_hash()), before);
 
     assert_eq!(replica.run(time), "$10|1700000000|");
-    (replica.store).set_skew(Skew::between(WALL_MS, WALL_MS - 3_600_000));
+    (replica.store)
+        .state_mut()
+        .set_skew(Skew::between(WALL_MS, WALL_MS - 3_600_000));
     assert_eq!(replica.run(time), "$10|1699996400|");
 }

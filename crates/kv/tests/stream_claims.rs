@@ -24,13 +24,16 @@ fn with_pending(level: u32, count: usize) -> Replica {
 
 /// Returns the reply, the steps and the bytes of a write.
 fn charged(replica: &mut Replica, line: &str) -> (String, u64, u64) {
-    let (steps, bytes) = (replica.store.applied_steps(), replica.store.charged_bytes());
+    let (steps, bytes) = (
+        replica.store.applied_steps(),
+        replica.store.state().work().charged_bytes(),
+    );
     let reply = replica.run(line);
     let store = &replica.store;
     (
         reply,
         store.applied_steps() - steps,
-        store.charged_bytes() - bytes,
+        store.state().work().charged_bytes() - bytes,
     )
 }
 

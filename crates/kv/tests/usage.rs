@@ -10,7 +10,10 @@ fn with_policy(policy: &str) -> Replica {
     let mut replica = Replica::new();
     let line = format!("QUORATE SET maxmemory-policy {policy}");
     assert_eq!(replica.run(&line), "+OK|");
-    assert_eq!(replica.store.take_read_report(replica.time_ms), None);
+    assert_eq!(
+        replica.store.state().take_read_report(replica.time_ms),
+        None
+    );
     replica
 }
 
@@ -160,7 +163,7 @@ fn restore_takes_the_option_of_the_policy() {
 fn a_node_that_has_just_started_calls_no_key_idle() {
     let mut replica = with_ten_keys("allkeys-lru").reloaded();
     replica.advance(60_000);
-    replica.store.take_read_report(replica.time_ms);
+    replica.store.state().take_read_report(replica.time_ms);
     replica.advance(2_000);
     assert_eq!(number(&mut replica, "OBJECT IDLETIME k0"), 2);
 }
@@ -318,14 +321,17 @@ fn the_long_list_of_a_burst_shrinks_after_it() {
 fn a_report_carries_reads_to_another_replica_and_any_bytes_are_safe() {
     let (mut reader, mut other) = (with_ten_keys("allkeys-lru"), with_ten_keys("allkeys-lru"));
     reader.run("MGET k1 nosuch");
-    let report = reader.store.take_read_report(reader.time_ms);
-    other.store.merge_read_report(&report.expect("a read"));
-    other.store.merge_read_report(&[0; 25]);
-    other.store.merge_read_report(&[0xFF; 25]);
+    let report = reader.store.state().take_read_report(reader.time_ms);
+    other
+        .store
+        .state()
+        .merge_read_report(&report.expect("a read"));
+    other.store.state().merge_read_report(&[0; 25]);
+    other.store.state().merge_read_report(&[0xFF; 25]);
     other.expect(&[("OBJECT IDLETIME k0", ":1|"), ("OBJECT IDLETIME k1", ":0|")]);
     // Every replica runs this read itself.
     reader.run("EVAL return(redis.call('get','k2')) 0");
-    assert_eq!(reader.store.take_read_report(reader.time_ms), None);
+    assert_eq!(reader.store.state().take_read_report(reader.time_ms), None);
 }
 
 #[test]
@@ -352,7 +358,7 @@ fn another_policy_leaves_no_trace_of_the_victims() {
     for replica in [&mut replica, &mut other] {
         replica.run("QUORATE SET maxmemory-policy allkeys-random");
         apply(replica, &change);
-        assert!(!replica.store.notes_use());
+        assert!(!replica.store.state().notes_use());
     }
     assert_eq!(replica.store.state_hash(), other.store.state_hash());
     assert_eq!(evict(&mut replica, 3).len(), 3);
@@ -538,7 +544,7 @@ fn lrm_evicts_in_the_order_of_writes_and_ignores_reads() {
         lead(&mut replica, &mut VictimChooser::default(), 100);
         replica.expect(&[("APPEND k2 w", ":2|"), ("EXPIRE k3 999", ":1|")]);
         replica.expect(&[("TOUCH k0 k1 k4", ":3|"), ("SET k4 w NX", "$-1|")]);
-        assert!(!replica.store.notes_use());
+        assert!(!replica.store.state().notes_use());
         // A snapshot keeps the policy and the order. The last victims come from samples.
         let mut other = replica.reloaded();
         let order = ["k0", "k1", "k4", "k5", "k6", "k7", "k8", "k9", "k2"];

@@ -144,7 +144,10 @@ fn an_older_level_keeps_no_record_and_its_watches_outlast_the_rise() {
     replica.run("DEL k");
     assert!(seen == 0 && replica.store.holds_watch(0, b"k", seen));
     assert_eq!(replica.store.setting_text(&kv::PIPELINE_ORDER), "wakes");
-    replica.store.raise_feature_level(levels::DELETIONS);
+    replica
+        .store
+        .state_mut()
+        .raise_feature_level(levels::DELETIONS);
     assert!(replica.store.holds_watch(0, b"k", seen));
     assert!(
         replica

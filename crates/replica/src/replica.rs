@@ -145,7 +145,9 @@ impl Replica {
             PeerMessage::StateHash(told) => self.group.on_state_hash(from, told),
             PeerMessage::DiskState(state) => self.group.on_disk_state(from, state),
             PeerMessage::MemoryRoom(bytes) => self.group.on_room(from, bytes),
-            PeerMessage::ReadReport(report) => self.group.store().merge_read_report(&report),
+            PeerMessage::ReadReport(report) => {
+                self.group.store().state().merge_read_report(&report)
+            }
             PeerMessage::ArchiveReport(report) => self.group.on_archive_report(from, &report),
             PeerMessage::AskSubscribers(ask) => self.node().on_ask_subscribers(from, &ask),
             PeerMessage::Subscribers(answer) => self.node().on_subscribers(from, &answer),

@@ -304,6 +304,7 @@ fn producers_wait_while_a_member_frees_memory_and_deletions_do_not() {
             .replica(leader)
             .group()
             .store()
+            .state()
             .relief()
             .holds_producers
     );

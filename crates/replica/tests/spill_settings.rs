@@ -296,12 +296,12 @@ fn a_replay_spills_before_it_reaches_the_switch_and_the_state_decides_afterwards
         machines.total_bytes[id as usize - 1] = SMALL;
         let has_overflowed = (0..300).any(|_| {
             machines.run_turn();
-            machines.store(id).overflows()
+            machines.store(id).state().overflows()
         });
         assert!(has_overflowed);
         machines.run_ms(3_000);
         let store = machines.store(id);
-        assert!(!store.overflows() && !store.is_catching_up());
+        assert!(!store.state().overflows() && !store.is_catching_up());
         assert_eq!(store.spills(), word == "yes");
         assert!(store.spilled_bytes() > SMALL);
         let leader = machines.world.leader();

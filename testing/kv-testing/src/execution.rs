@@ -59,7 +59,8 @@ pub fn execute_with(
         replica.begin_entry();
     }
     let store = &mut replica.store;
-    let (steps_before, bytes_before) = (store.applied_steps(), store.charged_bytes());
+    let (steps_before, bytes_before) =
+        (store.applied_steps(), store.state().work().charged_bytes());
     if mode == Mode::InTransaction {
         store.begin_transaction();
     }
@@ -89,16 +90,17 @@ pub fn execute_with(
                 }
             };
         });
-        if store.killable_script().is_some() {
-            store.decide_script(Verdict::Proceed);
+        if store.state().paused_script.killable().is_some() {
+            store.state().paused_script.decide(Verdict::Proceed);
         }
         if outcome == WriteOutcome::Done && mode == Mode::InTransaction && !is_ending {
             (outcome, is_ending) = (WriteOutcome::Paused, true);
         }
     }
-    execution.stop = (outcome == WriteOutcome::Stopped).then(|| store.take_stop_error());
+    execution.stop =
+        (outcome == WriteOutcome::Stopped).then(|| store.state().work().take_stop_error());
     execution.steps += store.applied_steps() - steps_before;
-    execution.bytes = store.charged_bytes() - bytes_before;
+    execution.bytes = store.state().work().charged_bytes() - bytes_before;
     execution
 }
 

@@ -158,7 +158,7 @@ pub fn prepare(fixture: &mut Fixture, request: &Request) {
     fixture.reset_for(request);
     if spec_of(&request.args()).is_write() && request.bytes().is_multiple_of(3) {
         fixture.add_feed();
-        fixture.store().record_changes(true);
+        fixture.store().state_mut().changes.set_recording(true);
     }
 }
 
@@ -170,7 +170,7 @@ fn run(fixture: &mut Fixture, request: &Request, around: &mut dyn FnMut(&mut dyn
         around(turn);
     });
     assert_eq!(turn_count, 1, "{request}");
-    fixture.store().record_changes(false);
+    fixture.store().state_mut().changes.set_recording(false);
     done.steps
 }
 

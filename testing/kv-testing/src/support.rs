@@ -218,7 +218,7 @@ impl Replica {
             if outcome == ReadOutcome::Stopped {
                 let error = match self.sequel.take() {
                     Some(kv::Sequel::Error(error)) => error,
-                    _ => self.store.take_stop_error(),
+                    _ => self.store.state().work().take_stop_error(),
                 };
                 return (format!("-{error}|"), ReadOutcome::Done);
             }
@@ -229,8 +229,11 @@ impl Replica {
             while self.store.spill().read_next() {}
             if self.store.paused_command().is_some() {
                 assert_eq!(part, "", "the script {args:?} pauses without a reply");
-                if self.store.killable_script().is_some() {
-                    self.store.decide_script(kv::Verdict::Proceed);
+                if self.store.state().paused_script.killable().is_some() {
+                    self.store
+                        .state()
+                        .paused_script
+                        .decide(kv::Verdict::Proceed);
                     self.verdicts += 1;
                 }
             }

@@ -177,7 +177,7 @@ impl Auditor<'_> {
         {
             return;
         }
-        let (user, flushes) = store.script_flushes();
+        let (user, flushes) = store.state().script_flushes();
         let user = text(
             store
                 .users()

@@ -350,7 +350,8 @@ impl Blocking<'_> {
         }
         let quiet_ms_max = self.config.election_timeout_ms * 2;
         let waiting = group.store().waiting_gateways();
-        for gateway in BTreeSet::from_iter(waiting.chain(group.store().subscriber_gateways())) {
+        for gateway in BTreeSet::from_iter(waiting.chain(group.store().state().subscribers.nodes()))
+        {
             let is_silent = match group.members().get(&NodeId(gateway)) {
                 Some(member) => member.quiet_ms >= quiet_ms_max,
                 None if is_relay(NodeId(gateway)) => {

@@ -56,7 +56,10 @@ impl StreamWaits {
 
     /// Returns the borrowed keys that waits keep, if a report of them is due.
     pub(crate) fn take_report(&mut self, store: &Store, now_us: u64) -> Vec<Vec<u8>> {
-        if self.joint.is_empty() || !store.has_loans() || now_us < self.reported_us + REPORT_US {
+        if self.joint.is_empty()
+            || !store.state().loans.is_in_use()
+            || now_us < self.reported_us + REPORT_US
+        {
             return Vec::new();
         }
         self.reported_us = now_us;

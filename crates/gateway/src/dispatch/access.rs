@@ -94,7 +94,8 @@ impl Node<'_> {
         }
         let denial = (store.users().by_id(connection.login.user())).and_then(|user| {
             store
-                .check_user_in(user, spec, connection.queued_db(), args)
+                .state()
+                .check_user(user, spec, connection.queued_db(), args)
                 .err()
         });
         let (round, connected_us) = (connection.login.round(), connection.connected_us);

@@ -402,7 +402,7 @@ impl Node<'_> {
         };
         let mut queue = Reader::new(connection.multi().map_or(&[], |it| &it.commands));
         let is_denied =
-            |spec, db, args: &[&[u8]]| store.check_user_in(user, spec, db, args).is_err();
+            |spec, db, args: &[&[u8]]| store.state().check_user(user, spec, db, args).is_err();
         is_denied(spec, connection.db(), args)
             || std::iter::from_fn(|| queue.command().ok()).any(|it| {
                 (COMMANDS.by_id(it.id)).is_some_and(|spec| is_denied(spec, it.db, &it.args))

@@ -28,7 +28,7 @@ impl VictimWriter {
     ) {
         report_reads(group, messages);
         let store = group.store();
-        if !store.lists_victims() || !group.raft().is_leader() {
+        if !store.state().lists_victims() || !group.raft().is_leader() {
             self.chooser = VictimChooser::default();
             return;
         }
@@ -50,7 +50,7 @@ impl VictimWriter {
 /// Reports the reads of the last tick to every member, not only to the leader. So each can answer
 /// OBJECT IDLETIME, and a new leader knows the hot keys.
 fn report_reads(group: &Group, messages: &mut Vec<(NodeId, PeerMessage)>) {
-    let Some(report) = group.store().take_read_report(group.due_ms()) else {
+    let Some(report) = group.store().state().take_read_report(group.due_ms()) else {
         return;
     };
     // The policies need feature level 5, at which every member knows the message.

@@ -52,7 +52,7 @@ impl Node<'_> {
         if owns_common_state(self.group) {
             self.offer_requirepass();
             self.offer_files();
-        } else if !store.shards().is_first() && store.common_version() != 0 {
+        } else if !store.shards().is_first() && store.state().common_version() != 0 {
             self.gateway.access.sources.pass_over(store.users());
         }
         let has_changed = std::mem::take(&mut self.gateway.access.has_changed);

@@ -36,7 +36,9 @@ impl Runner<'_> {
         {
             self.stamp_read(store);
         }
-        let verdict = store.authorize_in(user, spec, command.db, &command.args);
+        let verdict = store
+            .state()
+            .authorize(user, spec, command.db, &command.args);
         verdict
             .map_err(|denial| self.refuse(command, &denial))
             .is_ok()

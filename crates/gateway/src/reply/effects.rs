@@ -85,7 +85,7 @@ impl Observer for Gateway {
         self.access.has_changed = true;
         self.watchers.pubsub.backlog.forget();
         // Every replica finds these effects, and finds them again at each start. Only the batch's sender records them.
-        let changes = group.store().take_user_changes();
+        let changes = group.store().state().take_user_changes();
         if self.audit.is_own_batch() {
             changes.iter().for_each(|it| self.auditor().record_user(it));
         }

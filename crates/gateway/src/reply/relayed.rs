@@ -119,7 +119,9 @@ impl Node<'_> {
         let (store, connection) = (self.group.store(), self.connection(client));
         let user = store.users().by_id(connection.login.user())?;
         let denial =
-            store.check_user_in(user, COMMANDS.by_id(command.id)?, command.db, &command.args);
+            store
+                .state()
+                .check_user(user, COMMANDS.by_id(command.id)?, command.db, &command.args);
         Some(denial.err()?.error(Context::Transaction))
     }
 }

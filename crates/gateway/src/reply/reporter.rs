@@ -121,7 +121,7 @@ impl<'a> Reporter<'a> {
         }
         if gateway.audit.is_on() && gateway.audit.is_own_batch() && !has_missed {
             // These remain if the lane's session has ended meanwhile.
-            gateway.audit.lost_count += store.take_script_denials().len() as u64;
+            gateway.audit.lost_count += store.state().take_script_denials().len() as u64;
         }
         if is_of_script {
             recorder.out[recorder.command_start] = relay::SCRIPT_ERROR;
@@ -269,13 +269,13 @@ impl Sink for Reporter<'_> {
         let error = match outcome {
             WriteOutcome::Paused => return,
             WriteOutcome::Done => None,
-            WriteOutcome::Stopped => Some(store.take_stop_error()),
+            WriteOutcome::Stopped => Some(store.state().work().take_stop_error()),
         };
         if let Some(error) = &error {
             recorder.fail_command(error.as_bytes());
         }
         self.after_command(store, command);
-        if !store.script_flushes().1.is_empty()
+        if !store.state().script_flushes().1.is_empty()
             && self.gateway.audit.is_own_batch()
             && error.is_none()
         {

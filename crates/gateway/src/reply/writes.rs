@@ -164,7 +164,8 @@ impl Sink for Runner<'_> {
             .time_write(group, command, outcome, self.client);
         let start = self.write_start;
         self.partial.is_cut |= is_cut;
-        let error = (outcome == WriteOutcome::Stopped).then(|| group.store().take_stop_error());
+        let error = (outcome == WriteOutcome::Stopped)
+            .then(|| group.store().state().work().take_stop_error());
         if let Some(error) = &error {
             self.drop_command_reply(start);
             self.encoder().error(error);
@@ -176,7 +177,7 @@ impl Sink for Runner<'_> {
                 self.is_silent,
             );
             self.count(group, command, (start, error.is_some()));
-            if !group.store().script_flushes().1.is_empty() && error.is_none() {
+            if !group.store().state().script_flushes().1.is_empty() && error.is_none() {
                 self.audit_script(group, command);
             }
         }

@@ -151,13 +151,17 @@ impl Node<'_> {
             Some(now) if now.token == sent.expected => {}
             _ => return Some(StepOutcome::Outdated),
         }
-        if let Some(reason) = store.step_failure(sent.source, sent.token) {
+        if let Some(reason) = store
+            .state()
+            .following
+            .step_failure(sent.source, sent.token)
+        {
             return Some(StepOutcome::Failed(reason.to_owned()));
         }
         let has_left = outbox.last_applied() >= sent.sequence_max || outbox.unapplied_bytes() == 0;
         // A full store skips a transaction that can add data.
         (has_left && !is_within_entry).then(|| match store.stays_full() {
-            true => StepOutcome::Failed(store.memory_error().to_owned()),
+            true => StepOutcome::Failed(store.state().memory_error().to_owned()),
             false => StepOutcome::Lost,
         })
     }

@@ -10,7 +10,7 @@ impl Node<'_> {
     #[inline]
     pub fn report_subscribers(&mut self) -> bool {
         let own = self.gateway.config.node.0;
-        let stored_count = self.group.store().subscribed_name_count(own);
+        let stored_count = self.group.store().state().subscribers.name_count(own);
         let (gateway, store) = (&mut *self.gateway, self.group.store());
         !gateway.watchers.pubsub.reported.is_settled(stored_count)
             && !(gateway.sharded).may_miss_messages(store, &gateway.watchers, gateway.now.mono_us)

@@ -73,7 +73,7 @@ fn judge<'a>(
     let commands = Vec::from_iter(commands);
     let keys = || watches.iter().map(|(database, key, _)| (*database, *key));
     let error = match joined_need(store, keys(), commands.iter()) {
-        Ok(Need::Slot(slot)) if store.has_loans_in(slot) => {
+        Ok(Need::Slot(slot)) if store.state().loans.touches(slot) => {
             reach_error(store, keys(), &commands, is_relayed)
         }
         Ok(need) => store.need_error(need),

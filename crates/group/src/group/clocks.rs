@@ -53,7 +53,7 @@ impl Group {
             return;
         }
         let voters = &self.raft.conf().voters;
-        clock.set_skew(self.machine.store.skew());
+        clock.set_skew(self.machine.store.state().skew());
         clock.decide(voters, last_ms);
         self.propose_skew(true);
     }
@@ -71,7 +71,7 @@ impl Group {
         } else {
             store.time_ms()
         });
-        clock.set_skew(store.skew());
+        clock.set_skew(store.state().skew());
         // A follower may have applied an old value of the setting.
         let has_jumped =
             self.raft.is_leader() && clock.catch_up(voters, store.setting(&CLOCK_LAG_MAX));
@@ -114,7 +114,7 @@ impl Group {
     /// Applies an entry that advances the log's time. Its payload is empty, or the new skew.
     pub(crate) fn apply_time_entry(&mut self, payload: &[u8]) {
         if let Some(skew) = Skew::decode(payload) {
-            self.machine.store.set_skew(skew);
+            self.machine.store.state_mut().set_skew(skew);
             self.log_clock.set_skew(skew);
         }
     }

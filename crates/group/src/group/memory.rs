@@ -93,7 +93,7 @@ impl Group {
     /// Does a step of freeing old values, if the memory waits for that.
     #[inline]
     pub fn free_passed_values(&mut self) {
-        if self.machine.store.is_freeing_passed_values() {
+        if self.machine.store.state().is_settling_hurried() {
             self.machine.store.tidy();
         }
     }
@@ -153,7 +153,7 @@ impl Group {
     /// room between two of them.
     pub fn wants_memory_sample(&self) -> bool {
         let have_indexes_worked = self.store().have_indexes_worked();
-        self.store().has_used_half_allowance()
+        self.store().state().allowance.is_half_used()
             || (self.memories.control).wants_sample(&self.situation(), have_indexes_worked)
     }
 
@@ -203,7 +203,7 @@ impl Group {
     /// Returns true if not even the rest of an entry may be applied, because it would copy more for views.
     #[inline]
     pub fn waits_for_views(&self) -> bool {
-        self.memories.conduct.view_wait.is_some() || self.store().has_used_allowance()
+        self.memories.conduct.view_wait.is_some() || self.store().state().allowance.is_used()
     }
 
     /// Returns true if that wait lasts for as long as the views advance.
@@ -298,7 +298,10 @@ impl Group {
             self.raft.release_cache();
         }
         let store = &mut self.machine.store;
-        store.allow_copies(self.memories.allocator, chores.allowance_bytes);
+        store
+            .state_mut()
+            .allowance
+            .renew(self.memories.allocator, chores.allowance_bytes);
         let has_revoked = match chores.revocation.filter(|_| self.memories.may_revoke_views) {
             Some(Revocation::Stalled) => store.revoke_stalled_views(),
             Some(Revocation::All) => store.revoke_views(None),
@@ -311,7 +314,7 @@ impl Group {
             );
         }
         if chores.frees_passed_values {
-            store.free_passed_values();
+            store.state_mut().hurry_settling();
         }
         if chores.unloads_changed_indexes {
             store.unload_changed_indexes();
@@ -349,12 +352,12 @@ impl Group {
             snapshot_index: self.compaction.last().map(|it| it.last.index),
             lags_on_full_disk: self.lags_on_full_disk(),
             data_bytes: store.data_bytes(),
-            evictable_bytes: store.evictable_bytes(),
+            evictable_bytes: store.state().evictable_bytes(),
             maxmemory: store.setting(&MAXMEMORY),
             spills: store.spills(),
-            room: store.measured_room(),
-            relief: store.relief(),
-            spill_room: store.spill_room(),
+            room: store.state().measured_room(),
+            relief: store.state().relief(),
+            spill_room: store.state().spill_room(),
         }
     }
 
@@ -365,7 +368,7 @@ impl Group {
         let writes_snapshot = view.is_some_and(|it| it.is_held() && !it.is_revoked());
         ViewReadings {
             exist: store.keeps_old_values(),
-            passed_bytes: store.passed_bytes(),
+            passed_bytes: store.state().views.passed_bytes(),
             purpose: if builds_index || (writes_snapshot && self.compaction.is_needed()) {
                 Purpose::Needed
             } else if writes_snapshot {
@@ -373,7 +376,7 @@ impl Group {
             } else {
                 Purpose::Reader
             },
-            has_used_allowance: store.has_used_allowance(),
+            has_used_allowance: store.state().allowance.is_used(),
         }
     }
 
@@ -396,7 +399,7 @@ impl Group {
             held_bytes,
             is_compacting,
             views: self.view_readings(indexes.building_count > 0),
-            filled_bytes_min: store.filled_bytes_min(),
+            filled_bytes_min: store.state().filled_bytes_min(),
             longest_element_bytes: store.longest_element_bytes(),
             index_bytes: indexes.bytes,
             wanted_bytes: indexes.wanted_bytes,

@@ -90,9 +90,7 @@ impl Group {
         let (from, to) = (self.consensus.applied.0, meta.last.index.0);
         tracing::info!(from, to, bytes, "caught up by a snapshot");
         let mut machine = machine.with_commands(self.machine.store.commands());
-        machine.store.continue_stats(self.machine.store.stats());
-        machine.store.continue_loan_counts(&self.machine.store);
-        machine.store.continue_searches(&self.machine.store);
+        machine.store.continue_from(&self.machine.store);
         let retired = std::mem::replace(&mut self.machine, machine);
         self.keys = Keys::Present;
         self.failover.loads_snapshot = false;

@@ -33,7 +33,7 @@ pub(super) struct Verdicts {
 impl Group {
     /// Returns true if the paused script can do nothing until its verdict is committed.
     pub fn awaits_verdict(&self) -> bool {
-        let script = self.machine.store.killable_script();
+        let script = self.machine.store.state().paused_script.killable();
         script.is_some_and(|script| script.is_waiting)
     }
 
@@ -74,10 +74,10 @@ impl Group {
     /// Gives the paused script its verdict, if one of these committed entries states it.
     pub fn deliver_verdict<'a>(&self, mut unapplied: impl Iterator<Item = &'a Entry>) {
         let store = &self.machine.store;
-        if let Some(script) = store.killable_script()
+        if let Some(script) = store.state().paused_script.killable()
             && let Some(verdict) = unapplied.find_map(|entry| verdict_on(script.id, entry))
         {
-            store.decide_script(verdict);
+            store.state().paused_script.decide(verdict);
         }
     }
 }

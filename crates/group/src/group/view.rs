@@ -92,7 +92,7 @@ impl Group {
     /// until the log's time is known; such keys are then rechecked in the log.
     #[inline]
     pub fn due_ms(&self) -> u64 {
-        let by_wall_ms = || self.machine.store.skew().to_log(self.now.wall_ms);
+        let by_wall_ms = || self.machine.store.state().skew().to_log(self.now.wall_ms);
         self.log_clock.time_ms().unwrap_or_else(by_wall_ms)
     }
 

@@ -164,7 +164,7 @@ impl LoadedSnapshot {
 
     /// Removes users and passwords, and returns the state for writing.
     pub fn without_users(mut self) -> Snapshot {
-        self.machine.store.remove_users();
+        self.machine.store.state_mut().remove_users();
         self.freeze()
     }
 

@@ -54,7 +54,7 @@ pub trait Allocator: Debug + Sync + RefUnwindSafe {
     fn purge(&self);
 }
 
-/// The progress of one walk over all data. See [`Store::defrag`](crate::Store::defrag).
+/// The progress of one walk over all data. See [`State::defrag`](crate::State::defrag).
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct DefragPass {

@@ -1,4 +1,4 @@
-//! The memory that writes may take before the node samples its memory again. See [`Store::allow_copies`](crate::Store::allow_copies).
+//! The memory that writes may take before the node samples its memory again.
 
 use std::cell::Cell;
 
@@ -7,7 +7,7 @@ use buggify::Point;
 use crate::data::Allocator;
 
 #[derive(Debug, Default)]
-pub(crate) struct Allowance {
+pub struct Allowance {
     /// `None` until the node has sampled its memory.
     grant: Cell<Option<Grant>>,
     /// True during a turn in which writes may copy shared data.
@@ -24,7 +24,9 @@ struct Grant {
 }
 
 impl Allowance {
-    pub(crate) fn renew(&self, allocator: Option<&'static dyn Allocator>, bytes: u64) {
+    /// Lets the writes that share data take this many bytes more than this thread has now. Without an allocator, they
+    /// have no limit.
+    pub fn renew(&self, allocator: Option<&'static dyn Allocator>, bytes: u64) {
         self.grant.set(Some(Grant {
             allocator,
             start_bytes: allocator.map_or(0, Allocator::thread_bytes),
@@ -52,13 +54,14 @@ impl Allowance {
         self.is_used.get()
     }
 
-    /// Returns true if a check has failed since the last grant.
+    /// Returns true if no write may begin or go on before the next [`Allowance::renew`].
     #[inline]
-    pub(crate) fn is_used(&self) -> bool {
+    pub fn is_used(&self) -> bool {
         self.is_used.get()
     }
 
-    pub(crate) fn is_half_used(&self) -> bool {
+    /// Returns true if the next allowance is due, so that the writes need not wait for it.
+    pub fn is_half_used(&self) -> bool {
         let grant = self.grant.get().filter(|_| self.is_in_force.get());
         self.is_used() || grant.is_some_and(|it| it.taken_bytes() > it.bytes / 2)
     }

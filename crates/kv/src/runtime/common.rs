@@ -12,8 +12,9 @@ use crate::system::tables;
 const COPY_KEPT_MS: u64 = 60_000;
 
 impl State {
-    /// Returns 0 in an unsharded cluster, and on a shard that does not know the users yet.
-    pub(crate) fn common_version(&self) -> u64 {
+    /// Returns the version of the users, functions and settings. It is 0 in an unsharded cluster, and on a
+    /// shard that does not know them yet.
+    pub fn common_version(&self) -> u64 {
         tables::COMMON_VERSION.get(self.system(), &()).unwrap_or(0)
     }
 

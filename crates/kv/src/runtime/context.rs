@@ -109,7 +109,7 @@ pub enum WriteOutcome {
     /// next turn. Execute nothing else until it is done.
     Paused,
     /// The write has exceeded its budget and is undone, with its whole transaction. Skip the rest of
-    /// that transaction. [`Store::take_stop_error`](crate::Store::take_stop_error) replaces the reply.
+    /// that transaction. The error of `Work::take_stop_error` replaces the reply.
     Stopped,
 }
 

@@ -16,7 +16,7 @@ pub(crate) const LOADING: &str =
 
 /// A copy of the sources in the system database, and the step that is being applied.
 #[derive(Debug, Default)]
-pub(crate) struct Following {
+pub struct Following {
     /// The sources after the last complete step.
     sources: Vec<Source>,
     /// True if the keys are a part of a copy.
@@ -89,7 +89,8 @@ impl Following {
         sources.any(|source| source.progress.phase != Phase::Waiting)
     }
 
-    pub(crate) fn step_failure(&self, source: usize, token: u64) -> Option<&str> {
+    /// Returns the reason why the step that would have given `token` to a source was undone.
+    pub fn step_failure(&self, source: usize, token: u64) -> Option<&str> {
         let (failed, reason) = self.failures.get(&source)?;
         (*failed == token).then_some(reason)
     }
@@ -133,8 +134,9 @@ impl State {
         !self.following.sources.is_empty()
     }
 
+    /// Returns true while a full copy is incomplete.
     #[inline]
-    pub(crate) fn is_loading(&self) -> bool {
+    pub fn is_loading(&self) -> bool {
         self.following.is_loading
     }
 

@@ -82,8 +82,8 @@ pub use self::memory::{
 };
 pub use self::scripts::{Kill, KillableScript, PausedCommand, StoppedScript, Verdict};
 pub(crate) use self::scripts::{Limits, Run, Runner};
-pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Flush};
-pub(crate) use self::state::{State, VERSION_OPERATION_BITS, empty_databases};
+pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Flush, State};
+pub(crate) use self::state::{VERSION_OPERATION_BITS, empty_databases};
 pub use self::trace::Trace;
 pub(crate) use self::views::{Rest, View};
 pub use self::views::{Revoked, ViewLease};

@@ -32,7 +32,7 @@ impl State {
     }
 
     /// Returns the reply to a shard that is asked for databases 1 to 15, but is not the first.
-    pub(crate) fn first_shard_error(&self) -> String {
+    pub fn first_shard_error(&self) -> String {
         let first = self.shards().roster().get(ShardId::FIRST);
         let leader = first.and_then(|first| first.contact.direct_leader());
         format!(
@@ -42,7 +42,7 @@ impl State {
     }
 
     /// Returns the reply of a shard that serves no keys, or knows no owner of a slot.
-    pub(crate) fn down_error(&self) -> String {
+    pub fn down_error(&self) -> String {
         let (reason, advice) = match (self.shards().standing(), self.shards().number()) {
             (Standing::Closed, Some(_)) => (
                 "this shard was recovered or restored, and is still closed",

@@ -69,12 +69,13 @@ pub struct Flush {
 }
 
 /// The part of a [`Store`](crate::Store) that handlers reach through their contexts.
+/// Other crates reach its public parts through [`Store::state`](crate::Store::state).
 ///
 /// The databases, the deletions, the time and the index are replicated. All other fields are caches of the system
 /// tables, describe the current command, or belong to this node alone. Put new data of the last kind
-/// into [`Local`](super::Local), where no write can read it.
+/// into `Local`, where no write can read it.
 #[derive(Debug)]
-pub(crate) struct State {
+pub struct State {
     /// The numbered databases, followed by the system database and the transit database.
     pub(super) databases: Vec<Database>,
     pub(crate) absence: Absence,
@@ -91,8 +92,8 @@ pub(crate) struct State {
     operation: u64,
     feature_level: u32,
     commands: &'static CommandTable,
-    pub(crate) views: Views,
-    pub(crate) allowance: Allowance,
+    pub views: Views,
+    pub allowance: Allowance,
     /// The place of the pass that merges the patches which frozen views have left.
     unsettled: Option<(u8, Position)>,
     /// True if a view has existed since that pass began, so that another must follow.
@@ -113,21 +114,22 @@ pub(crate) struct State {
     overflows: bool,
     pub(super) unit: Unit,
     pub(super) memory: MemoryLimit,
-    pub(crate) following: Following,
-    pub(crate) feeds: Feeds,
+    pub following: Following,
+    pub feeds: Feeds,
     /// The time of the last entry that the last failover has kept. It is a copy from the group's state.
     pub(crate) fork_ms: Option<u64>,
     pub(super) shards: shards::State,
-    pub(crate) loans: Loans,
+    pub loans: Loans,
     pub(crate) indexes: Indexes,
     pub(super) users: Users,
     pub(super) acting: Acting,
     /// The time that the last read-only script saw at this node.
     pub(super) served_time_us: Cell<u64>,
-    pub(crate) paused_script: PausedScript,
+    pub paused_script: PausedScript,
     pub(crate) waits: Waits,
-    pub(crate) changes: Changes,
-    pub(crate) subscribers: Subscribers,
+    /// Recording changes no state, reply, charge or pause. A new or loaded store does not record.
+    pub changes: Changes,
+    pub subscribers: Subscribers,
     /// The inner steps of the current command, if a client watches.
     pub(crate) trace: RefCell<Option<Trace>>,
 }
@@ -221,12 +223,12 @@ impl State {
 
     /// Returns the difference between the wall clocks and the log time.
     #[inline]
-    pub(crate) fn skew(&self) -> Skew {
+    pub fn skew(&self) -> Skew {
         self.skew
     }
 
-    /// Replaces the skew, between two commands.
-    pub(crate) fn set_skew(&mut self, skew: Skew) {
+    /// Applies an entry that replaces the skew. Call it between commands.
+    pub fn set_skew(&mut self, skew: Skew) {
         self.skew = skew;
         let record = (skew != Skew::default()).then_some(&skew);
         self.set_record(&tables::SKEW, &(), record);
@@ -290,8 +292,9 @@ impl State {
         has_more
     }
 
-    /// See [`Store::defrag`](crate::Store::defrag).
-    pub(crate) fn defrag(
+    /// Continues to move data out of the allocator's sparse pages, for `work` units of about 20 ns.
+    /// Returns true if the pass has more to do. Call it between commands. It changes no state.
+    pub fn defrag(
         &mut self,
         allocator: &dyn Allocator,
         pass: &mut DefragPass,
@@ -414,12 +417,13 @@ impl State {
         self.drop_unused_hand();
     }
 
-    pub(crate) fn set_overflow(&mut self, is_on: bool) {
+    pub fn set_overflow(&mut self, is_on: bool) {
         self.overflows = is_on;
         self.follow_spill();
     }
 
-    pub(crate) fn overflows(&self) -> bool {
+    #[inline]
+    pub fn overflows(&self) -> bool {
         self.overflows
     }
 
@@ -434,7 +438,8 @@ impl State {
         }
     }
 
-    pub(crate) fn has_views(&self) -> bool {
+    /// Returns true while a snapshot or an export shares data with this store.
+    pub fn has_views(&self) -> bool {
         self.views.exist()
     }
 
@@ -443,13 +448,15 @@ impl State {
         self.has_views() || self.needs_settling || self.unsettled.is_some()
     }
 
-    /// Begins a pass over the patches at once. It skips those that a view still needs.
-    pub(crate) fn hurry_settling(&mut self) {
+    /// Begins to free the old values that the views have passed. That otherwise waits for the end of the last view.
+    pub fn hurry_settling(&mut self) {
         self.unsettled.get_or_insert((0, Position::FIRST));
         self.is_settling_hurried = true;
     }
 
-    pub(crate) fn is_settling_hurried(&self) -> bool {
+    /// Returns true if [`Store::tidy`](crate::Store::tidy) should have the next turn, because it frees memory that is short.
+    #[inline]
+    pub fn is_settling_hurried(&self) -> bool {
         self.is_settling_hurried
     }
 
@@ -503,7 +510,7 @@ impl State {
         catalogue
     }
 
-    pub(crate) fn count_keys_in_slot(&self, slot: u16, hidden: HiddenDatabases) -> usize {
+    pub fn count_keys_in_slot(&self, slot: u16, hidden: HiddenDatabases) -> usize {
         let Some(first) = Position::of_slot(slot) else {
             return 0;
         };
@@ -513,12 +520,7 @@ impl State {
             .sum()
     }
 
-    pub(crate) fn keys_in_slot(
-        &self,
-        slot: u16,
-        count_max: usize,
-        hidden: HiddenDatabases,
-    ) -> Vec<Key> {
+    pub fn keys_in_slot(&self, slot: u16, count_max: usize, hidden: HiddenDatabases) -> Vec<Key> {
         let Some(first) = Position::of_slot(slot) else {
             return Vec::new();
         };
@@ -543,6 +545,7 @@ impl State {
         numbered.filter_map(move |(it, number)| (!hidden.contains(number)).then_some(it))
     }
 
+    #[inline]
     pub(crate) fn commands(&self) -> &'static CommandTable {
         self.commands
     }
@@ -565,7 +568,7 @@ impl State {
         self.applied
     }
 
-    pub(crate) fn work(&self) -> &Work {
+    pub fn work(&self) -> &Work {
         &self.work
     }
 

@@ -14,7 +14,9 @@ use crate::system::{Decimal, SPLIT_COMMANDS, tables};
 const COPY_WAIT_MS: u64 = 60_000;
 
 impl State {
-    pub(crate) fn raise_feature_level(&mut self, level: u32) {
+    /// Applies an entry that raises the feature level. Unlike [`Store::set_feature_level`](crate::Store::set_feature_level), it may change users
+    /// and settings, so that they keep their meaning.
+    pub fn raise_feature_level(&mut self, level: u32) {
         let skips = self.feature_level() < levels::EFFECTS && level > levels::EFFECTS;
         self.set_feature_level(level);
         if skips && self.shards().is_sharded() {

@@ -160,7 +160,7 @@ impl Rest {
 
 /// The views of one store.
 #[derive(Debug, Default)]
-pub(crate) struct Views {
+pub struct Views {
     /// Each [`Rest`] has a clone, so the reference count shows whether any exists.
     token: Arc<()>,
     /// Each view, with the bytes that it had passed at the last [`Views::revoke_stalled`].
@@ -217,7 +217,8 @@ impl Views {
         })
     }
 
-    pub(crate) fn passed_bytes(&self) -> u64 {
+    /// Returns the bytes that the present views have passed.
+    pub fn passed_bytes(&self) -> u64 {
         let leases = self.leases.borrow();
         leases.iter().map(|it| it.0.passed_bytes()).sum()
     }

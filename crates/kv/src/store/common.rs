@@ -4,14 +4,6 @@ use shards::common::{Ledger, Records, Stored};
 
 use super::Store;
 
-impl Store {
-    /// Returns the version of the users, functions and settings. It is 0 in an unsharded cluster, and on a
-    /// shard that does not know them yet.
-    pub fn common_version(&self) -> u64 {
-        self.state.common_version()
-    }
-}
-
 impl Stored for Store {
     fn records(&self) -> Records {
         Records(self.state.common_records().into_iter().collect())

@@ -104,7 +104,7 @@ impl Store {
             return self.refuse_write(error, out);
         }
         if !self.state.admit_write(spec, database, args) {
-            out.error(self.memory_error());
+            out.error(self.state.memory_error());
             return WriteOutcome::Done;
         }
         if !self.state.is_in_transaction() && !self.state.is_paused() {
@@ -157,7 +157,7 @@ impl Store {
 
     /// Undoes the current unit, which must have a journal.
     #[cold]
-    fn stop_with(&mut self, error: String) -> WriteOutcome {
+    pub(super) fn stop_with(&mut self, error: String) -> WriteOutcome {
         self.state.work().stop(error);
         self.state.work().take_stop();
         self.end_stopped()
@@ -186,26 +186,6 @@ impl Store {
         self.settle(effects)
     }
 
-    /// Returns the error of the command that was just stopped.
-    pub fn take_stop_error(&self) -> String {
-        self.state.work().take_stop_error()
-    }
-
-    /// Returns that error, and leaves it for [`Store::take_stop_error`].
-    pub fn stop_error(&self) -> String {
-        self.state.work().stop_error()
-    }
-
-    /// Returns the steps of all writes since this store was created or loaded.
-    pub fn applied_steps(&self) -> u64 {
-        self.state.work().applied_steps()
-    }
-
-    /// Returns the bytes that were charged to all writes with a budget. Tests compare them between replicas.
-    pub fn charged_bytes(&self) -> u64 {
-        self.state.work().charged_bytes()
-    }
-
     /// Starts a turn in which long commands may take `steps` steps. Without this call they never
     /// pause.
     pub fn begin_turn(&mut self, steps: u64) {
@@ -215,6 +195,11 @@ impl Store {
             // A long command allocates in every turn.
             self.tidy();
         }
+    }
+
+    /// Returns the steps of all writes since this store was created or loaded.
+    pub fn applied_steps(&self) -> u64 {
+        self.state.work().applied_steps()
     }
 
     /// Returns true if the commands of this turn have taken all its steps.

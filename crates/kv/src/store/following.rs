@@ -22,19 +22,9 @@ impl Store {
         self.state.following.sources()
     }
 
-    /// Returns true while a full copy is incomplete.
-    pub fn is_loading(&self) -> bool {
-        self.state.is_loading()
-    }
-
     /// Returns one of the [`LOGIN_SETTINGS`](crate::following::LOGIN_SETTINGS), if it is set.
     pub fn source_login(&self, name: &str) -> Option<Vec<u8>> {
         tables::SOURCE_LOGIN.get(self.state.system(), name.as_bytes())
-    }
-
-    /// Returns the reason why the step that would have given `token` to a source was undone.
-    pub fn step_failure(&self, source: usize, token: u64) -> Option<&str> {
-        self.state.following.step_failure(source, token)
     }
 
     /// Names the Redis that has written the file which this store replays, such as `7.4.1`.
@@ -61,7 +51,11 @@ impl Store {
         if self.state.following.open_step().is_some() {
             let outcome = self.write_of_source(spec, database, args, effects);
             if outcome == WriteOutcome::Stopped {
-                let failure = format!("{}: {}", describe(spec, args), self.take_stop_error());
+                let failure = format!(
+                    "{}: {}",
+                    describe(spec, args),
+                    self.state.work().take_stop_error()
+                );
                 self.state.end_step(Some(failure));
             }
             return outcome;
@@ -69,7 +63,7 @@ impl Store {
         match spec.bound {
             _ if self.is_paused() => return self.execute_write(spec, database, args, effects, out),
             _ if self.state.is_read_only_for(spec) => out.error(READ_ONLY),
-            Bound::Script if self.is_loading() => out.error(LOADING),
+            Bound::Script if self.state.is_loading() => out.error(LOADING),
             _ => return self.execute_write(spec, database, args, effects, out),
         }
         WriteOutcome::Done
@@ -88,13 +82,13 @@ impl Store {
             .open_step_mut()
             .expect("a step is open");
         let (source, mut reply) = (step.source, std::mem::take(&mut step.reply));
-        let slots = &self.sources()[source].slots;
+        let slots = &self.state.following.sources()[source].slots;
         let is_master_of_cluster = !slots.is_all();
         if is_master_of_cluster && !self.is_paused() {
             let keys = command_keys(spec, args).unwrap_or_default();
             let mut used = keys.into_iter().map(|place| key_slot(args[place]));
             if let Some(slot) = used.find(|slot| !slots.0.contains(*slot)) {
-                return self.stop_step(format!("slot {slot} has moved to this master"));
+                return self.stop_with(format!("slot {slot} has moved to this master"));
             }
         }
         let out = &mut Encoder::limited(&mut reply, Protocol::Resp2, REPLY_BYTES_MAX);
@@ -104,7 +98,7 @@ impl Store {
             is_master_of_cluster && (spec.container, spec.name) == ("function", "delete");
         if outcome == WriteOutcome::Done {
             if let Some(error) = reply.strip_prefix(b"-").filter(|_| !may_fail) {
-                return self.stop_step(String::from_utf8_lossy(error.trim_ascii_end()).into());
+                return self.stop_with(String::from_utf8_lossy(error.trim_ascii_end()).into());
             }
             reply.clear();
         }
@@ -114,13 +108,6 @@ impl Store {
             .expect("a step is open")
             .reply = reply;
         outcome
-    }
-
-    /// Undoes the open step.
-    fn stop_step(&mut self, error: String) -> WriteOutcome {
-        self.state.work().stop(error);
-        self.state.work().take_stop();
-        self.end_stopped()
     }
 }
 

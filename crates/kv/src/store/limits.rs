@@ -1,24 +1,11 @@
-//! The cluster's settings, its skew and its memory limit, as the store's caller reads them.
+//! The cluster's settings and its memory limit, as the store's caller reads them.
 
 use super::Store;
-use crate::data::Skew;
 use crate::system::{
-    Decimal, Lines, MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, PLAIN_MODE, Relief, Setting,
-    tables,
+    Decimal, Lines, MemoryRoom, NOTIFY_KEYSPACE_EVENTS, Notifications, PLAIN_MODE, Setting, tables,
 };
 
 impl Store {
-    /// Returns the difference between the wall clocks and the log time.
-    #[inline]
-    pub fn skew(&self) -> Skew {
-        self.state.skew()
-    }
-
-    /// Applies an entry that replaces the skew.
-    pub fn set_skew(&mut self, skew: Skew) {
-        self.state.set_skew(skew);
-    }
-
     /// Returns the value of a setting at this position of the log.
     #[inline]
     pub fn setting(&self, setting: &Setting) -> u64 {
@@ -71,24 +58,14 @@ impl Store {
         self.state.data_bytes()
     }
 
-    /// Returns the part of [`Store::data_bytes`] that no node can spill. It is equal on all replicas.
-    pub fn unspillable_bytes(&self) -> u64 {
-        self.state.unspillable_bytes()
-    }
-
     /// Returns the arguments of the QUORATE SET that stores a room which was just measured.
     pub fn room_args(&self, room: MemoryRoom) -> [Vec<u8>; 4] {
         room.to_args_with(self.state.next_unspillable_start())
     }
 
-    /// Returns the bytes that the log lets one script or transaction rewrite, or `None` if the spill disks are ample.
-    pub fn spill_room(&self) -> Option<u64> {
-        self.state.spill_room()
-    }
-
     /// Returns true if writes that can add data are refused.
     pub fn is_full(&self) -> bool {
-        self.state.exceeds_maxmemory() || self.memory_room() == Some(0)
+        self.state.exceeds_maxmemory() || self.state.memory_room() == Some(0)
     }
 
     /// Returns true if the store is full, unless a new room or a paused eviction is likely to end that at
@@ -104,48 +81,8 @@ impl Store {
         self.data_bytes() - self.state.limited_bytes()
     }
 
-    /// Returns the reply to a write that a full store refuses.
-    pub fn memory_error(&self) -> &'static str {
-        self.state.memory_error()
-    }
-
-    /// Returns true if the next entry will evict keys. An idle leader must then append one.
-    pub fn needs_eviction(&self) -> bool {
-        self.state.needs_eviction()
-    }
-
-    /// Returns the bytes that one write may still use on the member with the least free memory, or
-    /// `None` if the log does not say. It is equal on all replicas. At 0, only writes that add no
-    /// data may run.
-    pub fn memory_room(&self) -> Option<u64> {
-        self.state.memory_room()
-    }
-
-    /// Returns the measures that the log orders for members that are short of memory.
-    #[inline]
-    pub fn relief(&self) -> Relief {
-        self.state.relief()
-    }
-
-    /// Returns the size of the keys that the policy may evict, or `None` if this store never evicts.
-    pub fn evictable_bytes(&self) -> Option<u64> {
-        self.state.evictable_bytes()
-    }
-
-    /// Returns the least memory that the data takes once writes have filled its zeros and changed its copies.
-    pub fn filled_bytes_min(&self) -> u64 {
-        self.state.filled_bytes_min()
-    }
-
     /// Returns at least the size of the longest element of a collection, or 0 if all have less than a few MiB.
     pub fn longest_element_bytes(&self) -> u64 {
         (self.longest.bytes() as u64).min(self.data_bytes())
-    }
-
-    /// Returns the last measurement in the log. With `spill yes`, its `data_bytes` is lower once the bytes
-    /// that cannot spill use up the room.
-    #[inline]
-    pub fn measured_room(&self) -> Option<MemoryRoom> {
-        self.state.measured_room()
     }
 }

@@ -28,7 +28,6 @@ mod spilling;
 mod stamps;
 mod subscribers;
 mod unit;
-mod users;
 mod views;
 mod waits;
 mod watches;
@@ -48,8 +47,8 @@ use self::unit::Ending;
 use self::waits::WaitIndex;
 use crate::commands::DATA_COMMANDS;
 use crate::data::longest::LongestElement;
-use crate::data::{Allocator, Database, DefragPass, Key, KeyEvent, rolling, state_hash};
-use crate::runtime::users::HiddenDatabases;
+use crate::data::{Database, Key, KeyEvent, rolling, state_hash};
+use crate::runtime::users::Users;
 use crate::runtime::{CommandTable, Local, State, empty_databases};
 use crate::spill::Spill;
 use crate::system::{SPILL, TRANSIT_DATABASE};
@@ -155,8 +154,13 @@ impl Store {
     }
 
     #[inline]
-    pub fn commands(&self) -> &'static CommandTable {
-        self.state.commands()
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    #[inline]
+    pub fn state_mut(&mut self) -> &mut State {
+        &mut self.state
     }
 
     /// Sets the cluster's secret from its first entry. The secret keys the hash that orders keys,
@@ -174,12 +178,6 @@ impl Store {
     /// highest supported level.
     pub fn set_feature_level(&mut self, level: u32) {
         self.state.set_feature_level(level);
-    }
-
-    /// Applies an entry that raises the feature level. Unlike [`Store::set_feature_level`], it may change users
-    /// and settings, so that they keep their meaning.
-    pub fn raise_feature_level(&mut self, level: u32) {
-        self.state.raise_feature_level(level);
     }
 
     /// Starts applying an entry. Advances the log time, and removes expired keys in the order of
@@ -226,7 +224,7 @@ impl Store {
     /// Returns a copy-on-write view of all keys for a snapshot. Costs one reference per 100,000
     /// keys, and a copy of the record of deletions.
     pub fn freeze(&self) -> Frozen {
-        let databases = self.databases().iter();
+        let databases = self.state.databases().iter();
         let frozen = databases.map(|database| database.keys().freeze());
         let level = self.feature_level();
         Frozen::new(
@@ -256,21 +254,10 @@ impl Store {
         self.state.tidy()
     }
 
-    /// Continues to move data out of the allocator's sparse pages, for `work` units of about 20 ns.
-    /// Returns true if the pass has more to do. Call it between commands. It changes no state.
-    pub fn defrag(
-        &mut self,
-        allocator: &dyn Allocator,
-        pass: &mut DefragPass,
-        work: usize,
-    ) -> bool {
-        self.state.defrag(allocator, pass, work)
-    }
-
     /// Returns the log position of the key's last change, or 0 if it is absent. WATCH compares
     /// versions. A key that is deleted and created again gets a new one.
     pub fn version(&self, database: u8, key: &[u8]) -> u64 {
-        let database = self.databases().get(usize::from(database));
+        let database = self.state.databases().get(usize::from(database));
         let entry = database.and_then(|database| database.live(key, self.time_ms()));
         entry.map_or(0, |entry| {
             let next_expiry = entry.value.next_expiry(0);
@@ -283,7 +270,7 @@ impl Store {
     /// Returns the earliest expiry of any key or field. When the leader's clock reaches it, an
     /// entry must advance the log time.
     pub fn next_expiry(&self) -> Option<u64> {
-        self.databases()[self.state.first_expiring_database()..TRANSIT_DATABASE.into()]
+        self.state.databases()[self.state.first_expiring_database()..TRANSIT_DATABASE.into()]
             .iter()
             .filter_map(Database::next_expiry)
             .min()
@@ -291,35 +278,25 @@ impl Store {
 
     /// Counts keys as DBSIZE does, including expired keys that are not yet removed.
     pub fn key_count(&self, database: u8) -> usize {
-        self.databases()
+        self.state
+            .databases()
             .get(usize::from(database))
             .map_or(0, |database| database.keys().key_count())
     }
 
     /// Counts the keys of all databases, including the system database, as a snapshot does.
     pub fn total_key_count(&self) -> usize {
-        let databases = self.databases().iter();
+        let databases = self.state.databases().iter();
         let count: usize = databases.map(|database| database.keys().key_count()).sum();
         count - self.state.bookkeeping_key_count() - self.state.subscribers.record_count()
     }
 
     /// The number of keys in a database that have an expiry.
     pub fn expires_count(&self, database: u8) -> usize {
-        self.databases()
+        self.state
+            .databases()
             .get(usize::from(database))
             .map_or(0, Database::expires_count)
-    }
-
-    /// The number of keys of a slot, in all databases: CLUSTER COUNTKEYSINSLOT.
-    pub fn count_keys_in_slot(&self, slot: u16) -> usize {
-        self.state
-            .count_keys_in_slot(slot, HiddenDatabases::default())
-    }
-
-    /// Returns up to `count_max` keys of a slot, in database order, for CLUSTER GETKEYSINSLOT.
-    pub fn keys_in_slot(&self, slot: u16, count_max: usize) -> Vec<Key> {
-        self.state
-            .keys_in_slot(slot, count_max, HiddenDatabases::default())
     }
 
     /// Returns the counters of the keyspace.
@@ -328,13 +305,20 @@ impl Store {
         Stats {
             keyspace_hits: counters.hits.get(),
             keyspace_misses: counters.misses.get(),
-            expired_keys: self.databases().iter().map(Database::expired_count).sum(),
+            expired_keys: self
+                .state
+                .databases()
+                .iter()
+                .map(Database::expired_count)
+                .sum(),
             evicted_keys: counters.evicted.get(),
         }
     }
 
-    /// Carries over the counters of the store that this one replaces when a snapshot is installed.
-    pub fn continue_stats(&mut self, stats: Stats) {
+    /// Takes over the counters, queries and cursors of the store that this one replaces when a snapshot is
+    /// installed. Its indexes are built again.
+    pub fn continue_from(&mut self, old: &Store) {
+        let stats = old.stats();
         let add = |counter: &Cell<u64>, count| counter.update(|sum| sum + count);
         let counters = self.local.counters(&self.state);
         add(&counters.hits, stats.keyspace_hits);
@@ -342,6 +326,9 @@ impl Store {
         add(&counters.evicted, stats.evicted_keys);
         let first = self.state.database_mut(0);
         first.add_expired_count(stats.expired_keys);
+        let (loans, old_loans) = (&mut self.state.loans.counts, &old.state.loans.counts);
+        (loans.begun, loans.prefixes) = (old_loans.begun, old_loans.prefixes.clone());
+        self.local.workers.swap(&old.local.workers);
     }
 
     /// Sets the counters of [`Store::stats`] to zero: CONFIG RESETSTAT.
@@ -350,9 +337,21 @@ impl Store {
         counters.hits.set(0);
         counters.misses.set(0);
         counters.evicted.set(0);
-        self.databases()
+        self.state
+            .databases()
             .iter()
             .for_each(Database::reset_expired_count);
+    }
+
+    /// The users at this position of the log.
+    #[inline]
+    pub fn users(&self) -> &Users {
+        self.state.users()
+    }
+
+    #[inline]
+    pub fn commands(&self) -> &'static CommandTable {
+        self.state.commands()
     }
 
     #[inline]
@@ -375,7 +374,7 @@ impl Store {
     /// Hashes all replicated state except the record of deletions, independently of the secret. Visits every key,
     /// so use it only in tests and checks.
     pub fn state_hash(&self) -> u64 {
-        let databases = (0..).zip(self.databases());
+        let databases = (0..).zip(self.state.databases());
         let entries = databases.flat_map(|(number, database)| {
             let entries = database.keys().entries();
             entries.map(move |entry| (number, entry))
@@ -390,8 +389,8 @@ impl Store {
         // Skip the databases that earlier releases lack, while they must be empty.
         let databases = match () {
             () if self.state.system().is_empty() => self.state.numbered(),
-            () if self.shards().is_sharded() => self.databases(),
-            () => &self.databases()[..TRANSIT_DATABASE.into()],
+            () if self.shards().is_sharded() => self.state.databases(),
+            () => &self.state.databases()[..TRANSIT_DATABASE.into()],
         };
         let databases = databases.iter().map(|database| {
             let keys = database.keys();
@@ -406,14 +405,11 @@ impl Store {
 
     /// Returns the bytes of the keyspace's arrays, without keys and values. A test checks that they shrink.
     pub fn keyspace_bytes(&self) -> usize {
-        self.databases()
+        self.state
+            .databases()
             .iter()
             .map(|database| database.keys().allocated_bytes())
             .sum()
-    }
-
-    fn databases(&self) -> &[Database] {
-        self.state.databases()
     }
 }
 

@@ -42,7 +42,7 @@ pub struct Allocations {
 impl Store {
     /// Estimates the allocations from a few hundred keys of each database.
     pub fn allocations(&self) -> Allocations {
-        let databases = || self.databases().iter();
+        let databases = || self.state.databases().iter();
         let key_bytes: u64 = meter::free(|| databases().map(|it| it.estimated_bytes()).sum());
         let (script_bytes, function_bytes) = self.state.engine_bytes();
         Allocations {
@@ -69,7 +69,7 @@ impl Store {
     /// Returns the percentage of the expiring keys that are due at `now_ms`, and not removed yet.
     pub fn overdue_percentage(&self, now_ms: u64) -> f64 {
         let (mut due_count, mut count) = (0, 0);
-        for keys in self.databases().iter().map(|it| it.volatile()) {
+        for keys in self.state.databases().iter().map(|it| it.volatile()) {
             // The keys are in the order of their expiries.
             let (mut low, mut high) = (0, keys.len());
             while low < high {

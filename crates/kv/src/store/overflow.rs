@@ -7,10 +7,6 @@ use super::Store;
 use crate::system::SPILL;
 
 impl Store {
-    pub fn set_overflow(&mut self, is_on: bool) {
-        self.state.set_overflow(is_on);
-    }
-
     /// Notes that the store has caught up with its cluster.
     pub fn end_catch_up(&mut self) {
         self.is_catching_up = false;
@@ -19,12 +15,7 @@ impl Store {
     /// Returns true if this node makes bales.
     #[inline]
     pub fn spills(&self) -> bool {
-        self.overflows() || self.setting(&SPILL) != 0
-    }
-
-    #[inline]
-    pub fn overflows(&self) -> bool {
-        self.state.overflows()
+        self.state.overflows() || self.setting(&SPILL) != 0
     }
 
     /// Returns true if the store may still lack a `spill yes` that is in the log.

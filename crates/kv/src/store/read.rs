@@ -92,7 +92,9 @@ impl Store {
     pub fn answer(&self, read: &Read<'_>, steps: &mut u64, out: &mut Encoder<'_>) -> ReadResult {
         let (outcome, remainder) = self.execute_read(read, steps, out);
         let sequel = match (outcome, remainder) {
-            (ReadOutcome::Stopped, _) => Some(Box::new(Sequel::Error(self.take_stop_error()))),
+            (ReadOutcome::Stopped, _) => {
+                Some(Box::new(Sequel::Error(self.state.work().take_stop_error())))
+            }
             (ReadOutcome::Done, Some(remainder)) => self.sequel_of(*remainder).map(Box::new),
             _ => None,
         };
@@ -129,7 +131,7 @@ impl Store {
     fn sequel_of(&self, remainder: Remainder) -> Option<Sequel> {
         match remainder {
             Remainder::Wait(wait) => Some(Sequel::Wait(wait)),
-            Remainder::Value(value) => Some(Sequel::Payload(Payload(value, self.skew()))),
+            Remainder::Value(value) => Some(Sequel::Payload(Payload(value, self.state.skew()))),
             Remainder::Query(asked) => {
                 let mut workers = self.local.workers.borrow_mut();
                 workers

@@ -55,13 +55,13 @@ impl Store {
                 Route::Arriving(owner) | Route::Elsewhere(owner) => {
                     Some(self.state.moved(slot, owner))
                 }
-                Route::Nowhere => Some(self.down_error()),
+                Route::Nowhere => Some(self.state.down_error()),
             },
             (Need::FirstShard, Standing::Open | Standing::Retired) if !shards.is_first() => {
-                Some(self.first_shard_error())
+                Some(self.state.first_shard_error())
             }
             (_, Standing::Open) => None,
-            (_, Standing::Closed | Standing::Retired) => Some(self.down_error()),
+            (_, Standing::Closed | Standing::Retired) => Some(self.state.down_error()),
         }
     }
 
@@ -82,16 +82,6 @@ impl Store {
         let mut misses = Misses::default();
         loans::find_misses(&self.state, reach, reach.crosses(), &mut misses);
         loans::miss_error(&self.state, &misses, is_relayed)
-    }
-
-    /// Returns the reply to a shard that is asked for databases 1 to 15, but is not the first.
-    pub fn first_shard_error(&self) -> String {
-        self.state.first_shard_error()
-    }
-
-    /// Returns the reply of a shard that serves no keys, or knows no owner of a slot.
-    pub fn down_error(&self) -> String {
-        self.state.down_error()
     }
 
     /// Returns true if the script that has ended last was stopped by a miss.
@@ -139,7 +129,7 @@ impl Store {
         let crosses = match need(spec, database, args) {
             Ok(Need::Nothing) if changes_common_state(spec, args) => {
                 // A node's own change names no command, and nobody waits for it.
-                let sent = self.commands().lookup_request(args);
+                let sent = self.state.commands().lookup_request(args);
                 return sent.map(|_| SHARDED_MEANWHILE.to_owned());
             }
             Ok(Need::Flush) if !is_relayed && deletes_documents(spec, args) => {

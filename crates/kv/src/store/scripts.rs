@@ -3,7 +3,7 @@
 use script::Flags;
 
 use super::Store;
-use crate::runtime::{CommandSpec, Kill, KillableScript, PausedCommand, Verdict};
+use crate::runtime::{CommandSpec, PausedCommand};
 use crate::system::{digest_of, parse_first_line, tables};
 
 impl Store {
@@ -12,34 +12,9 @@ impl Store {
         tables::SCRIPTS.get(self.state.system(), digest)
     }
 
-    /// Returns the number of flushes of all shards' scripts that this shard has applied.
-    pub fn script_flush_count(&self) -> u64 {
-        self.state.script_flush_count()
-    }
-
     /// Returns the paused script or function, if there is one.
     pub fn paused_command(&self) -> Option<PausedCommand> {
         self.state.paused_script.command()
-    }
-
-    /// Returns the digest or function name of the paused script, and true if it may still be killed.
-    pub fn paused_script(&self) -> Option<(Vec<u8>, bool)> {
-        self.state.paused_script.describe()
-    }
-
-    /// Returns the paused script if it is killable and has no verdict.
-    pub fn killable_script(&self) -> Option<KillableScript> {
-        self.state.paused_script.killable()
-    }
-
-    /// Gives [`Store::killable_script`] its verdict, which must be the same on every replica.
-    pub fn decide_script(&self, verdict: Verdict) {
-        self.state.paused_script.decide(verdict);
-    }
-
-    /// Ends the paused script or function, if that concerns this node alone.
-    pub fn kill_script(&self, is_function: bool) -> Kill {
-        self.state.paused_script.kill(is_function)
     }
 
     /// The numbers of libraries and of functions: FUNCTION STATS.
@@ -49,7 +24,7 @@ impl Store {
 
     /// Returns the name of the paused function, if any, and the request that called it.
     pub fn running_function(&self) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
-        let is_function = self.paused_command()?.is_function;
+        let is_function = self.state.paused_script.command()?.is_function;
         is_function.then(|| self.state.functions().running())?
     }
 

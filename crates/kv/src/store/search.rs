@@ -142,9 +142,4 @@ impl Store {
     pub fn index_status_of(&self, ticket: QueryTicket) -> Option<IndexStatus> {
         self.local.workers.borrow().status_of(ticket)
     }
-
-    /// Takes over the queries and cursors of the store that this one replaces. Its indexes are built again.
-    pub fn continue_searches(&mut self, old: &Store) {
-        self.local.workers.swap(&old.local.workers);
-    }
 }

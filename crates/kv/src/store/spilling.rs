@@ -59,7 +59,7 @@ impl Store {
 
     /// Returns the part of [`Store::data_bytes`] that is in bales at this node.
     pub fn baled_bytes(&self) -> u64 {
-        let databases = self.databases().iter();
+        let databases = self.state.databases().iter();
         databases.map(|it| it.keys().count().baled_bytes).sum()
     }
 
@@ -80,11 +80,6 @@ impl Store {
         let may_leave =
             self.state.work().is_at_gate() && !self.state.is_paused() && !self.spill.is_crowded();
         may_leave.then(|| self.state.work().take_held().fetch)
-    }
-
-    /// Returns the time for which writes have waited for bales, in steps. A replay would wait again.
-    pub fn waited_steps(&self) -> u64 {
-        self.state.work().waited_steps()
     }
 
     /// Takes the memory that the data may still use. A negative number asks to free that much.
@@ -110,7 +105,7 @@ impl Store {
 
     /// Returns true if waiting for the disk or for a sweep will free memory.
     pub fn can_spill_more(&self) -> bool {
-        let has_view_ended = self.sweeper.had_views && !self.has_views();
+        let has_view_ended = self.sweeper.had_views && !self.state.has_views();
         let held_bytes = self.sweeper.held_bytes * u64::from(!has_view_ended);
         self.spill.has_excess() || (self.spills() && self.is_worth_sweep(held_bytes))
     }
@@ -170,7 +165,7 @@ impl Store {
     pub fn spill_if_short(&mut self) {
         while self.spill.read_next() {}
         if !self.spills() && self.spill.is_memory_critical() {
-            self.set_overflow(true);
+            self.state.set_overflow(true);
         }
         if !self.may_sweep() || !self.spills() || !self.spill.is_memory_short() {
             return;
@@ -196,14 +191,9 @@ impl Store {
         self.loose_bytes().saturating_sub(held_bytes) > gain_bytes_min.max(16 * end_bytes)
     }
 
-    /// Returns true while a snapshot or an export shares data with this store.
-    pub fn has_views(&self) -> bool {
-        self.state.has_views()
-    }
-
     /// Returns the size of the values in memory that could be cold.
     pub fn loose_bytes(&self) -> u64 {
-        let databases = (0..).zip(self.databases());
+        let databases = (0..).zip(self.state.databases());
         let swept = databases.filter(|(number, _)| *number != SYSTEM_DATABASE);
         swept.map(|(_, it)| it.keys().count().loose_bytes).sum()
     }

@@ -6,17 +6,6 @@ use super::Store;
 use crate::system::{SubscriberCount, Subscribers, tables};
 
 impl Store {
-    /// Returns the nodes that have reported subscribers.
-    pub fn subscriber_gateways(&self) -> impl Iterator<Item = u64> + '_ {
-        self.state.subscribers.nodes()
-    }
-
-    /// Returns the number of channels and patterns for which a node has reported subscribers.
-    #[inline]
-    pub fn subscribed_name_count(&self, gateway: u64) -> usize {
-        self.state.subscribers.name_count(gateway)
-    }
-
     /// Stores counts of the node that sent the current batch.
     pub(super) fn set_subscribers(&mut self, replaces: bool, counts: Vec<SubscriberCount>) {
         let gateway = self.state.waits.gateway;

@@ -64,7 +64,7 @@ impl SubscriberCount {
 
 /// An index of [`tables::SUBSCRIBERS`], by node and topic. Invariant: it holds no zero and no empty node.
 #[derive(Debug, Default)]
-pub(crate) struct Subscribers(BTreeMap<u64, [Counts; 3]>);
+pub struct Subscribers(BTreeMap<u64, [Counts; 3]>);
 
 type Counts = BTreeMap<Vec<u8>, u32>;
 
@@ -129,13 +129,14 @@ impl Subscribers {
         keys.collect()
     }
 
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = u64> + '_ {
+    /// Returns the nodes that have reported subscribers.
+    pub fn nodes(&self) -> impl Iterator<Item = u64> + '_ {
         self.0.keys().copied()
     }
 
-    /// Returns the number of a node's records.
+    /// Returns the number of channels and patterns for which a node has reported subscribers.
     #[inline]
-    pub(crate) fn name_count(&self, node: u64) -> usize {
+    pub fn name_count(&self, node: u64) -> usize {
         let topics = self.0.get(&node);
         topics.map_or(0, |topics| topics.iter().map(Counts::len).sum())
     }

@@ -52,7 +52,7 @@ pub(crate) struct Held {
 
 /// The steps that the current turn has left, and the task that has paused.
 #[derive(Debug)]
-pub(crate) struct Work {
+pub struct Work {
     /// Negative if the turn is overdrawn.
     steps_left: Cell<i64>,
     steps_per_turn: Cell<i64>,
@@ -113,7 +113,8 @@ impl Work {
         self.charged_bytes.update(|sum| sum.wrapping_add(bytes));
     }
 
-    pub(crate) fn charged_bytes(&self) -> u64 {
+    /// Returns the bytes that were charged to all writes with a budget. Tests compare them between replicas.
+    pub fn charged_bytes(&self) -> u64 {
         self.charged_bytes.get()
     }
 
@@ -146,13 +147,15 @@ impl Work {
         self.is_stopped.take()
     }
 
-    pub(crate) fn stop_error(&self) -> String {
+    /// Returns that error, and leaves it for [`Work::take_stop_error`].
+    pub fn stop_error(&self) -> String {
         let error = self.stop_error.take();
         self.stop_error.replace(error.clone());
         error
     }
 
-    pub(crate) fn take_stop_error(&self) -> String {
+    /// Returns the error of the command that was just stopped.
+    pub fn take_stop_error(&self) -> String {
         self.stop_error.take()
     }
 
@@ -210,7 +213,8 @@ impl Work {
                 .any(|it| !it.is_ready())
     }
 
-    pub(crate) fn waited_steps(&self) -> u64 {
+    /// Returns the time for which writes have waited for bales, in steps. A replay would wait again.
+    pub fn waited_steps(&self) -> u64 {
         self.waited_steps.get()
     }
 

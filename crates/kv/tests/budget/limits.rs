@@ -325,11 +325,11 @@ fn a_deletion_of_many_named_keys_keeps_no_journal() {
     assert_eq!(eval(&mut replica, fill), "$-1|");
     let keys = Vec::from_iter((1..=200_000).map(|it| it.to_string())).join(" ");
     replica.set_room(20_000_000);
-    let charged_bytes = replica.store.charged_bytes();
+    let charged_bytes = replica.store.state().work().charged_bytes();
     let (request, meter) = (format!("del {keys}"), Meter::start());
     assert_eq!(replica.run(&request), ":200000|");
     assert!(meter.peak_bytes() < 40_000_000, "{}", meter.peak_bytes());
-    assert_eq!(replica.store.charged_bytes(), charged_bytes);
+    assert_eq!(replica.store.state().work().charged_bytes(), charged_bytes);
 }
 
 #[test]

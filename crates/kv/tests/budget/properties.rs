@@ -74,7 +74,7 @@ fn charges_do_not_depend_on_layout_sharing_pauses_recording_or_the_client() {
             let expected = charges(&execute(&mut world.replica, request, mode));
 
             loaded.replica.steps_per_turn = 1;
-            loaded.replica.store.record_changes(true);
+            loaded.replica.store.state_mut().changes.set_recording(true);
             let silent = execute_with(&mut loaded.replica, request, mode, false, &mut |it| it());
 
             unshared.replica.steps_per_turn = 5_000;

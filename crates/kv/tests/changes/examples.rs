@@ -99,7 +99,7 @@ fn expiry_arrives_as_removals_and_the_times_of_fields_are_optional() {
     expect(source, &without_times);
     source.advance(5);
     assert_eq!(taken(source), "HDEL h a; DEL k");
-    source.store.record_field_times(true);
+    source.store.state_mut().changes.set_field_times(true);
     let with_times = [
         (
             "HINCRBY h b 1",
@@ -174,19 +174,19 @@ fn a_script_is_a_transaction_and_one_that_is_stopped_sends_nothing() {
 #[test]
 fn a_new_replica_gets_a_select_first() {
     let source = &mut source();
-    source.store.restart_changes();
+    source.store.state_mut().changes.restart();
     let transaction = ("INCR a; INCR b", "SELECT 0; MULTI; INCR a; INCR b; EXEC");
     expect(source, &[transaction, ("INCR a", "INCR a")]);
-    source.store.record_changes(false);
+    source.store.state_mut().changes.set_recording(false);
     expect(source, &[("INCR a", "")]);
-    source.store.record_changes(true);
+    source.store.state_mut().changes.set_recording(true);
     expect(source, &[transaction]);
 }
 
 #[test]
 fn changes_beyond_the_limit_are_reported_as_lost() {
     let source = &mut source();
-    source.store.limit_changes(1_000);
+    source.store.state_mut().changes.set_bytes_max(1_000);
     apply(
         source,
         "QUORATE SET command-steps-max 1000 script-steps-max 1000",
@@ -218,7 +218,7 @@ fn a_later_piece_of_an_upload_sends_only_its_elements() {
         ),
     ] {
         let (mut source, mut mirror) = (source(), Mirror::new(true));
-        source.store.record_field_times(true);
+        source.store.state_mut().changes.set_field_times(true);
         for (count, line, name) in [(0, first, "RESTORE"), (2, second, name)] {
             apply(&mut source, line);
             let payload = read(&mut source.store, 0, &[b"DUMP", b"piece"]);

@@ -45,7 +45,11 @@ impl Run {
             events: BTreeSet::new(),
             outcomes: Vec::new(),
         };
-        run.sources[0].store.record_field_times(true);
+        run.sources[0]
+            .store
+            .state_mut()
+            .changes
+            .set_field_times(true);
         run.sources[1].steps_per_turn = 1;
         run.apply_line("0", "QUORATE FEED CREATE all VALUES 1mb MAXLEN 1000");
         run.apply_line("1", "QUORATE FEED CREATE few MATCH l*0 EVENTS lx MAXLEN 5");
@@ -99,7 +103,7 @@ impl Run {
     /// Takes a step on both replicas, and lets the reader and the Redis replica follow.
     fn each(&mut self, step: impl Fn(&mut Source)) {
         let [first, second] = self.sources.each_mut().map(|source| {
-            let charged = source.store.charged_bytes();
+            let charged = source.store.state().work().charged_bytes();
             step(source);
             let outcomes = Vec::from_iter(source.transcript.drain(..).map(|turn| turn.1));
             self.outcomes.extend(&outcomes);
@@ -107,7 +111,7 @@ impl Run {
             let (store, is_kept) = (&source.store, !outcomes.contains(&WriteOutcome::Stopped));
             (
                 store.rolling_hash(),
-                is_kept.then(|| store.charged_bytes() - charged),
+                is_kept.then(|| store.state().work().charged_bytes() - charged),
             )
         });
         assert_eq!(first, second, "seed {}", self.seed);

@@ -42,8 +42,8 @@ fn a_replica_builds_each_large_value_from_small_commands() {
             payload.as_bytes().expect("a payload").to_vec(),
             b"REPLACE".to_vec(),
         ]);
-        source.store.record_changes(true);
-        source.store.record_field_times(true);
+        source.store.state_mut().changes.set_recording(true);
+        source.store.state_mut().changes.set_field_times(true);
         let (database, commands) = ("0", vec![restore]);
         source.apply(&Unit { database, commands });
 
@@ -61,7 +61,7 @@ fn a_replica_builds_each_large_value_from_small_commands() {
 #[test]
 fn small_commands_on_a_sparse_string_make_small_records() {
     let mut source = Source::new(true);
-    source.store.limit_changes(100_000);
+    source.store.state_mut().changes.set_bytes_max(100_000);
     apply(
         &mut source,
         "SETRANGE a 2000000 x; COPY a b; BITOP ONE c a none",

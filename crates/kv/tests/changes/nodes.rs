@@ -28,7 +28,7 @@ impl Source {
     pub(super) fn new(is_recording: bool) -> Source {
         let mut store = Replica::new().store;
         store.set_gateway(GATEWAY);
-        store.record_changes(is_recording);
+        store.state_mut().changes.set_recording(is_recording);
         store.begin_entry(1, 1_000_000);
         Source {
             store,
@@ -63,7 +63,7 @@ impl Source {
             let outcome = self
                 .in_turns(|store, effects, out| store.write(spec, database, &args, effects, out));
             if outcome == WriteOutcome::Stopped {
-                return drop(self.store.take_stop_error());
+                return drop(self.store.state().work().take_stop_error());
             }
         }
         if is_transaction {
@@ -106,8 +106,8 @@ impl Source {
             }
             let taken = self.store.take_changes();
             self.changes.extend(taken.expect("the changes fit"));
-            if self.store.killable_script().is_some() {
-                self.store.decide_script(Verdict::Proceed);
+            if self.store.state().paused_script.killable().is_some() {
+                self.store.state().paused_script.decide(Verdict::Proceed);
             }
         }
     }

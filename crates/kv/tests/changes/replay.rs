@@ -32,7 +32,11 @@ struct Run {
 impl Run {
     fn new(seed: u64, has_field_times: bool) -> Run {
         let mut sources = [true, false].map(Source::new);
-        sources[0].store.record_field_times(has_field_times);
+        sources[0]
+            .store
+            .state_mut()
+            .changes
+            .set_field_times(has_field_times);
         Run {
             seed,
             generator: Generator::new(seed),
@@ -107,7 +111,7 @@ impl Run {
             let counts = [
                 store.rolling_hash(),
                 store.applied_steps(),
-                store.charged_bytes(),
+                store.state().work().charged_bytes(),
             ];
             (std::mem::take(&mut source.transcript), counts)
         });

@@ -9,7 +9,7 @@ use crate::support::Replica;
 
 fn recording() -> Replica {
     let mut replica = Replica::new();
-    replica.store.record_changes(true);
+    replica.store.state_mut().changes.set_recording(true);
     replica
 }
 

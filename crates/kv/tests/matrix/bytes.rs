@@ -237,9 +237,9 @@ fn measure_observed(
         fixture.add_feed();
     }
     fixture.set("command-steps-max", steps_max);
-    fixture.store().record_changes(true);
+    fixture.store().state_mut().changes.set_recording(true);
     let measured = measure(fixture, request, Mode::InTransaction);
-    fixture.store().record_changes(false);
+    fixture.store().state_mut().changes.set_recording(false);
     measured
 }
 

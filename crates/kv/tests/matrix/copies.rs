@@ -22,15 +22,19 @@ pub(super) fn check(plan: &Plan, mut copy: Target) -> Vec<String> {
     let (details, mut complaints) = (copy.details(), Vec::new());
     for (group, requests) in plan.requests() {
         let mut fixture = Fixture::new(group, plan);
-        fixture.store().record_changes(true);
-        fixture.store().record_field_times(details.has_field_times);
+        fixture.store().state_mut().changes.set_recording(true);
+        fixture
+            .store()
+            .state_mut()
+            .changes
+            .set_field_times(details.has_field_times);
         let flushes = [&["FLUSHALL"][..], &["FUNCTION", "FLUSH"]].map(encode);
         copy.apply(&flushes.concat()).expect("an empty copy");
         for (at, request) in requests.iter().enumerate() {
             let mode = write(&mut fixture, request, at);
             let changes = fixture.store().take_changes().expect("the changes fit");
             // A picture selects other databases.
-            fixture.store().restart_changes();
+            fixture.store().state_mut().changes.restart();
             let mut found = Vec::from_iter(copy.apply(&changes).err());
             // Reading all keys takes long. A stray change stays until the next such picture.
             let mut keys = fixture.named_keys.clone().filter(|_| at % 16 != 15);

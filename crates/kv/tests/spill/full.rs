@@ -146,7 +146,11 @@ impl FullPair<'_> {
             self.disk.cool(replica);
             let store = &replica.store;
             let loose_bytes = store.data_bytes() - store.baled_bytes();
-            [store.data_bytes(), store.unspillable_bytes(), loose_bytes]
+            [
+                store.data_bytes(),
+                store.state().unspillable_bytes(),
+                loose_bytes,
+            ]
         };
         let before = sizes(cold);
         let done = self.disk.execute(cold, request, Mode::Alone);
@@ -161,7 +165,7 @@ impl FullPair<'_> {
             _ => (0, loose),
         };
         if outcome(&done, &cold.store) != outcome(&expected, &resident.store)
-            || after[1] != resident.store.unspillable_bytes()
+            || after[1] != resident.store.state().unspillable_bytes()
             || (done.stop.is_none() && done.reply != expected.reply)
         {
             Err("differs between the replicas".into())
@@ -247,7 +251,7 @@ fn values_that_cannot_spill_any_more_use_up_the_overdraft_and_the_room() {
         node.reload();
         let replica = &mut node.replica;
         assert_eq!(expire_fields(replica), count);
-        let left_bytes = replica.store.memory_room().expect("it was set");
+        let left_bytes = replica.store.state().memory_room().expect("it was set");
         assert_eq!(left_bytes / MIB, if count == 40 { 52 } else { 0 });
         replica.expect(&[
             ("HDEL h40 profile", ":1|"),
@@ -262,11 +266,11 @@ fn values_that_cannot_spill_any_more_use_up_the_overdraft_and_the_room() {
 fn a_script_or_a_transaction_that_exceeds_the_limit_is_undone() {
     let mut node = with_hashes();
     node.replica.set_room(MIB);
-    let bytes = node.store().unspillable_bytes();
+    let bytes = node.store().state().unspillable_bytes();
     let script = "EVAL for^n=1,40^do^redis.pcall('hexpire','h'..n,999,'FIELDS',1,'token')end 0";
     let done = (node.disk).execute(&mut node.replica, &request(script), Mode::Alone);
     assert!(done.stop.is_some_and(|it| it.contains(STOP)));
-    assert_eq!(node.store().unspillable_bytes(), bytes);
+    assert_eq!(node.store().state().unspillable_bytes(), bytes);
 
     let requests = (1..=40).map(|it| request(&format!("HEXPIRE h{it} 999 FIELDS 1 token")));
     let (requests, mut estimate) = (Vec::from_iter(requests), kv::Estimate::default());
@@ -275,7 +279,7 @@ fn a_script_or_a_transaction_that_exceeds_the_limit_is_undone() {
     replica.begin_entry();
     replica.store.begin_transaction_of(&estimate);
     assert!((requests.iter()).any(|it| replica.run_in_entry(&it.args()).contains(STOP)));
-    assert_eq!(node.store().unspillable_bytes(), bytes);
+    assert_eq!(node.store().state().unspillable_bytes(), bytes);
 }
 
 #[test]

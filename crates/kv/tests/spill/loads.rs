@@ -34,7 +34,7 @@ fn critical_after(count: usize) -> (Arc<Disk>, Arc<Spill>) {
 fn a_load_with_enough_memory_makes_no_bale() {
     let replica = filled(&["RPUSH list @", "SET k# @"], 300, 1_000);
     let store = replica.reloaded_with(Disk::with_spill(END_BYTES).1).store;
-    assert!(!store.uses_bales() && !store.overflows());
+    assert!(!store.uses_bales() && !store.state().overflows());
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn a_load_can_begin_to_spill_within_any_value() {
     for count in 0..blocks.len() - 2 {
         let store = replica.reloaded_with(critical_after(count).1).store;
         assert!(
-            store.overflows() && store.spilled_bytes() > 600_000,
+            store.state().overflows() && store.spilled_bytes() > 600_000,
             "{count}"
         );
         assert_eq!(store.rolling_hash(), replica.store.rolling_hash());

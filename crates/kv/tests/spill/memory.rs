@@ -127,7 +127,7 @@ fn the_changes_of_a_claim_leave_no_bale_open() {
     node.run("XGROUP CREATE k g 0 MKSTREAM");
     node.fill("XADD k # f @", 100, 1_900);
     node.run("XREADGROUP GROUP g c STREAMS k >");
-    node.replica.store.record_changes(true);
+    node.replica.store.state_mut().changes.set_recording(true);
     node.run("XAUTOCLAIM k g d 0 0 JUSTID");
     node.cool();
     assert_eq!(node.spill.figures().memory_bytes, 0);

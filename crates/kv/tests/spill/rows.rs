@@ -53,7 +53,7 @@ fn compare_all(plan: &Plan, overflows: bool) {
             fixture.set("spill", if overflows { "no" } else { "yes" });
             fixture
         });
-        fixtures[0].store().set_overflow(overflows);
+        fixtures[0].store().state_mut().set_overflow(overflows);
         for (at, request) in requests.iter().enumerate() {
             let mut modes = Mode::all_of(request);
             modes.retain(|it| *it != Mode::InTransaction || at % 4 == 0);
@@ -83,7 +83,7 @@ fn compare(
         if has_feed {
             fixture.add_feed();
         }
-        fixture.store().record_changes(true);
+        fixture.store().state_mut().changes.set_recording(true);
         &mut fixture.world.replica
     });
     disk.cool(cold);
@@ -98,7 +98,7 @@ fn compare(
     ];
     let changes = [cold, resident].map(|replica| {
         let changes = replica.store.take_changes().expect("they fit");
-        replica.store.record_changes(false);
+        replica.store.state_mut().changes.set_recording(false);
         changes
     });
     let is_local = mode != Mode::InScript && LOCAL.contains(&&*name);

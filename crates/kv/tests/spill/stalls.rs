@@ -189,7 +189,12 @@ fn check<I: Iterator<Item = usize> + Clone>(
     numbers: impl Fn(usize) -> I,
 ) {
     let mut stalled = Vec::new();
-    pair.cold.replica.store.record_changes(true);
+    pair.cold
+        .replica
+        .store
+        .state_mut()
+        .changes
+        .set_recording(true);
     for (place, line) in lines.iter().enumerate() {
         pair.cold.cool();
         assert!(pair.cold.store().spilled_bytes() > 10 << 20, "{line}");

@@ -122,7 +122,8 @@ impl State {
         let (mut meta, checksum) = (report.meta, report.checksum);
         let mut identity = vec![meta.cluster, meta.term, meta.index, checksum.into()];
         let mut keys = None;
-        let is_changed = target.without_users || shard.is_sharded() || system.has_feeds();
+        let is_changed =
+            target.without_users || shard.is_sharded() || !system.state().feeds.is_empty();
         let blocks = match is_changed || target.kept_bytes_max(system).is_some() {
             false => Blocks::Unread(backup),
             true => {
@@ -140,7 +141,7 @@ impl State {
             }
         };
         Ok(State {
-            wall_ms: system.skew().to_wall(meta.time_ms),
+            wall_ms: system.state().skew().to_wall(meta.time_ms),
             meta,
             identity,
             blocks,

@@ -80,8 +80,8 @@ fn write_all(node: &mut Connection) -> Vec<String> {
     for (group, requests) in plan.requests() {
         let mut fixture = Fixture::new(group, &plan);
         // The node gets the values as a replica does.
-        fixture.store().record_changes(true);
-        fixture.store().record_field_times(true);
+        fixture.store().state_mut().changes.set_recording(true);
+        fixture.store().state_mut().changes.set_field_times(true);
         for database in ["0", "1", "8", "9"] {
             node.call(&["SELECT", database]);
             node.call(&["FLUSHDB"]);
@@ -92,7 +92,7 @@ fn write_all(node: &mut Connection) -> Vec<String> {
             for word in request.words.iter_mut().filter(is_short) {
                 *word = b"9000000".into();
             }
-            fixture.store().restart_changes();
+            fixture.store().state_mut().changes.restart();
             fixture.reset_for(&request);
             let mut bytes = fixture.store().take_changes().expect("the changes fit");
             let done = execute(&mut fixture.world.replica, &request, Mode::InTransaction);

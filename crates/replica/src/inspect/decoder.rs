@@ -275,10 +275,15 @@ fn change_users(system: &mut Store, caller: &[u8], record: &BatchRecord<'_>) {
             0
         }
     }
-    system.begin_record(caller);
+    system.state_mut().begin_record(caller);
     for command in &record.commands {
         let is_change = command.id == CHANGE.id && command.args.len() > 2;
-        if is_change && system.authorize_write(&CHANGE, &command.args).is_ok() {
+        if is_change
+            && system
+                .state()
+                .authorize_write(&CHANGE, 0, &command.args)
+                .is_ok()
+        {
             let mut out = Encoder::discard(Protocol::Resp2);
             let _ = system.write(&CHANGE, 0, &command.args, &mut NoSubscribers, &mut out);
         }

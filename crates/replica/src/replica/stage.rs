@@ -130,7 +130,7 @@ impl Replica {
 
     /// Reads ahead in the log for early reads, or for the verdict on a script. Asks for a verdict if one is needed.
     pub(super) fn read_ahead(&mut self) {
-        let script = self.group.store().killable_script();
+        let script = self.group.store().state().paused_script.killable();
         let reads_ahead = self.group.awaits_verdict()
             || ((script.is_some() || self.wants_early_reads())
                 && self.unapplied.iter().map(Entry::size_bytes).sum::<usize>()

@@ -98,7 +98,7 @@ impl Replica {
 
     /// Returns true if the replica needs another turn, even without new input.
     pub fn has_work(&self) -> bool {
-        if self.group.store().is_freeing_passed_values() {
+        if self.group.store().state().is_settling_hurried() {
             return true;
         }
         if self.group.is_emptied() || self.awaits_spill_disk() {

@@ -61,7 +61,7 @@ impl Cache {
                 }
                 let group = self.machines.world.replica(id).group();
                 self.has_held_producers |= group.holds_producers();
-                assert_ne!(group.store().memory_room(), Some(0));
+                assert_ne!(group.store().state().memory_room(), Some(0));
                 let has_copies = group.store().keeps_old_values();
                 self.machines.other_bytes[at] = self.copied_bytes * u64::from(has_copies);
             }

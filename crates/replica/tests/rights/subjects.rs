@@ -107,7 +107,10 @@ impl Bare {
         };
         let app = store.users().named(b"app").filter(|_| who == Who::App);
         let user = app.map_or(UserId::DEFAULT, |it| it.id());
-        if let Err(denial) = store.authorize_in(Some(user), spec, self.database, args) {
+        if let Err(denial) = store
+            .state()
+            .authorize(Some(user), spec, self.database, args)
+        {
             return out.error(denial.error(Context::Request));
         }
         store.begin_entry(store.applied() + 1, 1_000_000);

@@ -173,7 +173,10 @@ fn states_of_different_moments_are_refused_unless_they_are_a_cut() {
         shards.run_until("the key is back", |shards| {
             for (group, states) in (1..).zip(&mut states) {
                 let store = store(shards, group);
-                let version = (store.loan_stamp(), store.loan_figures().unconfirmed_bytes);
+                let version = (
+                    store.state().loans.stamp(),
+                    store.loan_figures().unconfirmed_bytes,
+                );
                 states.insert((version, store.version(0, a.as_bytes())), store.freeze());
             }
             is_at_rest(shards, &[1, 2]) && export_now(shards, &[1, 2])[&a] == [count]

@@ -139,7 +139,9 @@ fn a_key_keeps_its_use_through_a_loan() {
         &mut shards,
         &lines(200, |at| format!("SET {{{a}}}{at} {page}")),
     );
-    assert!(store(&mut shards, 1).has_loans() && store(&mut shards, 1).key_count(0) < 50);
+    assert!(
+        store(&mut shards, 1).state().loans.is_in_use() && store(&mut shards, 1).key_count(0) < 50
+    );
     await_returns(&mut shards, &[1, 2]);
     assert_eq!(plain.ask(&mut shards, &frequency), "46");
 

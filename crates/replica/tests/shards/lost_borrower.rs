@@ -134,9 +134,11 @@ fn a_restored_home_keeps_the_later_of_two_returns() {
         let count_at = |it: usize| format!("MULTI;LLEN {};INCR {};EXEC", keys[it - 1], keys[1]);
         plain.ask(&mut shards, &count_at(earlier));
         // The earlier borrower never hears that its return has arrived.
-        shards.run_until("the key leaves", |it| !store(it, earlier).has_loans());
+        shards.run_until("the key leaves", |it| {
+            !store(it, earlier).state().loans.is_in_use()
+        });
         shards.cut.insert((2, earlier));
-        shards.run_until("it is back", |it| !store(it, 2).has_loans());
+        shards.run_until("it is back", |it| !store(it, 2).state().loans.is_in_use());
         let client = Plain::new(&mut shards, later);
         assert!(client.ask(&mut shards, &count_at(later)).ends_with(" 2]"));
         assert!(store(&mut shards, earlier).loan_figures().unconfirmed_bytes > 0);

@@ -84,7 +84,7 @@ fn a_client_that_waits_for_a_copy_gets_the_next_change() {
         &mut shards,
         &format!("XREAD BLOCK 0 STREAMS {own} {key} 9 9"),
     );
-    shards.run_until("the loan", |it| store(it, 1).has_loans());
+    shards.run_until("the loan", |it| store(it, 1).state().loans.is_in_use());
     shards.cut.extend([(1, 2), (2, 1)]);
     shards.run_ms(5_000);
     let reply = writer.ask(&mut shards, &format!("XADD {key} 1-1 f cut"));

@@ -77,7 +77,7 @@ fn calls_during_a_flush_do_not_bring_the_script_back() {
     shards.cut.insert((1, 3));
     admin.send(&mut shards, "SCRIPT FLUSH");
     shards.run_until("the second shard has flushed", |it| {
-        store(it, 2).script_flush_count() == 1
+        store(it, 2).state().script_flush_count() == 1
     });
     // This fetches the source from the third shard, which still has it.
     early.ask(&mut shards, &format!("SCRIPT EXISTS {}", digest_of(SOURCE)));

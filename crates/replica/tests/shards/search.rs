@@ -253,7 +253,7 @@ fn a_document_whose_value_has_stayed_at_home_is_found_soon() {
     let (mut shards, expected) = sharded(3, 1);
     let (plain, [a, b, _]) = (Plain::new(&mut shards, 2), keys(&mut shards, "doc:"));
     assert_eq!(plain.ask(&mut shards, &format!("COPY {a} {b}")), "0");
-    assert!(store(&mut shards, 1).has_loans());
+    assert!(store(&mut shards, 1).state().loans.is_in_use());
     let before_us = shards.group(1).now.mono_us;
     assert_eq!(plain.ask(&mut shards, ALL), expected[0]);
     assert!(shards.group(1).now.mono_us < before_us + 500_000);

@@ -592,7 +592,7 @@ impl Reactor {
                 archive.start(
                     request,
                     &self.parts.snapshots,
-                    self.parts.replica.store().skew(),
+                    self.parts.replica.store().state().skew(),
                 );
             }
         }

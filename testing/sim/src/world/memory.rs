@@ -56,7 +56,7 @@ impl World {
         let resident_bytes_max = self.spilling(node).and_then(|it| it.resident_bytes_max);
         let (reserve_bytes, free_bytes) = match (self.nodes[node].spare_bytes, resident_bytes_max) {
             // The copies beneath a snapshot take a part of the reserve.
-            (0, _) if group.store().has_views() => (RESERVE_BYTES, RESERVE_BYTES / 2),
+            (0, _) if group.store().state().has_views() => (RESERVE_BYTES, RESERVE_BYTES / 2),
             // A node spills while fewer than three reserves are free.
             (SPARE_BYTES, Some(0)) => (SPILLING_RESERVE_BYTES, SPILLING_RESERVE_BYTES / 4 * 11),
             (SPARE_BYTES, Some(bytes_max)) => {
@@ -109,7 +109,7 @@ impl World {
     pub(super) fn missing_memory(&self, core: &[usize]) -> Option<String> {
         core.iter().find_map(|&node| {
             let store = self.nodes[node].process.as_ref()?.replica.group().store();
-            let (room, relief) = (store.memory_room()?, store.relief());
+            let (room, relief) = (store.state().memory_room()?, store.state().relief());
             let is_short = relief.holds_producers
                 || room.min(relief.limit_bytes.unwrap_or(room)) < SPARE_BYTES / 4;
             is_short.then(|| format!("n{} has a room of {room} bytes, and {relief:?}", node + 1))

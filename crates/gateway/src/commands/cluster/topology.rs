@@ -63,7 +63,7 @@ pub(crate) fn unsharded_error(node: &Node, client: ClientId) -> Option<String> {
     let store = node.group.store();
     let is_empty = || (0..kv::DATABASE_COUNT).all(|database| store.key_count(database) == 0);
     if node.gateway.config.shard_of.is_some() && is_empty() {
-        return Some(store.down_error());
+        return Some(store.state().down_error());
     }
     let is_direct = node.gateway.connections.find(client)?.is_direct();
     let is_wanted =
@@ -80,8 +80,10 @@ pub(super) fn of<'a>(node: &'a Node<'_>, client: ClientId) -> Result<Vec<Shard<'
             Some(error) => Err(error),
         },
         // A restored shard may remember the addresses of a cluster that still runs.
-        Standing::Closed => Err(store.down_error()),
-        Standing::Open | Standing::Retired => all_shards(node).ok_or_else(|| store.down_error()),
+        Standing::Closed => Err(store.state().down_error()),
+        Standing::Open | Standing::Retired => {
+            all_shards(node).ok_or_else(|| store.state().down_error())
+        }
     }
 }
 

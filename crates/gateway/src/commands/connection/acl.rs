@@ -235,7 +235,8 @@ fn dryrun(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'
         Some(spec) => match node
             .group
             .store()
-            .check_user_in(&user, spec, database, &args[3..])
+            .state()
+            .check_user(&user, spec, database, &args[3..])
         {
             Ok(()) => out.ok(),
             Err(denial) => out.bulk(&denial.explanation()),

@@ -155,7 +155,7 @@ fn select(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'
     let is_other_shard = store.shards().number().is_some() && !store.shards().is_first();
     let is_direct = node.connection(client).is_direct();
     if is_other_shard && is_direct && (1..kv::DATABASE_COUNT.into()).contains(&index) {
-        return out.error(store.first_shard_error());
+        return out.error(store.state().first_shard_error());
     }
     match node.connection(client).select(index) {
         true => out.ok(),

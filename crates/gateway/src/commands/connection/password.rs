@@ -113,7 +113,7 @@ pub(crate) fn log_late_denials(
     (store, command): (&kv::Store, kv::CommandId),
     is_in_transaction: bool,
 ) -> bool {
-    for denial in store.take_script_denials() {
+    for denial in store.state().take_script_denials() {
         let spec = store.commands().by_id(command);
         if spec.is_some_and(|it| it.group == kv::Group::Search) {
             let context = match is_in_transaction {

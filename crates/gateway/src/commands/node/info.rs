@@ -162,7 +162,12 @@ fn may_scan(node: &Node, client: ClientId) -> bool {
         id => store.users().by_id(id).cloned(),
     });
     let both = user.zip(COMMANDS.lookup(b"scan"));
-    both.is_some_and(|(user, spec)| store.check_user(&user, spec, &[b"scan", b"0"]).is_ok())
+    both.is_some_and(|(user, spec)| {
+        store
+            .state()
+            .check_user(&user, spec, 0, &[b"scan", b"0"])
+            .is_ok()
+    })
 }
 
 /// Returns true if a request selects a section.
@@ -257,7 +262,7 @@ fn memory(node: &Node, fields: &mut Fields) {
         "maxmemory_policy",
         store.setting_text(&kv::MAXMEMORY_POLICY),
     );
-    if let Some(bytes) = store.memory_room() {
+    if let Some(bytes) = store.state().memory_room() {
         fields.add_bytes("memory_room", bytes);
     }
     fields.add("allocator_allocated", figures.allocated_bytes);
@@ -275,7 +280,7 @@ fn memory(node: &Node, fields: &mut Fields) {
     fields.add("rss_overhead_bytes", 0);
     fields.extend(&written(&figures.report));
     fields.add("mem_promised", node.group.promised_bytes());
-    if let Some(bytes) = store.relief().limit_bytes {
+    if let Some(bytes) = store.state().relief().limit_bytes {
         fields.add("memory_eviction_limit", bytes);
     }
     fields.add(

@@ -120,7 +120,7 @@ pub(super) fn info(node: &Node, fields: &mut Fields) {
     let status = |is_good: bool| if is_good { "ok" } else { "err" };
     let is_saved = !matches!(compaction.outcome(), Some(Err(_)));
     let last = compaction.last();
-    let is_loading = node.group.store().is_loading() || node.group.is_emptied();
+    let is_loading = node.group.store().state().is_loading() || node.group.is_emptied();
     fields.add("loading", u8::from(is_loading));
     fields.add("async_loading", 0);
     fields.add(

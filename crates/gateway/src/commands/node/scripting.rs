@@ -87,7 +87,10 @@ fn function_stats(node: &mut Node, _client: ClientId, _args: &[&[u8]], out: &mut
 fn begin_kill(node: &mut Node, client: Deferred) {
     let is_function = client.args()[0].eq_ignore_ascii_case(b"function");
     let store = node.group.store();
-    match (store.kill_script(is_function), store.paused_command()) {
+    match (
+        store.state().paused_script.kill(is_function),
+        store.paused_command(),
+    ) {
         (Kill::Replicated, Some(script)) => {
             let timeout_us = node.gateway.timeout_us();
             node.gateway
@@ -107,7 +110,12 @@ pub(crate) fn poll_kill(
     out: &mut Encoder<'_>,
 ) {
     let kill = match node.group.store().paused_command() == Some(script) {
-        true => node.group.store().kill_script(script.is_function),
+        true => node
+            .group
+            .store()
+            .state()
+            .paused_script
+            .kill(script.is_function),
         false => Kill::NotBusy,
     };
     if kill != Kill::Replicated {
@@ -131,7 +139,7 @@ impl Node<'_> {
 fn kill(node: &mut Node, _client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
     let is_function = args[0].eq_ignore_ascii_case(b"function");
     reply_kill(
-        node.group.store().kill_script(is_function),
+        node.group.store().state().paused_script.kill(is_function),
         is_function,
         out,
     );

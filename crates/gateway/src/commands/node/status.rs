@@ -99,7 +99,7 @@ record! {
     "log_time_off_ms" pub log_time_off_ms: Option<i64> = group.log_time_off_ms();
     /// The time until they meet, while the log allows for their difference.
     "log_time_meets_ms" pub log_time_meets_ms: Option<u64> =
-        group.store().skew().end_ms().checked_sub(group.due_ms());
+        group.store().state().skew().end_ms().checked_sub(group.due_ms());
     /// The newest entry after which a majority was found to have this node's data.
     "state_agreed_index" pub agreed: u64 = group.consistency().agreed().0;
     /// Nodes with different data, and the entry after which the difference was first seen.
@@ -140,7 +140,7 @@ record! {
     "client_pause" pub pause: Option<PauseReport> =
         node.gateway.pause_in_force().map(|it| PauseReport::of(it, node.gateway.now.mono_us));
     /// True while writes that add data get OOM, and no eviction can end that.
-    "refuses_data" pub refuses_data: bool = node.group.store().stays_full() && !node.group.store().needs_eviction();
+    "refuses_data" pub refuses_data: bool = node.group.store().stays_full() && !node.group.store().state().needs_eviction();
     "feed_" pub feeds: BTreeMap<u64, FeedReport> =
         numbered(node.group.store().feed_figures().iter().map(|it| FeedReport::of(node.group, it)));
     "search_indexes" pub indexes: Option<IndexesReport> =
@@ -305,7 +305,7 @@ fn late(group: &Group) -> Vec<(u64, u64)> {
 
 fn running_script(node: &Node) -> Option<ScriptReport> {
     let (command, busy_ms) = node.gateway.busy_script()?;
-    let script = node.group.store().paused_script()?;
+    let script = node.group.store().state().paused_script.describe()?;
     Some(ScriptReport::of(command.is_function, &script, busy_ms))
 }
 

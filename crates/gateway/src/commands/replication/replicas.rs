@@ -54,7 +54,7 @@ pub(crate) const DRAIN: CommandSpec = subcommand(480, "quorate", "drain", 3)
 /// `SYNC` and `PSYNC replicationid offset`. They run at a read index, so the copy has every write that
 /// was acknowledged before. The end of the turn answers.
 fn sync(node: &mut Node, client: ClientId, args: &[&[u8]], out: &mut Encoder<'_>) {
-    if node.group.store().is_loading() {
+    if node.group.store().state().is_loading() {
         return out.error("LOADING the cluster is copying the data of its source; try again later");
     }
     let gateway = &mut *node.gateway;

@@ -186,7 +186,10 @@ fn link_to_source(node: &Node, first: &Source, fields: &mut Fields) {
     fields.add("master_link_status", down.map_or("up", |_| "down"));
     let quiet_seconds = down.map_or(seconds_since(first), |_| -1);
     fields.add("master_last_io_seconds_ago", quiet_seconds);
-    fields.add("master_sync_in_progress", u8::from(store.is_loading()));
+    fields.add(
+        "master_sync_in_progress",
+        u8::from(store.state().is_loading()),
+    );
     let offset = first.progress.phase.offset().max(0);
     fields.add("slave_read_repl_offset", offset);
     fields.add("slave_repl_offset", offset);

@@ -76,10 +76,10 @@ impl Node<'_> {
         }
         let is_exec = matches!(kind(spec.id), Kind::Exec);
         let has_watches = is_exec && connection.watches().iter().any(|it| it.version == AT_RELAY);
-        (has_watches || store.has_loans())
+        (has_watches || store.state().loans.is_in_use())
             && (is_exec || connection.multi().is_none())
             && matches!(self.need(client, spec, args), Ok(Need::Slot(slot))
-                if store.shards().route(slot) == Route::Here && (has_watches || store.has_loans_in(slot)))
+                if store.shards().route(slot) == Route::Here && (has_watches || store.state().loans.touches(slot)))
             && !names_channels(spec)
     }
 
@@ -193,7 +193,7 @@ impl Node<'_> {
             && run.target == Target::Undecided
             && matches!(kind(spec.id), Kind::Read)
             && store.shards().route(slot) == Route::Here
-            && !store.has_loans_in(slot)
+            && !store.state().loans.touches(slot)
             && !spec.flags.contains(CommandFlags::BLOCKING)
             && !matches!(spec.bound, Bound::Script)
             && self.gateway.connections.find(client).is_some_and(is_free)
@@ -340,7 +340,7 @@ impl Node<'_> {
         if matches!(spec.bound, Bound::Script) || queued.is_some() || spec.container == "script" {
             relaying
                 .relay
-                .follow_script_flushes(store.script_flush_count());
+                .follow_script_flushes(store.state().script_flush_count());
         }
         let pipelining = pipelining(connection, &request, store, !run.is_last);
         let (runs_alone, need) = (pipelining.runs_alone, request.need);

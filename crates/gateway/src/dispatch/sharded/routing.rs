@@ -109,7 +109,7 @@ impl Node<'_> {
         let may_relay_later = is_closed && self.connection(client).info.port == ClientPort::Data;
         let store = self.group.store();
         let need = match self.need(client, spec, args) {
-            Ok(Need::Slot(slot)) if is_relayed && store.has_loans_in(slot) => {
+            Ok(Need::Slot(slot)) if is_relayed && store.state().loans.touches(slot) => {
                 return self.judge_by_keys(client, run, spec, args);
             }
             Err(_) if is_relayed => return self.judge_by_keys(client, run, spec, args),

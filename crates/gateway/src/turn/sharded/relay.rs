@@ -436,7 +436,7 @@ impl Sessions for Node<'_> {
     }
 
     fn loan_stamp(&self) -> u64 {
-        self.group.store().loan_stamp()
+        self.group.store().state().loans.stamp()
     }
 
     fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {

@@ -36,7 +36,7 @@ impl Group {
             false => store.is_catching_up() && is_behind && sample.is_critical(),
         };
         if is_due && !store.spills() && store.spill().health().state.takes_writes() {
-            store.set_overflow(true);
+            store.state_mut().set_overflow(true);
         }
     }
 
@@ -47,10 +47,10 @@ impl Group {
             self.machine.store.end_catch_up();
         }
         let store = &mut self.machine.store;
-        if !store.overflows() || store.is_catching_up() || is_configured {
+        if !store.state().overflows() || store.is_catching_up() || is_configured {
             return;
         }
-        store.set_overflow(false);
+        store.state_mut().set_overflow(false);
         if store.setting(&SPILL) == 0 && store.baled_bytes() > 0 {
             tracing::warn!(
                 spilled_mib = store.baled_bytes() >> 20,

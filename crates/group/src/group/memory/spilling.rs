@@ -65,6 +65,6 @@ impl Group {
     pub(super) fn awaits_room(&self) -> bool {
         let is_used = |room| needs_renewal(room, self.store().data_bytes());
         (self.store().spills() || self.memories.conduct.can_outgrow_room)
-            && self.store().measured_room().is_some_and(is_used)
+            && self.store().state().measured_room().is_some_and(is_used)
     }
 }

@@ -29,7 +29,7 @@ pub(crate) use self::writer::ChangeWriter;
 
 /// The recorded changes, and the command that is making more.
 #[derive(Debug, Default)]
-pub(crate) struct Changes {
+pub struct Changes {
     is_recording: bool,
     /// The replicas can store the expiry of a hash field.
     has_field_times: bool,
@@ -49,31 +49,41 @@ pub(super) enum Change {
 }
 
 impl Changes {
-    /// Switching off drops the changes that were not taken.
-    pub(crate) fn set_recording(&mut self, is_recording: bool) {
+    /// Starts or stops recording every write as commands for Redis. Call it between entries.
+    ///
+    /// The commands begin with SELECT. Stopping drops the commands that were not taken.
+    pub fn set_recording(&mut self, is_recording: bool) {
         if is_recording != self.is_recording {
             (self.is_recording, self.propagation) = (is_recording, Propagation::Results);
             self.buffer.clear();
         }
     }
 
-    pub(crate) fn set_field_times(&mut self, has_field_times: bool) {
+    /// Includes the expiries of hash fields, which need Redis 7.4 or Valkey 9. Without them, a
+    /// replica keeps a field until its HDEL arrives.
+    pub fn set_field_times(&mut self, has_field_times: bool) {
         self.has_field_times = has_field_times;
     }
 
-    pub(crate) fn omitted_times(&self) -> Option<&[u8]> {
+    /// Returns the first hash whose expiries this recording has left out.
+    pub fn omitted_times(&self) -> Option<&[u8]> {
         self.buffer.omitted_times()
     }
 
-    pub(crate) fn has_taken_module(&self) -> bool {
+    /// Returns true if only a replica with modules can apply the changes that were taken last.
+    pub fn has_taken_module(&self) -> bool {
         self.buffer.has_taken_module()
     }
 
-    pub(crate) fn set_bytes_max(&mut self, bytes_max: usize) {
+    /// Limits the changes that are not taken yet. The default is
+    /// [`CHANGES_BYTES_MAX`](crate::CHANGES_BYTES_MAX).
+    pub fn set_bytes_max(&mut self, bytes_max: usize) {
         self.buffer.set_bytes_max(bytes_max);
     }
 
-    pub(crate) fn restart(&mut self) {
+    /// Makes the commands of the next write begin with SELECT, for a replica that joins here. Take
+    /// the earlier commands first.
+    pub fn restart(&mut self) {
         self.buffer.forget_selection();
     }
 

@@ -55,7 +55,9 @@ impl Feeds {
         &self.merged.defined
     }
 
-    pub(crate) fn activity(&self) -> u64 {
+    /// Returns a number that changes when the agent may have new work for those feeds.
+    #[inline]
+    pub fn activity(&self) -> u64 {
         self.merged.activity
     }
 }

@@ -56,7 +56,7 @@ type FeedSet = u32;
 
 /// A copy of the feeds in the system database, and the changes of the running unit.
 #[derive(Debug, Default)]
-pub(crate) struct Feeds {
+pub struct Feeds {
     /// In the order of their names. Invariant: it changes only while nothing is staged.
     list: Vec<Feed>,
     /// Empty between units.
@@ -125,7 +125,7 @@ impl Feeds {
     }
 
     #[inline]
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 

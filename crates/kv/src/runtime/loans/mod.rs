@@ -90,7 +90,7 @@ pub(crate) use self::sizes::{CREDIT_BYTES_MIN, OPTIONAL_BYTES_MAX, loan_bytes, s
 
 /// A copy of the records of loans in the system database, and this node's knowledge of their use.
 #[derive(Debug, Default)]
-pub(crate) struct Loans {
+pub struct Loans {
     pub(crate) lent: LoanMap,
     pub(crate) borrowed: LoanMap,
     key_count: u64,
@@ -167,13 +167,14 @@ impl Loans {
 
     /// Returns true if a key of this slot may be lent or borrowed.
     #[inline]
-    pub(crate) fn touches(&self, slot: u16) -> bool {
+    pub fn touches(&self, slot: u16) -> bool {
         self.is_in_use()
             && (self.is_in_doubt || self.lent.touches(slot) || self.borrowed.touches(slot))
     }
 
+    /// Returns true if any key may be lent or borrowed.
     #[inline]
-    pub(crate) fn is_in_use(&self) -> bool {
+    pub fn is_in_use(&self) -> bool {
         self.key_count > 0 || self.is_in_doubt
     }
 
@@ -181,8 +182,8 @@ impl Loans {
         self.is_in_doubt
     }
 
-    /// Returns true if a key of these slots may be lent.
-    pub(crate) fn lends_any(&self, slots: &SlotSet) -> bool {
+    /// Returns true if this shard may have lent a key of these slots.
+    pub fn lends_any(&self, slots: &SlotSet) -> bool {
         self.is_in_doubt || self.lent.touches_any(slots)
     }
 
@@ -197,7 +198,9 @@ impl Loans {
         self.key_count
     }
 
-    pub(crate) fn stamp(&self) -> u64 {
+    /// Returns a number that rises with each change of the loans.
+    #[inline]
+    pub fn stamp(&self) -> u64 {
         self.stamp
     }
 

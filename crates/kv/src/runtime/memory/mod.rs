@@ -140,9 +140,10 @@ impl State {
             + usize::from(self.skew().end_ms() > 0)
     }
 
-    /// Returns the room in the log. Its [`MemoryRoom::left`] also covers the growth of the [`unspillable`] bytes.
+    /// Returns the last measurement in the log. With `spill yes`, its `data_bytes` is lower once the bytes
+    /// that cannot spill use up the room.
     #[inline]
-    pub(crate) fn measured_room(&self) -> Option<MemoryRoom> {
+    pub fn measured_room(&self) -> Option<MemoryRoom> {
         let (room, start) = (
             self.memory.logged.room()?,
             self.memory.logged.unspillable_start(),
@@ -156,7 +157,10 @@ impl State {
         self.memory.logged.room().map(|room| room.bytes)
     }
 
-    pub(crate) fn memory_room(&self) -> Option<u64> {
+    /// Returns the bytes that one write may still use on the member with the least free memory, or
+    /// `None` if the log does not say. It is equal on all replicas. At 0, only writes that add no
+    /// data may run.
+    pub fn memory_room(&self) -> Option<u64> {
         Some(self.measured_room()?.left(self.data_bytes()))
     }
 
@@ -196,7 +200,8 @@ impl State {
         }
     }
 
-    pub(crate) fn memory_error(&self) -> &'static str {
+    /// Returns the reply to a write that a full store refuses.
+    pub fn memory_error(&self) -> &'static str {
         let limit = self.refusal_limit();
         match limit == 0 || (self.memory_room() == Some(0) && self.data_bytes() <= limit) {
             true if self.setting(&SPILL) != 0 && self.feature_level() >= levels::CAPACITY => {
@@ -207,7 +212,8 @@ impl State {
         }
     }
 
-    pub(crate) fn needs_eviction(&self) -> bool {
+    /// Returns true if the next entry will evict keys. An idle leader must then append one.
+    pub fn needs_eviction(&self) -> bool {
         self.exceeds_eviction_limit()
             && !self.follows()
             && (0..DATABASE_COUNT).any(|number| self.candidate_count(number) > 0)

@@ -49,8 +49,9 @@ impl Queue {
 }
 
 impl State {
+    /// Returns true under an LRU, LFU or LRM policy. Otherwise the other methods here do nothing.
     #[inline]
-    pub(crate) fn lists_victims(&self) -> bool {
+    pub fn lists_victims(&self) -> bool {
         self.policy().is_some_and(Policy::lists_victims)
     }
 

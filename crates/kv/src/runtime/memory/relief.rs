@@ -7,8 +7,9 @@ use crate::system::Relief;
 const OVERCOUNT_BYTES_MAX: u64 = 24;
 
 impl State {
+    /// Returns the measures that the log orders for members that are short of memory.
     #[inline]
-    pub(crate) fn relief(&self) -> Relief {
+    pub fn relief(&self) -> Relief {
         self.memory.logged.relief().unwrap_or_default()
     }
 
@@ -36,11 +37,13 @@ impl State {
         (self.eviction_limit()).is_some_and(|limit| self.data_bytes() > limit)
     }
 
-    pub(crate) fn evictable_bytes(&self) -> Option<u64> {
+    /// Returns the size of the keys that the policy may evict, or `None` if this store never evicts.
+    pub fn evictable_bytes(&self) -> Option<u64> {
         (self.policy().is_some() && !self.follows()).then(|| self.space().evictable_bytes)
     }
 
-    pub(crate) fn filled_bytes_min(&self) -> u64 {
+    /// Returns the least memory that the data takes once writes have filled its zeros and changed its copies.
+    pub fn filled_bytes_min(&self) -> u64 {
         let databases = self.databases().iter();
         let count: usize = databases
             .map(|it| it.keys().key_count() + it.volatile().len())

@@ -31,9 +31,9 @@ impl Guard for Rewrites {
 }
 
 impl State {
-    /// Returns the spill room in the log, or `None` if the disks are ample.
+    /// Returns the bytes that the log lets one script or transaction rewrite, or `None` if the spill disks are ample.
     #[inline]
-    pub(crate) fn spill_room(&self) -> Option<u64> {
+    pub fn spill_room(&self) -> Option<u64> {
         self.memory.logged.spill_room()
     }
 

@@ -58,7 +58,8 @@ impl Guard for Unspillable {
 }
 
 impl State {
-    pub(crate) fn unspillable_bytes(&self) -> u64 {
+    /// Returns the part of [`Store::data_bytes`](crate::Store::data_bytes) that no node can spill. It is equal on all replicas.
+    pub fn unspillable_bytes(&self) -> u64 {
         self.data_bytes() - self.spillable_bytes()
     }
 

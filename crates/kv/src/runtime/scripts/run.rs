@@ -482,7 +482,7 @@ pub struct PausedCommand {
 /// The script that waits for its node's next turn, if there is one. The [`Store`](crate::Store)
 /// methods that call these methods document them.
 #[derive(Debug, Default)]
-pub(crate) struct PausedScript {
+pub struct PausedScript {
     run: RefCell<Option<Box<Run>>>,
     /// The number of scripts that have ever paused.
     count: Cell<u64>,
@@ -512,13 +512,15 @@ impl PausedScript {
         })
     }
 
-    pub(crate) fn describe(&self) -> Option<(Vec<u8>, bool)> {
+    /// Returns the digest or function name of the paused script, and true if it may still be killed.
+    pub fn describe(&self) -> Option<(Vec<u8>, bool)> {
         let run = self.run.borrow();
         run.as_ref()
             .map(|run| (run.name.to_vec(), run.may_be_killed()))
     }
 
-    pub(crate) fn killable(&self) -> Option<KillableScript> {
+    /// Returns the paused script if it is killable and has no verdict.
+    pub fn killable(&self) -> Option<KillableScript> {
         let run = self.run.borrow();
         let run = run.as_ref().filter(|run| run.verdict.is_none())?;
         (run.progress.gate != Gate::Open).then_some(KillableScript {
@@ -527,13 +529,15 @@ impl PausedScript {
         })
     }
 
-    pub(crate) fn decide(&self, verdict: Verdict) {
+    /// Gives the [killable](Self::killable) script its verdict, which must be the same on every replica.
+    pub fn decide(&self, verdict: Verdict) {
         if let Some(run) = self.run.borrow_mut().as_mut() {
             run.verdict = Some(verdict);
         }
     }
 
-    pub(crate) fn kill(&self, is_function: bool) -> Kill {
+    /// Ends the paused script or function, if that concerns this node alone.
+    pub fn kill(&self, is_function: bool) -> Kill {
         match self.run.borrow_mut().as_mut() {
             None => Kill::NotBusy,
             Some(run) if !run.may_be_killed() => Kill::HasWritten,

@@ -129,8 +129,10 @@ impl State {
         &self.users
     }
 
+    /// Begins a write or a transaction of a batch. `caller` comes from
+    /// [`Caller::encode`](crate::users::Caller::encode), or is empty for the default user.
     #[inline]
-    pub(crate) fn begin_record(&mut self, caller: &[u8]) {
+    pub fn begin_record(&mut self, caller: &[u8]) {
         self.acting.writer = self.user_of(caller);
     }
 
@@ -142,8 +144,9 @@ impl State {
         caller.map(|caller| caller.user)
     }
 
+    /// Checks a write of the record that was begun last. Every replica finds the same missing right.
     #[inline]
-    pub(crate) fn authorize_write(
+    pub fn authorize_write(
         &self,
         spec: &CommandSpec,
         database: u8,
@@ -196,8 +199,10 @@ impl State {
             })
     }
 
+    /// Checks the command that is executed next. If it runs a script, the script acts as this user.
+    /// `None` is a client that is not logged in.
     #[inline]
-    pub(crate) fn authorize(
+    pub fn authorize(
         &self,
         user: Option<UserId>,
         spec: &CommandSpec,
@@ -213,8 +218,9 @@ impl State {
         self.check_acting(spec, database, args)
     }
 
+    /// Takes the refusals that the last command has met while it ran: those of its script, or of its search index.
     #[inline]
-    pub(crate) fn take_script_denials(&self) -> Vec<Denial> {
+    pub fn take_script_denials(&self) -> Vec<Denial> {
         self.acting.script_denials.take()
     }
 
@@ -232,8 +238,9 @@ impl State {
             .update(|it| ScriptFlushes(it.0 | (1 << bit)));
     }
 
+    /// Returns the user that was authorized last, and the flushes of its script.
     #[inline]
-    pub(crate) fn script_flushes(&self) -> (UserId, ScriptFlushes) {
+    pub fn script_flushes(&self) -> (UserId, ScriptFlushes) {
         (self.acting.user.get(), self.acting.script_flushes.get())
     }
 
@@ -305,7 +312,8 @@ impl State {
         checked.inspect_err(|denial| _ = self.acting.script_denials.replace(vec![denial.clone()]))
     }
 
-    pub(crate) fn check_user(
+    /// Checks the command, the keys and the channels of a request, by the rules of the cluster's feature level.
+    pub fn check_user(
         &self,
         user: &User,
         spec: &CommandSpec,

@@ -183,12 +183,13 @@ impl State {
         }
     }
 
-    pub(crate) fn take_user_changes(&self) -> Vec<UserChange> {
+    /// Takes the effects of the last change of users, if it has come from a file.
+    pub fn take_user_changes(&self) -> Vec<UserChange> {
         self.acting.user_changes.take()
     }
 
-    /// See [`Store::remove_users`](crate::Store::remove_users).
-    pub(crate) fn remove_users(&mut self) {
+    /// Removes all users and passwords, outside of any log: for a backup that founds a new cluster.
+    pub fn remove_users(&mut self) {
         let users = std::mem::take(&mut self.users);
         for name in users.by_name.keys() {
             self.set_record(&tables::USERS, name, None);

@@ -65,7 +65,8 @@ pub fn split_flush_count(text: &[u8]) -> (&[u8], u64) {
 }
 
 impl State {
-    pub(crate) fn script_flush_count(&self) -> u64 {
+    /// Returns the number of flushes of all shards' scripts that this shard has applied.
+    pub fn script_flush_count(&self) -> u64 {
         tables::SCRIPT_FLUSHES.get(self.system(), &()).unwrap_or(0)
     }
 

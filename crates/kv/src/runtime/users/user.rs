@@ -264,7 +264,7 @@ impl User {
     }
 
     /// Checks the command, the keys and the channels of a request in database 0, as feature level 5 does.
-    /// [`Store::check_user`](crate::Store::check_user) follows the cluster's level.
+    /// [`State::check_user`](crate::State::check_user) follows the cluster's level.
     ///
     /// # Errors
     /// Returns the right that the closest selector lacks.

@@ -15,17 +15,6 @@ use crate::system::{SourceFeed, TRANSIT_DATABASE, tables};
 use crate::work::meter;
 
 impl Store {
-    /// Returns the merged feeds, for the shard's agent.
-    pub fn merged_feeds(&self) -> &dyn Stored {
-        &self.state
-    }
-
-    /// Returns a number that changes when the agent may have new work for those feeds.
-    #[inline]
-    pub fn feed_activity(&self) -> u64 {
-        self.state.feeds.activity()
-    }
-
     /// Counts the entries in the outboxes of all feeds.
     pub fn feed_outbox_count(&self) -> u64 {
         let feeds = self.state.feeds.merged_feeds().iter();
@@ -33,14 +22,9 @@ impl Store {
         numbers.map(|it| it.end - it.start).sum()
     }
 
-    /// Returns true if there is a feed of any kind.
-    pub fn has_feeds(&self) -> bool {
-        !self.state.feeds.is_empty()
-    }
-
     /// Tells the readers of all feeds that a restore has brought this state back.
     pub fn note_restore(&mut self) {
-        if self.has_feeds() && self.feature_level() >= levels::RESTORED_FEEDS {
+        if !self.state.feeds.is_empty() && self.feature_level() >= levels::RESTORED_FEEDS {
             // A replay and a snapshot have counted the entry's writes differently.
             self.state.count_operations(1 << VERSION_OPERATION_BITS);
             let time_ms = self.time_ms();

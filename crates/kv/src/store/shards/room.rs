@@ -31,12 +31,12 @@ impl Store {
 
     /// Returns the part of the room for slots that spilling adds.
     pub fn disk_room_for_slots(&self) -> u64 {
-        let memory_room = self.memory_room().unwrap_or(0);
+        let memory_room = self.state.memory_room().unwrap_or(0);
         if self.setting(&SPILL) == 0 || memory_room == 0 {
             return 0;
         }
         // The log may still have a limit of eviction from the time before `spill yes`.
-        let limit_bytes = self.relief().limit_bytes.unwrap_or(u64::MAX);
+        let limit_bytes = self.state.relief().limit_bytes.unwrap_or(u64::MAX);
         let unevicted_bytes =
             limit_bytes.saturating_sub(self.data_bytes().saturating_add(memory_room));
         unevicted_bytes.min(self.spill.health().free_bytes / DISK_PARTS)

@@ -201,7 +201,7 @@ impl SnapshotLoader {
         );
         store.state.absence.deletions = self.deletions;
         store.longest.include(self.longest_bytes);
-        store.set_overflow(self.gauge.overflows);
+        store.state.set_overflow(self.gauge.overflows);
         store
     }
 

@@ -11,7 +11,7 @@ use crate::work::{Meter, meter};
 impl Store {
     /// Runs a waiting read again. Returns false if it keeps waiting, and writes nothing then.
     pub fn read_again_for(&self, is_relayed: bool, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
-        if self.is_loading() {
+        if self.state.is_loading() {
             return false;
         }
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();

@@ -331,7 +331,7 @@ impl Store {
         self.state.waits.is_serving = false;
         if !is_kept {
             self.state.undo(false);
-            let error = self.take_stop_error();
+            let error = self.state.work().take_stop_error();
             self.end_wait(wait, effects, |out| out.error(error));
             return Tried::Ended;
         } else if self.state.is_paused() {

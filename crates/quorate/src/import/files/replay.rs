@@ -485,7 +485,7 @@ impl Replay {
         };
         match is_done {
             true => Ok(reply),
-            false => Err(store.take_stop_error()),
+            false => Err(store.state().work().take_stop_error()),
         }
     }
 

@@ -99,9 +99,12 @@ pub fn check_cuts(ledgers: &[&Ledger], accounts: &[String]) -> Result<u64, Viola
             let sum = departed_sum(followers[0].store().shards(), &stores, accounts);
             departed = (versions, sum.map_err(violation)?);
         }
-        let loans = stores
-            .iter()
-            .map(|it| (it.loan_stamp(), it.loan_figures().unconfirmed_bytes));
+        let loans = stores.iter().map(|it| {
+            (
+                it.state().loans.stamp(),
+                it.loan_figures().unconfirmed_bytes,
+            )
+        });
         let loans = Vec::from_iter(loans);
         if loans != known.0 {
             let new = followers.iter().map(Follower::store);

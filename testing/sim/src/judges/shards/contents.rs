@@ -141,7 +141,12 @@ fn take_times(store: &Store, value: &mut Value, times_ms: &mut Vec<u64>) {
     const TIME_MS_MIN: i64 = 1_000_000_000_000;
     match value {
         Value::Integer(wall_ms @ TIME_MS_MIN..) => {
-            times_ms.push(store.skew().to_log(std::mem::take(wall_ms).cast_unsigned()));
+            times_ms.push(
+                store
+                    .state()
+                    .skew()
+                    .to_log(std::mem::take(wall_ms).cast_unsigned()),
+            );
         }
         Value::Array(items) => (items.iter_mut()).for_each(|it| take_times(store, it, times_ms)),
         _ => {}

@@ -1,5 +1,7 @@
 //! A change feed across the shards. The operator creates it before the first `add-shard`, or during the moves.
 
+use shards::feeds::Stored;
+
 use crate::clients::dice::Dice;
 use crate::history::{Outcome, Reply};
 use crate::judges::shards::feed::{self, NAME, OPTIONS};
@@ -25,7 +27,7 @@ impl Cluster {
     /// Describes an outbox that has entries.
     pub(super) fn missing_entries(&self) -> Option<String> {
         self.listed().into_iter().find_map(|group| {
-            let feeds = self.owners.store(group).merged_feeds();
+            let feeds = self.owners.store(group).state();
             let mut outboxes = feeds.progress().outboxes.keys();
             let numbers =
                 outboxes.find_map(|it| Some(feeds.numbers(*it)).filter(|it| !it.is_empty()))?;

@@ -214,7 +214,7 @@ impl Cluster {
         self.listed().into_iter().find_map(|group| {
             let store = self.owners.store(group);
             let figures = store.loan_figures();
-            (store.has_loans() || figures.unconfirmed_bytes > 0)
+            (store.state().loans.is_in_use() || figures.unconfirmed_bytes > 0)
                 .then(|| format!("group {group} has {figures:?}"))
         })
     }

@@ -147,7 +147,7 @@ impl Cluster {
     /// Returns true if a group can enrol a new first shard. Without the users, it takes no such command.
     pub(super) fn is_deputy(&self, group: usize) -> bool {
         let state = self.owners.state(group);
-        let has_users = self.owners.store(group).common_version() > 0;
+        let has_users = self.owners.store(group).state().common_version() > 0;
         group != self.first
             && state.standing() == Standing::Open
             && !state.is_drained()

@@ -98,7 +98,7 @@ impl Cluster {
         let state = self.owners.state(group);
         if state.standing() != Standing::Open
             || state.is_drained()
-            || self.owners.store(group).common_version() == 0
+            || self.owners.store(group).state().common_version() == 0
         {
             self.groups[group].outside_us = self.now_us;
         }

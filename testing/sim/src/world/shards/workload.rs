@@ -208,7 +208,12 @@ impl Cluster {
         let slot = self.plan.tags[tag].1;
         self.listed().into_iter().any(|group| {
             self.owners.served(group).contains(slot)
-                && self.owners.store(group).count_keys_in_slot(slot) == 0
+                && self
+                    .owners
+                    .store(group)
+                    .state()
+                    .count_keys_in_slot(slot, Default::default())
+                    == 0
         })
     }
 

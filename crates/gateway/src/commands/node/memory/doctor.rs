@@ -38,8 +38,8 @@ fn refusal(node: &Node) -> Option<String> {
     }
     let [data, limit] = [store.data_bytes(), store.setting(&kv::MAXMEMORY)].map(human_bytes);
     let policy = store.setting_text(&kv::MAXMEMORY_POLICY);
-    let reason = match store.memory_error() != kv::OUT_OF_MEMORY {
-        _ if store.needs_eviction() => {
+    let reason = match store.state().memory_error() != kv::OUT_OF_MEMORY {
+        _ if store.state().needs_eviction() => {
             "eviction has yet to catch up. That ends by itself".to_owned()
         }
         true => "a node of the cluster is nearly full. `quorate status` names it. Delete keys, or \

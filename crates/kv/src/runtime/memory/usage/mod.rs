@@ -116,9 +116,9 @@ impl State {
         }
     }
 
-    /// Returns true under an LRU or LFU policy. Callers on the path of a command check this first.
+    /// Returns true under an LRU or LFU policy. Otherwise reads leave no trace, so a command checks this first.
     #[inline]
-    pub(crate) fn notes_use(&self) -> bool {
+    pub fn notes_use(&self) -> bool {
         self.memory.usage.is_some()
     }
 
@@ -220,16 +220,17 @@ impl State {
         }
     }
 
-    /// See [`Store::take_read_report`](crate::Store::take_read_report).
-    pub(crate) fn take_read_report(&self, now_ms: u64) -> Option<Vec<u8>> {
+    /// Returns a report of the reads since the last call, if there were any. Call it at every tick,
+    /// and send the report to the other members.
+    pub fn take_read_report(&self, now_ms: u64) -> Option<Vec<u8>> {
         let mut usage = self.memory.usage.as_deref()?.borrow_mut();
         usage.informed_since.get_or_insert(Stamp::of_ms(now_ms));
         usage.table.shrink(self);
         Some(std::mem::take(&mut usage.report)).filter(|report| !report.is_empty())
     }
 
-    /// See [`Store::merge_read_report`](crate::Store::merge_read_report).
-    pub(crate) fn merge_read_report(&self, report: &[u8]) {
+    /// Notes the reads in another member's report. Any bytes are safe.
+    pub fn merge_read_report(&self, report: &[u8]) {
         let Some(mut usage) = self.memory.usage.as_deref().map(RefCell::borrow_mut) else {
             return;
         };

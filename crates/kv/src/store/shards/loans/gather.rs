@@ -54,7 +54,7 @@ impl Store {
     ) -> Option<String> {
         let is_directive = mode != Mode::Lend;
         let (Some(mut plan), Some(shard)) = (self.plan(request), self.shards().number()) else {
-            return Some(self.down_error());
+            return Some(self.state.down_error());
         };
         if let Some(error) =
             (plan.own.keys()).find_map(|it| self.refusal(it, request, is_directive))

@@ -202,7 +202,7 @@ impl Store {
         let outgoing = self.shards().outgoing();
         let outgoing = outgoing.filter(|it| *step == Step::Depart { id: it.id });
         let slots = outgoing.map(|it| SlotSet::from(it.range));
-        let slots = slots.filter(|it| self.has_lent(it));
+        let slots = slots.filter(|it| self.state.loans.lends_any(it));
         slots.is_some_and(|slots| {
             loans::recall(&mut self.state, &slots, LONG_GRACE_MS);
             true
@@ -217,7 +217,7 @@ impl Store {
     /// Returns the reply to a flush of database 0 that must wait for lent keys. It recalls them.
     pub(in crate::store) fn hold_flush(&mut self, is_relayed: bool) -> Option<String> {
         let slots = SlotSet::from(SlotRange::ALL);
-        if self.feature_level() < levels::LOANS || !self.has_lent(&slots) {
+        if self.feature_level() < levels::LOANS || !self.state.loans.lends_any(&slots) {
             loans::end_recall(&mut self.state);
             return None;
         }

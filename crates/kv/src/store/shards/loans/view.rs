@@ -49,12 +49,6 @@ impl Store {
         }
     }
 
-    /// Carries over the counts of the store that this one replaces when a snapshot is installed.
-    pub fn continue_loan_counts(&mut self, old: &Store) {
-        let (counts, old) = (&mut self.state.loans.counts, &old.state.loans.counts);
-        (counts.begun, counts.prefixes) = (old.begun, old.prefixes.clone());
-    }
-
     /// Returns the [prefixes](crate::routing::key_prefix) whose keys this shard has borrowed and used most in
     /// the last seconds, each with its share in percent.
     pub fn busiest_loan_prefixes(&self, wall_ms: u64) -> Vec<(Vec<u8>, u64)> {
@@ -89,30 +83,7 @@ impl Store {
         self.state.loans.borrowed.renew(key, time_ms);
     }
 
-    /// Returns a number that rises with each change of the loans.
-    #[inline]
-    pub fn loan_stamp(&self) -> u64 {
-        self.state.loans.stamp()
-    }
-
-    /// Returns true if any key may be lent or borrowed.
-    #[inline]
-    pub fn has_loans(&self) -> bool {
-        self.state.loans.is_in_use()
-    }
-
-    /// Returns true if a key of this slot may be lent or borrowed.
-    #[inline]
-    pub fn has_loans_in(&self, slot: u16) -> bool {
-        self.state.loans.touches(slot)
-    }
-
-    /// Returns true if this shard may have lent a key of these slots.
-    pub fn has_lent(&self, slots: &SlotSet) -> bool {
-        self.state.loans.lends_any(slots)
-    }
-
-    /// Returns the first of some slots that has lacked a key since [`Store::loan_stamp`] was `stamp`.
+    /// Returns the first of some slots that has lacked a key since the loans' stamp was `stamp`.
     pub fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {
         let loans = &self.state.loans;
         if loans.pairs().is_empty() {

@@ -100,12 +100,12 @@ impl Data {
     pub(super) fn new(group: Group, size: usize) -> Data {
         let mut replica = Replica::new();
         replica.time_ms = TIME_MS;
-        replica.store.record_changes(true);
-        replica.store.record_field_times(true);
+        replica.store.state_mut().changes.set_recording(true);
+        replica.store.state_mut().changes.set_field_times(true);
         let mut world = World::in_replica(replica, group, size);
         world.reset();
         let templates = world.replica.store.take_changes().expect("the changes fit");
-        world.replica.store.record_changes(false);
+        world.replica.store.state_mut().changes.set_recording(false);
         Data {
             group,
             world,

@@ -82,7 +82,7 @@ impl Owners {
         }
         leaving.retain(|key| contents::serves(store, key));
         Before {
-            stamp: store.loan_stamp(),
+            stamp: store.state().loans.stamp(),
             is_in_doubt: is_in_doubt(store),
             is_reconciling: (store.shards().roster().shards()).any(|(peer, _)| {
                 Some(peer) != store.shards().number() && store.is_reconciling(peer)
@@ -102,7 +102,7 @@ impl Owners {
         now_us: u64,
     ) -> Result<Keys, Violation> {
         let store = self.store(group);
-        if store.loan_stamp() == before.stamp {
+        if store.state().loans.stamp() == before.stamp {
             return Ok(Keys::new());
         }
         let (loaned, time_ms) = (keys_of(store), store.time_ms());

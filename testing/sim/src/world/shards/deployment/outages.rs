@@ -170,7 +170,8 @@ impl Deployment<'_> {
         let roster = self.leader(self.cluster.first)?.1.store().shards().roster();
         let is_open = |group| {
             self.leader(group).is_some_and(|(_, it)| {
-                it.store().shards().standing() == Standing::Open && it.store().common_version() > 0
+                it.store().shards().standing() == Standing::Open
+                    && it.store().state().common_version() > 0
             })
         };
         let are_active = roster

@@ -288,7 +288,7 @@ impl Deployment<'_> {
             is_running_voter: world.nodes[node].process.is_some()
                 && conf.voters.contains(&world.nodes[node].id),
         };
-        let session_bytes = store.evictable_bytes().unwrap_or(0) * SPILLABLE_PERCENT / 100;
+        let session_bytes = store.state().evictable_bytes().unwrap_or(0) * SPILLABLE_PERCENT / 100;
         Holdings {
             data_bytes: store.data_bytes(),
             spillable_bytes: session_bytes * u64::from(store.setting(&kv::SPILL) != 0),
