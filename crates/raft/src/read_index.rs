@@ -261,7 +261,9 @@ impl Raft {
         let id = self.config.id;
         let is_confirmed =
             quorum::reached(self.confs.latest(), |voter| voter == id || voter == from);
-        if let Some(index) = index.filter(|_| is_confirmed) {
+        if let Some(index) = index
+            && is_confirmed
+        {
             self.answer(origin, index);
             return Ok(());
         }

@@ -23,7 +23,9 @@ pub(crate) fn set(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enco
         return out.ok();
     }
     let has_lines = context.feature_level() >= levels::LINES;
-    if let Some(change) = LineChange::of_args(args).filter(|_| has_lines) {
+    if let Some(change) = LineChange::of_args(args)
+        && has_lines
+    {
         change_lines(context, change);
         return out.ok();
     }

@@ -287,7 +287,9 @@ impl<'a> Sort<'a> {
     ) {
         let steps_each = steps::LOOKUP * (1 + self.gets.len() as u64);
         let selected = self.selected(rows);
-        if let Some(database) = lookup.baled_database.filter(|_| !self.gets.is_empty()) {
+        if let Some(database) = lookup.baled_database
+            && !self.gets.is_empty()
+        {
             task.read_each_ahead(selected.len(), |at| {
                 let place = selected.start + at;
                 rows.range(place..place + 1).flat_map(move |row| {

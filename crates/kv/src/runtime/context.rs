@@ -636,7 +636,9 @@ impl<'a> WriteContext<'a> {
             self.state.record_removal(self.database, &entry.key);
             self.notify_removal(KeyEvent::Expired, entry);
         }
-        if let Some(change) = change.filter(|_| self.is_recording()) {
+        if let Some(change) = change
+            && self.is_recording()
+        {
             self.state.record_change(self.database, key, change);
         }
     }

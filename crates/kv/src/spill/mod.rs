@@ -238,7 +238,9 @@ impl Spill {
     }
 
     pub(crate) fn stop_if_out_of_memory(&self) {
-        self.disk.iter().for_each(|it| it.stop_if_out_of_memory());
+        if let Some(disk) = &self.disk {
+            disk.stop_if_out_of_memory();
+        }
     }
 
     /// Halves the cache while memory is scarce, so that it gives way before any key does.
@@ -288,7 +290,9 @@ impl Spill {
     }
 
     fn wake_writer_if_due(&self) {
-        if let Some(disk) = self.disk.as_ref().filter(|_| self.has_excess()) {
+        if let Some(disk) = self.disk.as_ref()
+            && self.has_excess()
+        {
             disk.wake_writer();
         }
     }

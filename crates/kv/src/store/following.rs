@@ -97,7 +97,9 @@ impl Store {
         let may_fail =
             is_master_of_cluster && (spec.container, spec.name) == ("function", "delete");
         if outcome == WriteOutcome::Done {
-            if let Some(error) = reply.strip_prefix(b"-").filter(|_| !may_fail) {
+            if let Some(error) = reply.strip_prefix(b"-")
+                && !may_fail
+            {
                 return self.stop_with(String::from_utf8_lossy(error.trim_ascii_end()).into());
             }
             reply.clear();

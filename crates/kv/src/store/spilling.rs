@@ -234,7 +234,9 @@ impl Store {
         }
         let mut sweep = Sweep::new(self.spills().then_some(&self.spill), work_bytes as usize);
         let (sweeper, uses, mut recent_bytes) = (&mut self.sweeper, gate.uses(), 0);
-        while let Some((number, from)) = sweeper.cursor.filter(|_| !sweep.is_over()) {
+        while let Some((number, from)) = sweeper.cursor
+            && !sweep.is_over()
+        {
             let mut is_recent = |key: &[u8], value: &Value| {
                 let is_recent = uses.is_recent(key);
                 recent_bytes += u64::from(is_recent) * value.data_bytes() as u64;

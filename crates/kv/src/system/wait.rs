@@ -67,7 +67,9 @@ impl<'a> Record<'a> {
         let has_id = self.request_id.map_or(0, |_| HAS_REQUEST_ID);
         out.push((u8::from(self.hears_of_loss) * HEARS_OF_LOSS) | retry | relayed | has_id);
         out.extend(self.retry_ms.iter().flat_map(|time| time.to_le_bytes()));
-        self.request_id.iter().for_each(|id| id.encode(&mut out));
+        if let Some(id) = &self.request_id {
+            id.encode(&mut out);
+        }
         out.push(self.database);
         out.extend_from_slice(&self.command_id.to_le_bytes());
         for number in [self.keys.start, self.keys.len(), self.args.len()] {

@@ -40,7 +40,9 @@ pub(super) fn concat(vm: &mut Vm, _: &mut dyn Host, arguments: Arguments) -> Out
             let message = format!("invalid value ({kind}) at index {index} in table for 'concat'");
             return Err(Raise::message(message));
         }
-        if let Some(separator) = separator.filter(|_| index < last) {
+        if let Some(separator) = separator
+            && index < last
+        {
             text.push(vm, vm.heap.bytes(separator))?;
         }
         vm.coarse_fit_large(text.len())?;

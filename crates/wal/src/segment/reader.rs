@@ -183,7 +183,9 @@ impl<'a> Reader<'a> {
         while at < self.segment_bytes {
             let header = self.header_bytes(at)?;
             let decoded = header.and_then(|bytes| RecordHeader::decode(&bytes, self.seed, at));
-            if let Some((header, _)) = decoded.filter(|_| at > self.offset) {
+            if let Some((header, _)) = decoded
+                && at > self.offset
+            {
                 self.offset = at;
                 self.chain = header.previous;
                 return Ok(Behind::Records);

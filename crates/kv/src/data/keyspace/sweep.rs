@@ -61,7 +61,8 @@ impl<'a> Sweep<'a> {
                     self.to_warm.push((key.clone(), Arc::clone(cold.bale())));
                 }
                 Some((key, ValueRef::Whole(value @ (Value::List(_) | Value::Stream(_))))) => {
-                    if let Some(backlog) = value.backlog().filter(|_| self.spill.is_none())
+                    if let Some(backlog) = value.backlog()
+                        && self.spill.is_none()
                         && let Some(bale) = backlog.first_bale(0..backlog.len())
                         && !bale.is_ready()
                     {

@@ -90,7 +90,9 @@ impl<L: Layout> Builder<L> {
     /// Shares or bales the finished leaves, so that a copy or a backlog never exists in full. The caller must then end
     /// with [`Builder::finish_shared`].
     pub(crate) fn share(&mut self, pool: &mut Pool) {
-        if let Some(spill) = pool.spill.as_ref().filter(|_| L::HAS_BALES) {
+        if let Some(spill) = pool.spill.as_ref()
+            && L::HAS_BALES
+        {
             if !std::mem::replace(&mut self.spills, true) {
                 let shared = self
                     .sharer

@@ -160,7 +160,9 @@ impl LargeChange {
             fields.iter().flat_map(|it| [it.0, it.1]),
         );
         for run in fields.chunk_by(|left, right| left.2 == right.2) {
-            if let Some(time) = run[0].2.filter(|_| self.has_field_times) {
+            if let Some(time) = run[0].2
+                && self.has_field_times
+            {
                 let (time, count) = (self.skew.to_wall(time).to_string(), run.len().to_string());
                 let head = [
                     b"HPEXPIREAT",

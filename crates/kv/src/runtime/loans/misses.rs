@@ -335,7 +335,9 @@ pub(super) fn find_miss(
     misses: &mut Misses,
 ) {
     let (slot, is_open) = (key_slot(key), state.shards.standing() == Standing::Open);
-    if let Some((loan, used_ms)) = state.loans.borrowed.find(slot, key).filter(|_| is_open) {
+    if let Some((loan, used_ms)) = state.loans.borrowed.find(slot, key)
+        && is_open
+    {
         // An operation is checked several times, and counts once.
         if renews && used_ms.replace(state.time_ms()) != state.time_ms() {
             let mut prefixes = state.loans.counts.prefixes.borrow_mut();

@@ -130,7 +130,8 @@ pub(crate) fn tell(state: &mut State, peer: ShardId, item: Item) {
 /// Sets all pieces for a shard aside, unless some are already.
 pub(crate) fn set_aside(state: &mut State, peer: ShardId) {
     if let Some(outbox) = state.loans.outboxes.get_mut(&peer)
-        && let Some(&(number, ..)) = outbox.pieces.back().filter(|_| outbox.aside == 0)
+        && let Some(&(number, ..)) = outbox.pieces.back()
+        && outbox.aside == 0
     {
         outbox.set_aside(number);
         state.set_record(&tables::LOAN_ASIDE, &encode(&peer), Some(&encode(&number)));

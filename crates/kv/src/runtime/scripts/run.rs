@@ -240,7 +240,9 @@ impl Run {
             return self.pause(context.state());
         }
         let is_completed = matches!(ended, Ended::Completed);
-        if let Some(time_us) = self.progress.time_us.filter(|_| is_completed) {
+        if let Some(time_us) = self.progress.time_us
+            && is_completed
+        {
             clock::keep(context, time_us);
         }
         context.end_script(is_completed);

@@ -55,7 +55,9 @@ impl LentValues {
             .push((LoanRecords::of(borrower), BTreeMap::new()));
         for key in borrower.loaned_keys() {
             let entry = borrower.state.database(0).raw(key);
-            entry.into_iter().for_each(|entry| self.add(entry));
+            if let Some(entry) = entry {
+                self.add(entry);
+            }
         }
     }
 
@@ -148,7 +150,9 @@ impl Store {
                 Found::Value(entry) => entry,
             };
             loans::drop_copy(&mut self.state, &key);
-            entry.into_iter().for_each(|it| self.put_outside_log(it));
+            if let Some(entry) = entry {
+                self.put_outside_log(entry);
+            }
         }
         Ok(missing_count)
     }

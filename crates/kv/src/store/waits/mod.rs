@@ -105,7 +105,9 @@ impl Store {
     fn reach_of<'a>(&self, record: &Record<'a>) -> Reach<'a> {
         let (mut reach, spec) = (Reach::default(), by_id(CommandId(record.command_id)));
         let spec = spec.filter(|it| it.accepts_argument_count(record.args.len()));
-        if let Some(spec) = spec.filter(|_| self.shards().is_sharded()) {
+        if let Some(spec) = spec
+            && self.shards().is_sharded()
+        {
             // No blocking command is refused.
             _ = reach.add(spec, record.database, &record.args);
         }

@@ -54,7 +54,9 @@ impl Found {
     ) {
         match self {
             Found::New(places) if places.len() > skipped => {
-                if let Some(stream) = it.stream(key).filter(|_| member.acknowledges) {
+                if let Some(stream) = it.stream(key)
+                    && member.acknowledges
+                {
                     let entries = stream.range(places.start + skipped..places.end);
                     changes::deliveries(it, key, member.group, entries.map(|(id, _)| id));
                 }

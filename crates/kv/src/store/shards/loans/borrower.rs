@@ -126,7 +126,9 @@ impl Store {
         let Some(mut loan) = loan.filter(|it| (it.home, it.number) == (home, head.number)) else {
             return self.discard_entry(entry);
         };
-        loan.terms.iter_mut().for_each(|it| it.access = access);
+        if let Some(terms) = &mut loan.terms {
+            terms.access = access;
+        }
         if entry.is_some() && loans::has_stub(&self.state, &head.key) {
             return self.serve_borrowed(&head.key, loan, entry);
         }
@@ -146,7 +148,9 @@ impl Store {
             None if self.feature_level() >= levels::DELETIONS => self.state.current_version(),
             _ => hash_of(entry.as_ref()),
         };
-        (loan.terms.iter_mut()).for_each(|it| it.hash = hash);
+        if let Some(terms) = &mut loan.terms {
+            terms.hash = hash;
+        }
         self.state.database_mut(0).restore(key, entry);
         self.state.note_write(0, key, loan.version != 0);
         self.state.record_loan(key);

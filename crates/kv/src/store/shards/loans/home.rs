@@ -72,7 +72,9 @@ impl Store {
         let entry = sends_value
             .then(|| self.state.loans.copy_of(self.state.system(), key))
             .flatten();
-        (loan.terms.iter_mut()).for_each(|it| it.access = it.access.with(access));
+        if let Some(terms) = &mut loan.terms {
+            terms.access = terms.access.with(access);
+        }
         loans::set_loan(&mut self.state, key, Some(loan));
         let head = Head::of(key, &loan, Passage::Widened(loan.access()));
         self.packer(loan.borrower()).push_key(head, entry);

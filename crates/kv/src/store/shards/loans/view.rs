@@ -149,7 +149,9 @@ impl Stored for Store {
 
     fn room_for_growth(&self) -> u64 {
         let mut space = self.space_for_slots();
-        (space.limit_bytes.iter_mut()).for_each(|it| *it = self.state.data_limit());
+        if let Some(limit) = &mut space.limit_bytes {
+            *limit = self.state.data_limit();
+        }
         space.lasting_room_bytes()
     }
 
