@@ -4,7 +4,7 @@
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use clap::Subcommand;
-use server::config::Config;
+use server::config::{Config, Mark};
 
 use crate::{failure::Failure, help::wrapped};
 
@@ -59,7 +59,7 @@ fn sample_config() -> String {
     );
     for setting in Config::settings()
         .iter()
-        .filter(|setting| !setting.is_hidden)
+        .filter(|setting| !setting.has(Mark::Hidden))
     {
         if let Some(heading) = setting.heading() {
             text += &format!("\n{:#<LINE_WIDTH$}\n", format!("#### {heading} "));

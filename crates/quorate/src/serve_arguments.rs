@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
-use server::config::{Config, ConfigError, Origin, Problem, Setting};
+use server::config::{Config, ConfigError, Mark, Origin, Problem, Setting};
 
 use crate::{container, failure::Failure, invitation::settings::Settings, joining::JoinArguments};
 
@@ -209,7 +209,7 @@ fn flag(setting: &'static Setting) -> Arg {
     Arg::new(setting.key)
         .long(setting.key)
         .value_name(setting.value_name)
-        .hide(setting.is_hidden)
+        .hide(setting.has(Mark::Hidden))
         .help(format!("{}{remark}{default}", setting.help()))
 }
 

@@ -3,7 +3,10 @@
 use std::{fmt::Display, time::Duration};
 
 use super::derive::OLD_ENTRY_SIZE;
-use super::{Address, ByteSize, Config, ConfigError, Problem, TlsClientAuth, value::duration_text};
+use super::{
+    Address, ByteSize, Config, ConfigError, Mark, Problem, Setting, TlsClientAuth,
+    value::duration_text,
+};
 
 /// An election needs several heartbeats to go missing (Raft paper, section 5.6: the broadcast time
 /// must be well below the election timeout).
@@ -12,21 +15,19 @@ const HEARTBEATS_PER_ELECTION_MIN: u32 = 3;
 /// A generous bound on the bytes that a log record adds to its entry.
 const RECORD_OVERHEAD: u64 = 64 << 10;
 
-pub(super) const ENTRY_SIZE_MAX: ByteSize = ByteSize(512 << 20);
-
 /// Returns the ways in which a configuration contradicts itself.
 pub(super) fn check(config: &Config) -> Vec<ConfigError> {
     let mut errors = check_ranges(config);
     if errors.is_empty() {
         errors = check_order(config);
     }
+    let settings = Config::settings().iter();
+    errors.extend(settings.filter_map(|it| check_needs(it, config).err()));
     let checks = [
         check_cluster(config),
-        check_join(config),
         check_addresses(config),
-        check_tls(config),
         super::placement::check(config),
-        super::shards::check(config),
+        check_direct_port(config),
         super::archive::check_directory(config),
         super::restore::check(config),
         check_client_protection(config),
@@ -36,152 +37,73 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
     errors
 }
 
-/// Returns the values that are out of range. No other setting matters for that.
+/// Returns the values that are out of range.
 pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
-    let mut errors = Vec::new();
-    let millis = Duration::from_millis;
-    let hour = Duration::from_secs(3600);
-    for (key, value, minimum, maximum) in [
-        ("tick", config.tick, millis(1), millis(1000)),
-        (
-            "heartbeat-interval",
-            config.heartbeat_interval,
-            millis(1),
-            millis(60_000),
-        ),
-        (
-            "election-timeout",
-            config.election_timeout,
-            millis(10),
-            millis(600_000),
-        ),
-        ("request-timeout", config.request_timeout, millis(10), hour),
-        ("shutdown-timeout", config.shutdown_timeout, millis(0), hour),
+    let of_rows = Config::settings().iter().filter_map(|setting| {
+        let bounds = (setting.violated_range)(config)?.map(String::from);
+        Some((setting.key, setting.text(config)?, bounds))
+    });
+    // A row cannot state these two ranges: one follows another setting, and the other allows 0 too.
+    let unready = Some(config.unready_client_timeout).filter(|it| !it.is_zero());
+    let others = [
         (
             "drain-time",
-            config.drain_time.unwrap_or_default(),
-            millis(0),
+            config.drain_time,
+            Duration::ZERO,
             config.shutdown_timeout / 2,
         ),
         (
             "unready-client-timeout",
-            config.unready_client_timeout,
-            match config.unready_client_timeout.is_zero() {
-                true => millis(0),
-                false => millis(1_000),
-            },
-            hour,
+            unready,
+            Duration::from_secs(1),
+            Duration::from_secs(3600),
         ),
-        ("archive-lag", config.archive_lag, millis(10), hour),
-        (
-            "client-output-soft-time",
-            config.client_output_soft_time,
-            millis(0),
-            hour,
-        ),
-    ] {
-        let text = |value: &Duration| duration_text(*value);
-        errors.extend(within(config, key, value, minimum, maximum, text).err());
-    }
-    let kib = |count: u64| ByteSize(count << 10);
-    let mib = |count: u64| ByteSize(count << 20);
-    for (key, value, minimum, maximum) in [
-        // The maximum keeps an entry and its envelope well below the peer frame limit.
-        (
-            "max-entry-size",
-            config.max_entry_size,
-            kib(16),
-            ENTRY_SIZE_MAX,
-        ),
-        ("max-batch-size", config.max_batch_size, kib(1), mib(32)),
-        (
-            "wal-segment-size",
-            config.wal_segment_size,
-            kib(128),
-            mib(2048),
-        ),
-        (
-            "scrub-bytes-per-second",
-            config.scrub_bytes_per_second,
-            kib(0),
-            mib(1 << 20),
-        ),
-        (
-            "client-output-limit",
-            config.client_output_limit,
-            kib(64),
-            mib(1 << 20),
-        ),
-        (
-            "snapshot-log-size-min",
-            config.snapshot_log_size_min,
-            kib(64),
-            mib(1 << 20),
-        ),
-        (
-            "snapshot-log-size-max",
-            config.snapshot_log_size_max,
-            kib(64),
-            mib(1 << 24),
-        ),
-        ("log-tail-size", config.log_tail_size, kib(0), mib(1 << 20)),
-        (
-            "archive-log-max",
-            config.archive_log_max,
-            kib(0),
-            mib(1 << 24),
-        ),
-        (
-            "snapshot-bytes-per-second",
-            config.snapshot_bytes_per_second,
-            mib(1),
-            mib(1 << 20),
-        ),
-        (
-            "snapshot-send-bytes-per-second",
-            config.snapshot_send_bytes_per_second,
-            mib(1),
-            mib(1 << 20),
-        ),
-        (
-            "client-output-soft-limit",
-            config.client_output_soft_limit,
-            kib(64),
-            mib(1 << 20),
-        ),
-    ] {
-        errors.extend(within(config, key, value, minimum, maximum, ByteSize::to_string).err());
-    }
-    for (key, value, maximum) in [
-        ("snapshot-log-percent", config.snapshot_log_percent, 10_000),
-        ("max-clients", config.max_clients, 1_000_000),
-        ("io-threads", config.io_threads.unwrap_or(1), 128),
-        ("retry-exit-code", config.retry_exit_code, 125),
-    ] {
-        errors.extend(within(config, key, value, 1, maximum, u32::to_string).err());
-    }
-    errors
+    ];
+    let others = others.into_iter().filter_map(|(key, value, least, most)| {
+        let value = value.filter(|it| !(least..=most).contains(it))?;
+        Some((key, duration_text(value), [least, most].map(duration_text)))
+    });
+    let problems =
+        (of_rows.chain(others)).map(|(key, value, [minimum, maximum])| Problem::OutOfRange {
+            key,
+            value,
+            origin: config.origin(key).clone(),
+            minimum,
+            maximum,
+        });
+    problems.map(ConfigError::from).collect()
 }
 
-fn within<T: PartialOrd>(
-    config: &Config,
-    key: &'static str,
-    value: T,
-    minimum: T,
-    maximum: T,
-    text: impl Fn(&T) -> String,
-) -> Result<(), ConfigError> {
-    if minimum <= value && value <= maximum {
-        return Ok(());
+/// Refuses a setting that lacks another one.
+fn check_needs(setting: &Setting, config: &Config) -> Result<(), ConfigError> {
+    let is_set = |key| {
+        let setting = Setting::by_key(key).expect("a mark names a setting");
+        (setting.read)(config) != (setting.read)(&Config::default())
+    };
+    let missing = setting.marks.iter().find_map(|mark| match *mark {
+        Mark::Needs(other) if is_set(setting.key) && !is_set(other) => Some(other),
+        _ => None,
+    });
+    missing.map_or(Ok(()), |missing| {
+        Err(incomplete(config, setting.key, missing))
+    })
+}
+
+/// Refuses a node of a shard without a peer port. A list of several members gives it one too.
+fn check_direct_port(config: &Config) -> Result<(), ConfigError> {
+    match config.direct_bind.is_some() && !config.serves_peers() {
+        true => Err(incomplete(config, "direct-bind", "peer-bind")),
+        false => Ok(()),
     }
-    Err(Problem::OutOfRange {
+}
+
+fn incomplete(config: &Config, key: &'static str, missing: &'static str) -> ConfigError {
+    let origin = config.origin(key).clone();
+    ConfigError::from(Problem::Incomplete {
         key,
-        value: text(&value),
-        origin: config.origin(key).clone(),
-        minimum: text(&minimum),
-        maximum: text(&maximum),
-    }
-    .into())
+        origin,
+        missing,
+    })
 }
 
 fn check_order(config: &Config) -> Vec<ConfigError> {
@@ -314,18 +236,6 @@ fn check_cluster(config: &Config) -> Result<(), ConfigError> {
     .into())
 }
 
-fn check_join(config: &Config) -> Result<(), ConfigError> {
-    match (config.replace, &config.join) {
-        (Some(_), None) => Err(Problem::Incomplete {
-            key: "replace",
-            origin: config.origin("replace").clone(),
-            missing: "join",
-        }
-        .into()),
-        _ => Ok(()),
-    }
-}
-
 /// Returns true if `listed` may refer to a node bound to `bound`. The ports must match. The hosts
 /// must match too, unless one is a name or a wildcard.
 fn leads_to(bound: &Address, listed: &Address) -> bool {
@@ -366,91 +276,6 @@ fn check_addresses(config: &Config) -> Result<(), ConfigError> {
         used.push((second, address));
     }
     Ok(())
-}
-
-fn check_tls(config: &Config) -> Result<(), ConfigError> {
-    let asks = config.tls_client_auth != TlsClientAuth::No;
-    let needs = [
-        (
-            "tls-cert",
-            config.tls_cert.is_some(),
-            "tls-key",
-            config.tls_key.is_some(),
-        ),
-        (
-            "tls-key",
-            config.tls_key.is_some(),
-            "tls-cert",
-            config.tls_cert.is_some(),
-        ),
-        (
-            "tls-ca",
-            config.tls_ca.is_some(),
-            "tls-cert",
-            config.tls_cert.is_some(),
-        ),
-        (
-            "tls-client-auth",
-            asks,
-            "tls-cert",
-            config.tls_cert.is_some(),
-        ),
-        ("tls-client-auth", asks, "tls-ca", config.tls_ca.is_some()),
-        (
-            "tls-auth-clients-user",
-            config.tls_auth_clients_user != super::UserField::Off,
-            "tls-client-auth",
-            asks,
-        ),
-        (
-            "admin-tls",
-            config.admin_tls,
-            "tls-cert",
-            config.has_client_tls(),
-        ),
-        (
-            "peer-tls-allowed-names",
-            config.peer_tls_allowed_names.is_some(),
-            "peer-tls-cert",
-            config.has_peer_tls(),
-        ),
-        (
-            "peer-tls-cert",
-            config.peer_tls_cert.is_some(),
-            "peer-tls-key",
-            config.peer_tls_key.is_some(),
-        ),
-        (
-            "peer-tls-cert",
-            config.peer_tls_cert.is_some(),
-            "peer-tls-ca",
-            config.peer_tls_ca.is_some(),
-        ),
-        (
-            "peer-tls-key",
-            config.peer_tls_key.is_some(),
-            "peer-tls-cert",
-            config.peer_tls_cert.is_some(),
-        ),
-        (
-            "peer-tls-ca",
-            config.peer_tls_ca.is_some(),
-            "peer-tls-cert",
-            config.peer_tls_cert.is_some(),
-        ),
-    ];
-    match needs
-        .into_iter()
-        .find(|(_, is_set, _, is_there)| *is_set && !*is_there)
-    {
-        None => Ok(()),
-        Some((key, _, missing, _)) => Err(Problem::Incomplete {
-            key,
-            origin: config.origin(key).clone(),
-            missing,
-        }
-        .into()),
-    }
 }
 
 fn check_client_protection(config: &Config) -> Result<(), ConfigError> {

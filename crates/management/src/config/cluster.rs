@@ -2,74 +2,45 @@
 
 use gateway::ClusterSetting;
 
-use super::Config;
 use super::value::{ByteSize, Value};
+use super::{Config, Mark, Setting};
 
-/// Defines the type of a setting. `$text` converts a configured value to CONFIG SET's syntax.
-macro_rules! cluster_value {
-    ($name:ident, $key:literal, $text:expr) => {
-        #[doc = concat!("A valid value of `", $key, "`.")]
-        #[derive(Debug, Clone)]
-        pub struct $name(String, ClusterSetting);
+/// The text of a setting of the cluster, as it was given. Its row has the [`Syntax`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterValue(String);
 
-        impl PartialEq for $name {
-            fn eq(&self, other: &Self) -> bool {
-                self.0 == other.0
-            }
-        }
-
-        impl Eq for $name {}
-
-        impl Value for $name {
-            fn parse(text: &str) -> Result<Self, String> {
-                let setting = ClusterSetting::parse($key, &$text(text)?);
-                let setting = setting.map_err(|reason| format!("not valid: {reason}"))?;
-                let setting = match percent(text).and_then(|it| it.parse().ok()) {
-                    Some(percent) => setting.share(percent),
-                    None => setting,
-                };
-                Ok($name(text.to_owned(), setting))
-            }
-
-            fn print(&self) -> Option<String> {
-                self.0.print()
-            }
-        }
-    };
-}
-
-cluster_value!(MemoryLimit, "maxmemory", size_in_bytes);
-cluster_value!(EvictionPolicy, "maxmemory-policy", <String as Value>::parse);
-cluster_value!(LogFactor, "lfu-log-factor", count);
-cluster_value!(DecayTime, "lfu-decay-time", count);
-cluster_value!(IdmpDuration, "stream-idmp-duration", count);
-cluster_value!(IdmpSize, "stream-idmp-maxsize", count);
-cluster_value!(
-    EventClasses,
-    "notify-keyspace-events",
-    <String as Value>::parse
-);
-cluster_value!(RedisMode, "redis-mode", <String as Value>::parse);
-cluster_value!(PipelineOrder, "pipeline-order", <String as Value>::parse);
-cluster_value!(ReadLease, "read-lease", <String as Value>::parse);
-cluster_value!(Spilling, "spill", yes_or_no);
-cluster_value!(Splitting, "split-commands", switch_or_word);
-
-fn switch_or_word(text: &str) -> Result<String, String> {
-    yes_or_no(text).or_else(|_| <String as Value>::parse(text))
-}
-
-fn yes_or_no(text: &str) -> Result<String, String> {
-    Ok(if <bool as Value>::parse(text)? {
-        "yes"
-    } else {
-        "no"
+impl Value for ClusterValue {
+    fn parse(text: &str) -> Result<Self, String> {
+        Ok(ClusterValue(text.to_owned()))
     }
-    .to_owned())
+
+    fn print(&self) -> Option<String> {
+        self.0.print()
+    }
 }
 
-fn count(text: &str) -> Result<String, String> {
-    Ok(<u32 as Value>::parse(text)?.to_string())
+/// The form in which a configuration gives a setting of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Syntax {
+    Word,
+    Count,
+    /// A size, or a share of the memory.
+    Size,
+    Switch,
+    SwitchOrWord,
+}
+
+impl Syntax {
+    /// Converts a configured value to the syntax of CONFIG SET.
+    fn convert(self, text: &str) -> Result<String, String> {
+        match self {
+            Syntax::Word => String::parse(text),
+            Syntax::Count => Ok(u32::parse(text)?.to_string()),
+            Syntax::Size => size_in_bytes(text),
+            Syntax::Switch => Ok(if bool::parse(text)? { "yes" } else { "no" }.to_owned()),
+            Syntax::SwitchOrWord => (Syntax::Switch.convert(text)).or_else(|_| String::parse(text)),
+        }
+    }
 }
 
 fn size_in_bytes(text: &str) -> Result<String, String> {
@@ -95,24 +66,33 @@ fn share_of(memory_bytes: u64, percent: &str) -> Result<u64, String> {
     }
 }
 
+impl Setting {
+    /// Checks a value as CONFIG SET does. Returns `None` for a setting of the node, and for an empty text.
+    pub(super) fn cluster_setting(&self, text: &str) -> Result<Option<ClusterSetting>, String> {
+        let converted = self.marks.iter().find_map(|mark| match mark {
+            Mark::Cluster(syntax) if !text.is_empty() => Some(syntax.convert(text)),
+            _ => None,
+        });
+        let Some(converted) = converted.transpose()? else {
+            return Ok(None);
+        };
+        let setting = ClusterSetting::parse(self.key, &converted);
+        let setting = setting.map_err(|reason| format!("not valid: {reason}"))?;
+        Ok(Some(match percent(text).and_then(|it| it.parse().ok()) {
+            Some(percent) => setting.share(percent),
+            None => setting,
+        }))
+    }
+}
+
 impl Config {
     /// Returns the settings of the cluster that have a value here.
     pub fn cluster_settings(&self) -> Vec<ClusterSetting> {
-        let settings = [
-            self.maxmemory.as_ref().map(|it| &it.1),
-            self.maxmemory_policy.as_ref().map(|it| &it.1),
-            self.lfu_log_factor.as_ref().map(|it| &it.1),
-            self.lfu_decay_time.as_ref().map(|it| &it.1),
-            self.stream_idmp_duration.as_ref().map(|it| &it.1),
-            self.stream_idmp_maxsize.as_ref().map(|it| &it.1),
-            self.notify_keyspace_events.as_ref().map(|it| &it.1),
-            self.redis_mode.as_ref().map(|it| &it.1),
-            self.pipeline_order.as_ref().map(|it| &it.1),
-            self.read_lease.as_ref().map(|it| &it.1),
-            self.spill.as_ref().map(|it| &it.1),
-            self.split_commands.as_ref().map(|it| &it.1),
-        ];
-        settings.into_iter().flatten().cloned().collect()
+        let values = Config::settings().iter().filter_map(|setting| {
+            let value = setting.cluster_setting(&setting.text(self)?);
+            value.expect("the loader has checked the value")
+        });
+        values.collect()
     }
 }
 
@@ -125,12 +105,14 @@ mod tests {
         assert_eq!(share_of(10 << 30, "60"), Ok(6 << 30));
         assert_eq!(share_of((8 << 30) + 4096, "12.5"), Ok(1 << 30));
         assert!(share_of(0, "60").is_err_and(|it| it.contains("unknown")));
-        for text in ["60%", " 60 % "] {
-            let limit = MemoryLimit::parse(text).expect(text);
-            assert_eq!(limit.print(), text.to_owned().print());
+        let load = |text: &str| Config::load(None, |_| None, &[("maxmemory", text.to_owned())]);
+        for text in ["60%", " 60 % ", "60%\n"] {
+            let config = load(text).expect(text);
+            assert_eq!(config.maxmemory.print(), text.to_owned().print());
+            assert_eq!(config.cluster_settings().len(), 1);
         }
         for text in ["0%", "101%", "-5%", "%", "NaN%", "1GiB%"] {
-            let error = MemoryLimit::parse(text).expect_err(text);
+            let error = load(text).expect_err(text).to_string();
             assert!(error.contains("such as 60%"), "{error}");
         }
     }

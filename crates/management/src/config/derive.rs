@@ -16,6 +16,9 @@ pub(super) const OLD_ENTRY_SIZE: ByteSize = ByteSize(16 << 20);
 /// The largest configured `max-entry-size` that leaves the default timeouts and segments alone.
 const USUAL_ENTRY_BYTES_MAX: u64 = 32 << 20;
 
+/// The end of the range of `max-entry-size`. It keeps an entry and its envelope well below the peer frame limit.
+const ENTRY_BYTES_MAX: u64 = 512 << 20;
+
 /// The most threads by default. The reactor cannot keep more of them busy.
 const DEFAULT_IO_THREADS_MAX: usize = 8;
 
@@ -91,10 +94,7 @@ pub(super) fn node_id_of(host: &str) -> Result<u64, String> {
 /// Raises the defaults for a very large configured `max-entry-size`. An older release needs a segment that holds an
 /// entry, and heartbeats wait behind one.
 pub(super) fn fit_large_entries(config: &mut Config) {
-    let entry_bytes = config
-        .usual_entry_size()
-        .0
-        .min(super::check::ENTRY_SIZE_MAX.0);
+    let entry_bytes = config.usual_entry_size().0.min(ENTRY_BYTES_MAX);
     let factor = entry_bytes.div_ceil(USUAL_ENTRY_BYTES_MAX) as u32;
     if factor <= 1 {
         return;

@@ -1,6 +1,6 @@
 //! `--print-config`: prints the effective settings as a configuration file.
 
-use super::{Config, Origin};
+use super::{Config, Mark, Origin};
 
 /// Column at which the origin of a value starts, where the value leaves room.
 const ORIGIN_COLUMN: usize = 48;
@@ -12,7 +12,7 @@ pub(super) fn to_toml(config: &Config) -> String {
     );
     for setting in Config::settings() {
         let origin = config.origin(setting.key);
-        if setting.is_hidden && *origin == Origin::Default {
+        if setting.has(Mark::Hidden) && *origin == Origin::Default {
             continue;
         }
         // For a password from a file, show the origin of `requirepass-file`.

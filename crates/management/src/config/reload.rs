@@ -11,7 +11,7 @@ use std::thread;
 
 use tracing::{error, info, warn};
 
-use crate::config::{Config, ConfigError, logging};
+use crate::config::{Config, ConfigError, Mark, logging};
 
 /// Reads a node's configuration from its sources.
 pub type Loader = Box<dyn Fn() -> Result<Config, Vec<ConfigError>> + Send>;
@@ -75,13 +75,9 @@ fn reload(config: &mut Config, load: &Loader) -> bool {
         }
     };
     let old = config.clone();
-    config.log_level = new.log_level;
-    config.snapshot_bytes_per_second = new.snapshot_bytes_per_second;
-    config.snapshot_send_bytes_per_second = new.snapshot_send_bytes_per_second;
-    config.scrub_bytes_per_second = new.scrub_bytes_per_second;
-    config
-        .peer_tls_allowed_names
-        .clone_from(&new.peer_tls_allowed_names);
+    for setting in Config::marked(Mark::Reloaded) {
+        (setting.copy)(config, &new);
+    }
     logging::set_level(config.log_level);
     for key in config.differences(&new) {
         warn!("{key} has changed and needs a restart: its old value stays in force");

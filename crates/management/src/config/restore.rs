@@ -53,25 +53,10 @@ impl Value for RestoreTimeline {
     }
 }
 
-/// Refuses a point without a source, two points, and shards that would archive into their source.
+/// Refuses two points, and shards that would archive into their source.
 pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
-    let points = [
-        ("restore-time", config.restore_time.is_some()),
-        ("restore-before", config.restore_before.is_some()),
-        ("restore-timeline", config.restore_timeline.is_some()),
-        ("restore-shard", config.restore_shard.is_some()),
-    ];
     let Some(from) = &config.restore_from else {
-        let given = points.into_iter().find(|(_, is_set)| *is_set);
-        return given.map_or(Ok(()), |(key, _)| {
-            let (origin, missing) = (config.origin(key).clone(), "restore-from");
-            Err(Problem::Incomplete {
-                key,
-                origin,
-                missing,
-            }
-            .into())
-        });
+        return Ok(());
     };
     let (key, value, expected) = match (&config.restore_time, config.restore_before) {
         (Some(time), Some(_)) => (

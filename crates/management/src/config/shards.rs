@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use shards::Protection;
 
-use super::{Address, Config, ConfigError, Problem, TlsClientAuth};
+use super::{Address, Config, TlsClientAuth};
 
 impl Config {
     /// Returns the direct address that clients are told, or an empty text if there is none. `bound`
@@ -34,25 +34,4 @@ impl Config {
             (true, _) => Protection::Tls,
         }
     }
-}
-
-/// Refuses a setting of shards that lacks another one.
-pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
-    let has_direct = config.direct_bind.is_some();
-    let (key, missing) = if config.shard_of.is_some() && !has_direct {
-        ("shard-of", "direct-bind")
-    } else if config.advertise_direct.is_some() && !has_direct {
-        ("advertise-direct", "direct-bind")
-    } else if has_direct && !config.serves_peers() {
-        ("direct-bind", "peer-bind")
-    } else {
-        return Ok(());
-    };
-    let origin = config.origin(key).clone();
-    Err(Problem::Incomplete {
-        key,
-        origin,
-        missing,
-    }
-    .into())
 }

@@ -8,7 +8,7 @@ use std::{
 
 use toml::de::{DeTable, DeValue};
 
-use super::{Config, ConfigError, Problem, Setting, expand_home, text_file};
+use super::{Config, ConfigError, Mark, Problem, Setting, expand_home, text_file};
 
 /// The source of a setting's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Given {
         let path = expand_home(Path::new(&self.text)).map_err(refuse)?;
         let line = first_line(&path).map_err(refuse)?;
         // A password that is in use must not change, so it only gets a warning.
-        if self.setting.value_name == "PASSWORD" {
+        if self.setting.is_secret() {
             return Ok(line.trim_start_matches(text_file::MARK).to_owned());
         }
         let line =
@@ -173,7 +173,7 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, 
 }
 
 /// Converts a TOML value to flag syntax: comma-separated lists, and `key=value` for tables.
-fn as_text(value: &DeValue<'_>) -> Option<String> {
+pub(super) fn as_text(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
         DeValue::Integer(number) => Some(number.to_string()),
@@ -208,7 +208,7 @@ fn nearest(key: &str) -> Option<&'static str> {
     let key = key.replace('_', "-").to_ascii_lowercase();
     Config::settings()
         .iter()
-        .filter(|setting| !setting.is_hidden)
+        .filter(|setting| !setting.has(Mark::Hidden))
         .map(|setting| (strsim::levenshtein(&key, setting.key), setting.key))
         .min()
         .filter(|(distance, name)| *distance <= name.len() / 3)

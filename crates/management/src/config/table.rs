@@ -1,22 +1,9 @@
 //! The table of settings, from which flags, variables, file keys and help are generated.
 
-use super::Config;
+use toml::de::DeValue;
 
-/// The headings in the help and the sample file, each with the first setting under it.
-const GROUPS: &[(&str, &str)] = &[
-    ("Node and addresses", "node-id"),
-    ("Passwords and users", "requirepass"),
-    ("TLS", "certs-dir"),
-    ("Timeouts and restarts", "election-timeout"),
-    ("Data and memory", "max-entry-size"),
-    ("Clients", "notify-keyspace-events"),
-    ("Sentinel", "sentinel-master-name"),
-    ("Shards", "direct-bind"),
-    ("Log, snapshots and upgrades", "wal-segment-size"),
-    ("Archive", "archive"),
-    ("Restore", "restore-from"),
-    ("Logging", "log-format"),
-];
+use super::value::Value;
+use super::{Config, Syntax, source};
 
 /// One setting, as the command line, the environment, the file and the help need it.
 pub struct Setting {
@@ -30,12 +17,38 @@ pub struct Setting {
     pub default: &'static str,
     /// The lines of the help text.
     pub doc: &'static [&'static str],
-    /// Not shown in help and in `--print-config` unless it was changed.
-    pub is_hidden: bool,
+    pub(super) marks: &'static [Mark],
     /// Reads a value, or says what was expected instead.
     pub(super) write: fn(&mut Config, &str) -> Result<(), String>,
     /// The value as a TOML literal; `None` if the setting is not set.
     pub(super) read: fn(&Config) -> Option<String>,
+    /// Gives the first configuration the value of the second.
+    pub(super) copy: fn(&mut Config, &Config),
+    /// Returns the bounds of the range if the value is outside of it.
+    pub(super) violated_range: fn(&Config) -> Option<[&'static str; 2]>,
+}
+
+/// A property that a row gives its setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mark {
+    /// A group with this heading begins here, in the help and the sample file.
+    Heading(&'static str),
+    /// The help omits the setting, and so does `--print-config` unless it was changed.
+    Hidden,
+    /// SIGHUP changes the value. All other settings need a restart.
+    Reloaded,
+    /// The value belongs to the whole cluster, so the leader writes it into the log.
+    Cluster(Syntax),
+    /// The setting is refused while this other one has its default.
+    Needs(&'static str),
+    /// `certs-dir` fills the setting.
+    InCertsDir,
+    /// The value belongs to one machine, so an invitation does not copy it.
+    NotCopied,
+    /// An invitation may set the value, so it copies no variable that would override that.
+    SetByInvite,
+    /// The nodes on one machine differ in the value, so `quorate dev` sets it for each.
+    SetByDev,
 }
 
 impl Setting {
@@ -70,36 +83,51 @@ impl Setting {
 
     /// Returns the heading of the group that begins with this setting, if any.
     pub fn heading(&self) -> Option<&'static str> {
-        let group = GROUPS.iter().find(|(_, first)| *first == self.key);
-        group.map(|(heading, _)| *heading)
+        self.marks.iter().find_map(|mark| match mark {
+            Mark::Heading(heading) => Some(*heading),
+            _ => None,
+        })
+    }
+
+    pub fn has(&self, mark: Mark) -> bool {
+        self.marks.contains(&mark)
     }
 
     /// The documentation as one paragraph.
     pub fn help(&self) -> String {
-        let mut help = String::new();
-        for line in self.doc {
-            if !help.is_empty() {
-                help.push(' ');
-            }
-            help.push_str(line.trim());
-        }
-        help
+        Vec::from_iter(self.doc.iter().map(|line| line.trim())).join(" ")
     }
 
     /// Returns true if the value must never be printed.
     pub fn is_secret(&self) -> bool {
-        matches!(self.key, "requirepass" | "sentinel-password")
+        self.value_name == "PASSWORD"
+    }
+
+    /// Returns the value as a flag would give it, or `None` if the setting is not set.
+    pub(super) fn text(&self, config: &Config) -> Option<String> {
+        let literal = (self.read)(config)?;
+        let value = DeValue::parse(&literal).expect("a value prints as TOML");
+        source::as_text(value.get_ref())
     }
 }
 
+/// Returns the bounds if a value is set, and lies outside of them.
+pub(super) fn violated<V: Value + PartialOrd>(
+    value: &V,
+    bounds: [&'static str; 2],
+) -> Option<[&'static str; 2]> {
+    let [least, most] = bounds.map(|it| V::parse(it).expect("a bound is a value of its setting"));
+    (value.print().is_some() && !(least..=most).contains(value)).then_some(bounds)
+}
+
 /// Makes [`Config`], its defaults and the table of settings from lines of the form
-/// `"key" field: Type, "VALUE NAME", "default";`, each under its documentation.
+/// `"key" field: Type, "VALUE NAME", "default" in "least"..="most", Mark, Mark;`, each under its
+/// documentation. The range and the marks are optional.
 macro_rules! settings {
-    (@hidden) => { false };
-    (@hidden hidden) => { true };
     ($(
         $(#[doc = $doc:literal])+
-        $($hidden:ident)? $key:literal $field:ident: $type:ty, $value_name:literal, $default:literal;
+        $key:literal $field:ident: $type:ty, $value_name:literal,
+            $default:literal $(in $least:literal..=$most:literal)? $(, $mark:expr)*;
     )+) => {
         /// The configuration of a node. Made by [`Config::load`], which has checked it.
         #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,6 +155,7 @@ macro_rules! settings {
         impl Config {
             /// Every setting, in the order in which help and `--print-config` show them.
             pub fn settings() -> &'static [$crate::config::table::Setting] {
+                use $crate::config::table::Mark::*;
                 const SETTINGS: &[$crate::config::table::Setting] = &[$(
                     $crate::config::table::Setting {
                         key: $key,
@@ -134,12 +163,15 @@ macro_rules! settings {
                         value_name: $value_name,
                         default: $default,
                         doc: &[$($doc),+],
-                        is_hidden: settings!(@hidden $($hidden)?),
+                        marks: &[$($mark),*],
                         write: |config, text| {
                             config.$field = <$type as $crate::config::value::Value>::parse(text)?;
                             Ok(())
                         },
                         read: |config| $crate::config::value::Value::print(&config.$field),
+                        copy: |config, other| config.$field.clone_from(&other.$field),
+                        violated_range: |_config| None
+                            $(.or($crate::config::table::violated(&_config.$field, [$least, $most])))?,
                     },
                 )+];
                 SETTINGS

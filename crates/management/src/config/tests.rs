@@ -64,6 +64,21 @@ fn names_are_stated_once() {
 }
 
 #[test]
+fn the_marks_name_settings_that_exist() {
+    for setting in Config::settings() {
+        for mark in setting.marks {
+            match mark {
+                Mark::Needs(other) => assert!(Setting::by_key(other).is_some(), "{other}"),
+                Mark::Cluster(_) => assert!(kv::Setting::named(setting.key.as_bytes()).is_some()),
+                _ => {}
+            }
+        }
+    }
+    let config = with_flags(&[("spill", "on"), ("lfu-log-factor", "3"), ("redis-mode", "")]);
+    assert_eq!(config.expect("good").cluster_settings().len(), 2);
+}
+
+#[test]
 fn the_defaults_are_a_good_configuration() {
     let config = with_flags(&[]).expect("defaults are good");
     assert_eq!(config, Config::default());
@@ -716,7 +731,7 @@ fn a_node_on_all_addresses_tells_clients_the_host_that_its_peers_use() {
 fn the_page_of_settings_is_current() {
     const MARK: &str = "<!-- generated: QUORATE_REWRITE=1 cargo test -p quorate-management --lib the_page_of_settings -->\n";
     let mut table = String::from("\n| setting | value | default | meaning |\n|---|---|---|---|\n");
-    for setting in Config::settings().iter().filter(|it| !it.is_hidden) {
+    for setting in Config::settings().iter().filter(|it| !it.has(Mark::Hidden)) {
         let key = format!("`{}`", setting.key);
         let value = format!("`{}`", setting.value_name);
         let cells = [&key, &value, setting.default, &setting.help()];

@@ -5,9 +5,9 @@
 
 use std::{net::TcpListener, path::PathBuf};
 
-use server::config::{Address, Problem, Setting};
+use server::config::{Address, Config, Mark, Problem, Setting};
 
-use super::{plan::OWN_SETTINGS, ports::HOST};
+use super::ports::HOST;
 use crate::{container, local, serve_arguments::ServeArguments};
 
 /// The clients that can reach the nodes.
@@ -58,7 +58,7 @@ impl Exposure {
 
 /// Returns the value of a variable, if the nodes get it.
 pub(super) fn inherited(variable: &str) -> Option<String> {
-    let own = OWN_SETTINGS.iter().filter_map(|key| Setting::by_key(key));
+    let own = Config::marked(Mark::SetByDev);
     let mut own = own.flat_map(Setting::names).map(Setting::variable_of);
     let is_inherited = container::is_inside() && !own.any(|it| it == variable);
     local::variable(variable).filter(|_| is_inherited)

@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::{Args, FromArgMatches};
-use server::config::{Address, Config, Origin, Setting};
+use server::config::{Address, Config, Mark, Origin, Setting};
 use vfs::StdVfs;
 
 use super::{
@@ -24,23 +24,6 @@ const DEFAULT_DIRECTORY: &str = "quorate-dev";
 /// A node allocates two segments at its start, so the default would take 128 MiB. This size still holds
 /// a write of 16 MiB, and a larger one gets its own segment.
 const SEGMENT_SIZE: &str = "17MiB";
-/// Per-node settings, which the shared flags must not contain.
-pub(super) const OWN_SETTINGS: &[&str] = &[
-    "node-id",
-    "cluster",
-    "join",
-    "replace",
-    "bind",
-    "peer-bind",
-    "admin-bind",
-    "sentinel-bind",
-    "direct-bind",
-    "shard-of",
-    "advertise-direct",
-    "advertise-client",
-    "advertise-peer",
-    "data-dir",
-];
 
 pub(super) struct Plan {
     pub(super) nodes: Vec<NodePlan>,
@@ -273,7 +256,7 @@ impl NodePlan {
 pub(crate) fn advice_for_flag(flag: &str) -> Option<String> {
     let name = flag.strip_prefix("--")?;
     let value = match name {
-        _ if OWN_SETTINGS.contains(&name) => {
+        _ if Config::marked(Mark::SetByDev).any(|it| it.key == name) => {
             return Some("dev sets it for each node; choose the ports with --port BASE".to_owned());
         }
         "redis-mode" => "cluster",
@@ -406,7 +389,7 @@ fn parse_serve_flags(flags: &[String], is_plain: bool) -> Result<ServeArguments,
         ))
     };
     let matches = command.try_get_matches_from(flags).map_err(refuse)?;
-    for setting in OWN_SETTINGS {
+    for setting in Config::marked(Mark::SetByDev).map(|it| it.key) {
         if matches.contains_id(setting) {
             return Err(Failure::usage(format!(
                 "after `--`: dev sets --{setting} itself, for each node: leave it out"

@@ -9,7 +9,7 @@ use std::{
 
 use server::{
     CertificateNames,
-    config::{Address, Config, Setting},
+    config::{Address, Config, Mark},
 };
 
 use super::{InviteArguments, refusal};
@@ -26,18 +26,6 @@ use crate::{
     },
     local::{self, environment},
 };
-
-/// The settings that no other machine may copy.
-const OWN_SETTINGS: &str = "node-id cluster join replace availability-zone leader-priority \
-    advertise-client advertise-peer advertise-direct restore-from restore-time restore-before \
-    restore-timeline restore-shard";
-
-/// The settings that an invitation may set, so that no variable may override them.
-const CHOSEN_SETTINGS: &str = "zone region cluster-name shard-of data-dir certs-dir bind peer-bind \
-    admin-bind sentinel-bind direct-bind archive";
-
-/// The settings that `certs-dir` fills.
-const TLS_SETTINGS: &str = "tls-cert tls-key tls-ca peer-tls-cert peer-tls-key peer-tls-ca";
 
 pub(super) struct Template {
     pub(super) config: Config,
@@ -72,9 +60,7 @@ impl Template {
         }
         settings.set_stamp(None);
         take_variables(&mut settings, &environment);
-        OWN_SETTINGS
-            .split_whitespace()
-            .for_each(|key| settings.remove(key));
+        Config::marked(Mark::NotCopied).for_each(|it| settings.remove(it.key));
         let authority_dir = authority_dir(arguments, &config);
         let mut template = Template {
             files: read_files(&settings, &config, &environment)?,
@@ -259,10 +245,9 @@ fn read_environment(dir: &Path) -> Result<String, Failure> {
 
 /// Returns the name of a setting that a variable must not give to another machine.
 fn key_of(variable: &str) -> Option<&'static str> {
-    let mut keys = OWN_SETTINGS
-        .split_whitespace()
-        .chain(CHOSEN_SETTINGS.split_whitespace());
-    keys.find(|key| Setting::variable_of(key) == variable.trim_end_matches("_FILE"))
+    let mut settings = Config::marked(Mark::NotCopied).chain(Config::marked(Mark::SetByInvite));
+    let setting = settings.find(|it| it.variable() == variable.trim_end_matches("_FILE"))?;
+    Some(setting.key)
 }
 
 /// Moves those settings from the variables into the file.
@@ -284,7 +269,10 @@ fn read_files(
         ![&server::config::Origin::Default, config.origin("certs-dir")]
             .contains(&config.origin(key))
     };
-    if let Some(key) = TLS_SETTINGS.split(' ').find(is_own) {
+    if let Some(key) = Config::marked(Mark::InCertsDir)
+        .map(|it| it.key)
+        .find(is_own)
+    {
         return Err(refusal(format!(
             "{key} is set ({}), but invitations carry only the certificates of certs-dir: add this machine with `quorate serve --join`",
             config.origin(key)

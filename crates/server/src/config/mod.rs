@@ -6,13 +6,9 @@
 pub(crate) mod logging;
 
 pub use management::config::{
-    Address, ByteSize, Config, ConfigError, DecayTime, EventClasses, EvictionPolicy, FileMode,
-    IdmpDuration, IdmpSize, Keep, LogFactor, LogFormat, LogLevel, MasterName, Members, MemoryLimit,
-    Origin, Parameters, PeerCompression, PipelineOrder, Problem, ReadLease, RedisMode, Secret,
-    Setting, Splitting, TestVfs, TlsClientAuth, Zone, expand_home, text_file, value,
-};
-pub use management::config::{
-    AllowedNames, DrainHold, PeerTlsMode, RestoreEntry, RestoreTime, RestoreTimeline, Spilling,
-    TlsMode, TlsProtocols, UserField,
+    Address, AllowedNames, ByteSize, Config, ConfigError, DrainHold, FileMode, Keep, LogFormat,
+    LogLevel, Mark, MasterName, Members, Origin, Parameters, PeerCompression, PeerTlsMode, Problem,
+    RestoreEntry, RestoreTime, RestoreTimeline, Secret, Setting, TestVfs, TlsClientAuth, TlsMode,
+    TlsProtocols, UserField, Zone, expand_home, text_file, value,
 };
 pub(crate) use management::config::{cluster_id, reload, user_files};
