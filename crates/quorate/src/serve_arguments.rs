@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
+use server::config::table::{Row, Table};
 use server::config::{Config, ConfigError, Mark, Origin, Problem, Setting};
 
 use crate::{container, failure::Failure, invitation::settings::Settings, joining::JoinArguments};
@@ -181,12 +182,17 @@ impl Args for ServeArguments {
             .flat_map(|setting| setting.names().skip(1));
         let command = command
             .args(file_forms.map(|name| Arg::new(name).long(name).value_name("FILE").hide(true)));
-        Config::settings()
-            .iter()
-            .fold(command, |command, setting| match setting.heading() {
-                Some(heading) => command.next_help_heading(heading).arg(flag(setting)),
-                None => command.arg(flag(setting)),
-            })
+        Config::settings().iter().fold(command, |command, setting| {
+            let remark = match setting.key {
+                "cluster" => " The --cluster of tools such as `quorate status` takes client addresses instead.",
+                _ => "",
+            };
+            match setting.heading() {
+                Some(heading) => command.next_help_heading(heading),
+                None => command,
+            }
+            .arg(flag(setting, remark))
+        })
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
@@ -195,16 +201,10 @@ impl Args for ServeArguments {
 }
 
 /// Builds the flag for a setting. Its value is validated later, with those of the other sources.
-fn flag(setting: &'static Setting) -> Arg {
+pub(crate) fn flag(setting: &Row<impl Table>, remark: &str) -> Arg {
     let default = match setting.default {
         "" => String::new(),
         value => format!(" [default: {value}]"),
-    };
-    let remark = match setting.key {
-        "cluster" => {
-            " The --cluster of tools such as `quorate status` takes client addresses instead."
-        }
-        _ => "",
     };
     Arg::new(setting.key)
         .long(setting.key)

@@ -8,14 +8,14 @@ use std::{
     time::Duration,
 };
 
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use clap::{ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use server::{
     ServeError,
-    config::Address,
-    sidecar::{KEYS, Key, Settings},
+    config::{Address, table::Row},
+    sidecar::Settings,
 };
 
-use crate::{failure::Failure, local::variable, orphan};
+use crate::{failure::Failure, local::variable, orphan, serve_arguments::flag};
 
 const CONFIG_VARIABLE: &str = "QUORATE_SIDECAR_CONFIG";
 
@@ -52,11 +52,9 @@ struct Flags(Vec<(&'static str, String)>);
 
 impl Args for Flags {
     fn augment_args(command: Command) -> Command {
-        command.args(KEYS.iter().map(|key| {
-            let arg = (Arg::new(key.name).long(key.name))
-                .value_name(key.value_name)
-                .help(key.help);
-            match key.name {
+        command.args(Settings::settings().iter().map(|setting| {
+            let arg = flag(setting, "");
+            match setting.key {
                 "cluster" | "bind" => arg.action(ArgAction::Append),
                 "tls" => arg.num_args(0..=1).default_missing_value("yes"),
                 "pass" => arg.allow_hyphen_values(true),
@@ -72,11 +70,13 @@ impl Args for Flags {
 
 impl FromArgMatches for Flags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Flags, clap::Error> {
-        let given = |key: &Key| {
-            let values = matches.get_many::<String>(key.name)?;
-            Some((key.name, Vec::from_iter(values.cloned()).join(",")))
+        let given = |setting: &Row<Settings>| {
+            let values = matches.get_many::<String>(setting.key)?;
+            Some((setting.key, Vec::from_iter(values.cloned()).join(",")))
         };
-        Ok(Flags(KEYS.iter().filter_map(given).collect()))
+        Ok(Flags(
+            Settings::settings().iter().filter_map(given).collect(),
+        ))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -107,7 +107,7 @@ pub(crate) fn run(arguments: &SidecarArguments) -> Result<ExitCode, Failure> {
         io::stdout(),
         "The settings are valid: the sidecar would listen on {}, and connect to {}.",
         listed(&settings.bind),
-        listed(&settings.cluster)
+        listed(&settings.cluster.0)
     )?;
     Ok(ExitCode::SUCCESS)
 }

@@ -81,11 +81,6 @@ impl Config {
     }
 }
 
-/// Returns true if a refused address may hold a password or a signature, and so must not be printed.
-pub(super) fn may_hold_secret(address: &str) -> bool {
-    address.contains(['@', '?'])
-}
-
 /// Refuses an archive that would be lost together with the data directory.
 ///
 /// This never touches the archive's path, because a network mount that is away would block the start.

@@ -37,14 +37,13 @@ pub enum Problem {
         reason: String,
     },
     /// No setting has this name.
-    #[error("{}:{line}: no setting is called {key:?}{}", path.display(), advice(*nearest))]
+    #[error("{}:{line}: no setting is called {key:?}: {advice}", path.display())]
     UnknownKey {
         path: PathBuf,
         /// The line, from 1.
         line: usize,
         key: String,
-        /// A setting with a similar name.
-        nearest: Option<&'static str>,
+        advice: String,
     },
     /// A value cannot be read.
     #[error("{origin}: {key} = {value:?}{}", judged(expected))]
@@ -121,6 +120,11 @@ pub enum Problem {
         second_origin: Origin,
         address: Address,
     },
+    /// The sidecar's setting `cluster` is missing.
+    #[error(
+        "the sidecar needs the nodes' addresses: give --cluster HOST:PORT,... or --config FILE"
+    )]
+    NoNodes,
     /// The client port is exposed without authentication.
     #[error(
         "{key} = {address} ({origin}) can be reached by other machines, and nothing protects it: set \
@@ -178,13 +182,6 @@ pub enum Problem {
         path: PathBuf,
         reason: String,
     },
-}
-
-fn advice(nearest: Option<&'static str>) -> String {
-    match nearest {
-        Some(name) => format!(": did you mean {name:?}?"),
-        None => ": see `quorate serve --help` for all of them".to_owned(),
-    }
 }
 
 /// Joins `expected` to an error message, with " is" or a colon as the grammar requires.

@@ -29,8 +29,8 @@ pub mod reload;
 mod restore;
 mod sentinel;
 mod shards;
-mod source;
-mod table;
+pub mod source;
+pub mod table;
 pub mod text_file;
 mod tls;
 pub mod user_files;
@@ -47,7 +47,7 @@ use group::entry::features::FeatureLevels;
 
 pub use self::derive::DrainHold;
 pub use self::restore::{RestoreEntry, RestoreTime, RestoreTimeline};
-use self::table::settings;
+use self::table::Mark::*;
 pub use self::tls::{AllowedNames, PeerTlsMode, TlsMode, TlsProtocols, UserField};
 pub use self::{
     archive::Keep,
@@ -58,14 +58,26 @@ pub use self::{
     redis::Parameters,
     sentinel::MasterName,
     source::Origin,
-    table::{Mark, Setting},
+    table::Mark,
     value::{
         Address, ByteSize, FileMode, LogFormat, LogLevel, Members, PeerCompression, Secret,
         TestVfs, TlsClientAuth,
     },
 };
 
-settings! {
+/// A row of a node's table.
+pub type Setting = table::Row<Config>;
+
+crate::settings! {
+    /// The configuration of a node. Made by [`Config::load`], which has checked it.
+    pub struct Config;
+
+    impl Table {
+        const VARIABLE_PREFIX: &'static str = "QUORATE_";
+        const HAS_FILE_FORMS: bool = true;
+        const UNKNOWN_KEY_ADVICE: &'static str = "see `quorate serve --help` for all of them";
+    }
+
     /// Id of this node, 1 or more. It must appear in `cluster`, and is never reused. The value
     /// `hostname` means the number at the end of the host name, plus one (quorate-0 is node 1).
     "node-id" node_id: u64, "ID", "1", Heading("Node and addresses"), NotCopied, SetByDev;
@@ -506,19 +518,14 @@ impl Config {
     ) -> (Config, Vec<ConfigError>) {
         let mut config = Config::default();
         let mut errors = Vec::new();
-        let of_file = match file.map(source::read_file).transpose() {
-            Ok(values) => values.into_iter().flatten(),
+        let values = match source::read(file, environment, flags) {
+            Ok(values) => values,
             Err(error) => return (config, vec![error]),
         };
-        let overrides = source::read_overrides(environment, flags);
         let mut earlier = Vec::new();
-        for given in of_file.chain(overrides.into_iter().map(Ok)) {
+        for given in values {
             let set = given.and_then(|given| {
-                config.set(
-                    given.setting,
-                    &given.resolve(&earlier)?,
-                    given.origin.clone(),
-                )?;
+                config.set(&given, &given.resolve(&earlier)?)?;
                 earlier.push(given);
                 Ok(())
             });
@@ -557,11 +564,6 @@ impl Config {
     /// Returns the settings with a mark.
     pub fn marked(mark: Mark) -> impl Iterator<Item = &'static Setting> {
         Config::settings().iter().filter(move |it| it.has(mark))
-    }
-
-    /// Returns the source of a setting's value.
-    pub fn origin(&self, key: &str) -> &Origin {
-        self.origins.get(key).unwrap_or(&Origin::Default)
     }
 
     /// The members of the cluster. A node without `cluster` is the only member of its own.
@@ -677,27 +679,14 @@ impl Config {
         self.peer_tls_cert.is_some()
     }
 
-    fn set(&mut self, setting: &Setting, text: &str, origin: Origin) -> Result<(), ConfigError> {
-        let written = match (setting.key, text.trim()) {
-            ("node-id", derive::FROM_HOST_NAME) => {
-                derive::node_id_of_host().map(|id| self.node_id = id)
-            }
-            _ => (setting.cluster_setting(text)).and_then(|_| (setting.write)(self, text)),
-        };
-        let is_address = matches!(setting.key, "archive" | "restore-from");
-        let is_secret = setting.is_secret() || (is_address && archive::may_hold_secret(text));
-        written.map_err(|expected| Problem::BadValue {
-            key: setting.key,
-            value: if is_secret {
-                "(hidden)".into()
-            } else {
-                text.into()
-            },
-            origin: origin.clone(),
-            expected,
-        })?;
-        self.origins.insert(setting.key, origin);
-        Ok(())
+    fn set(&mut self, given: &source::Given<Config>, text: &str) -> Result<(), ConfigError> {
+        let refuse = |expected| given.setting.refuse(text, &given.origin, expected);
+        if (given.setting.key, text.trim()) == ("node-id", derive::FROM_HOST_NAME) {
+            let id = derive::node_id_of_host().map_err(refuse)?;
+            return given.write(self, &id.to_string());
+        }
+        given.setting.cluster_setting(text).map_err(refuse)?;
+        given.write(self, text)
     }
 
     /// Puts the first line of `requirepass-file` into `requirepass`.

@@ -7,7 +7,7 @@ use super::{Config, ConfigError, Problem};
 
 /// A valid name of a zone or a region.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Zone(String);
+pub struct Zone(pub String);
 
 impl Value for Zone {
     fn parse(text: &str) -> Result<Self, String> {

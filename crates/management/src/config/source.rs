@@ -1,4 +1,4 @@
-//! Reads the TOML file, and records the source of each value for error messages.
+//! Reads the file, the variables and the flags of any [`Table`], and records the source of each value for error messages.
 
 use std::{
     fmt,
@@ -8,7 +8,8 @@ use std::{
 
 use toml::de::{DeTable, DeValue};
 
-use super::{Config, ConfigError, Mark, Problem, Setting, expand_home, text_file};
+use super::table::{Row, Table};
+use super::{ConfigError, Mark, Problem, expand_home, text_file};
 
 /// The source of a setting's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,18 +42,34 @@ impl fmt::Display for Origin {
 }
 
 /// A value as one source gives it.
-pub(super) struct Given {
-    pub(super) setting: &'static Setting,
-    /// One of [`Setting::names`].
-    pub(super) name: &'static str,
-    pub(super) text: String,
-    pub(super) origin: Origin,
+pub struct Given<T: Table> {
+    pub setting: &'static Row<T>,
+    /// One of [`Row::names`].
+    pub name: &'static str,
+    pub text: String,
+    pub origin: Origin,
 }
 
-impl Given {
+impl<T: Table> Given<T> {
+    /// Gives the setting a value, and notes its source.
+    ///
+    /// # Errors
+    /// If the text is no value of the setting.
+    pub fn write(&self, table: &mut T, text: &str) -> Result<(), ConfigError> {
+        let written = (self.setting.write)(table, text);
+        written.map_err(|expected| self.setting.refuse(text, &self.origin, expected))?;
+        (table.origins_mut()).insert(self.setting.key, self.origin.clone());
+        Ok(())
+    }
+
+    /// Returns true if both values are flags, variables or lines of the file.
+    pub fn has_source_of(&self, other: &Self) -> bool {
+        discriminant(&other.origin) == discriminant(&self.origin)
+    }
+
     /// Returns the value's text, which `KEY-file` takes from the first line of a file. `earlier`
     /// holds the values that were given before.
-    pub(super) fn resolve(&self, earlier: &[Given]) -> Result<String, ConfigError> {
+    pub(super) fn resolve(&self, earlier: &[Self]) -> Result<String, ConfigError> {
         let refuse = |expected: String| Problem::BadValue {
             key: self.name,
             value: self.text.clone(),
@@ -62,7 +79,7 @@ impl Given {
         let rival = earlier.iter().find(|other| {
             other.setting.key == self.setting.key
                 && other.name != self.name
-                && discriminant(&other.origin) == discriminant(&self.origin)
+                && self.has_source_of(other)
         });
         if let Some(rival) = rival {
             return Err(refuse(format!("{} is set too: keep one", rival.name)).into());
@@ -89,42 +106,46 @@ pub(super) fn first_line(path: &Path) -> Result<String, String> {
     line.map_err(|error| error.to_string())
 }
 
-/// Returns the values of the environment, and then those of the flags.
-pub(super) fn read_overrides(
+/// Returns each value or mistake, from the weakest source to the strongest: the file, the environment, the flags.
+///
+/// # Errors
+/// If the file cannot be read, or is not TOML.
+pub fn read<T: Table>(
+    file: Option<&Path>,
     environment: impl Fn(&str) -> Option<String>,
     flags: &[(&str, String)],
-) -> Vec<Given> {
-    let mut values = Vec::new();
-    for setting in Config::settings() {
+) -> Result<Vec<Result<Given<T>, ConfigError>>, ConfigError> {
+    let mut values = file.map(read_file).transpose()?.unwrap_or_default();
+    for setting in T::ROWS {
         for name in setting.names() {
-            let variable = Setting::variable_of(name);
+            let variable = Row::<T>::variable_of(name);
             // A compose file writes `X: ${X:-}`, which makes an empty variable of one that is not set.
             if let Some(text) = environment(&variable).filter(|text| !text.is_empty()) {
                 let origin = Origin::Environment { variable };
-                values.push(Given {
+                values.push(Ok(Given {
                     setting,
                     name,
                     text,
                     origin,
-                });
+                }));
             }
         }
     }
     for (name, text) in flags {
         let (setting, name) =
-            Setting::by_name(name).expect("flags are made from the table of settings");
-        values.push(Given {
+            Row::<T>::by_name(name).expect("flags are made from the table of settings");
+        values.push(Ok(Given {
             setting,
             name,
             text: text.clone(),
             origin: Origin::Flag { key: name },
-        });
+        }));
     }
-    values
+    Ok(values)
 }
 
 /// Reads a configuration file. Returns each value or mistake, in the order of the lines.
-pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, ConfigError> {
+fn read_file<T: Table>(path: &Path) -> Result<Vec<Result<Given<T>, ConfigError>>, ConfigError> {
     let unreadable = |reason: String| Problem::Unreadable {
         path: path.to_owned(),
         reason,
@@ -143,11 +164,11 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<Result<Given, ConfigError>>, 
     let values = entries.into_iter().map(|(key, value)| {
         let line = line_of(&text, key.span().start);
         let (setting, name) =
-            Setting::by_name(key.get_ref()).ok_or_else(|| Problem::UnknownKey {
+            Row::<T>::by_name(key.get_ref()).ok_or_else(|| Problem::UnknownKey {
                 path: path.to_owned(),
                 line,
                 key: key.get_ref().to_string(),
-                nearest: nearest(key.get_ref()),
+                advice: advice::<T>(key.get_ref()),
             })?;
         let origin = Origin::File {
             path: path.to_owned(),
@@ -204,13 +225,15 @@ fn line_of(text: &str, offset: usize) -> usize {
 }
 
 /// Suggests the setting whose name is closest to a mistyped one, if any is close.
-fn nearest(key: &str) -> Option<&'static str> {
+fn advice<T: Table>(key: &str) -> String {
     let key = key.replace('_', "-").to_ascii_lowercase();
-    Config::settings()
+    T::ROWS
         .iter()
         .filter(|setting| !setting.has(Mark::Hidden))
         .map(|setting| (strsim::levenshtein(&key, setting.key), setting.key))
         .min()
         .filter(|(distance, name)| *distance <= name.len() / 3)
-        .map(|(_, name)| name)
+        .map_or(T::UNKNOWN_KEY_ADVICE.into(), |(_, name)| {
+            format!("did you mean {name:?}?")
+        })
 }

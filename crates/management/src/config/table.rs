@@ -1,31 +1,48 @@
-//! The table of settings, from which flags, variables, file keys and help are generated.
+//! Tables of settings, from which flags, variables, file keys and help are generated.
+//!
+//! A node has one table, and the sidecar another. Only a node's rows have ranges and marks.
+
+use std::collections::BTreeMap;
 
 use toml::de::DeValue;
 
 use super::value::Value;
-use super::{Config, Syntax, source};
+use super::{ConfigError, Origin, Problem, Syntax, source};
+
+/// The values of a program's settings. [`settings!`](crate::settings) implements it.
+pub trait Table: Default + 'static {
+    /// The start of each variable's name.
+    const VARIABLE_PREFIX: &'static str;
+    /// True if `KEY-file` can give any setting.
+    const HAS_FILE_FORMS: bool;
+    /// The advice for a key in the file that resembles no setting.
+    const UNKNOWN_KEY_ADVICE: &'static str;
+    const ROWS: &'static [Row<Self>];
+
+    fn origins_mut(&mut self) -> &mut BTreeMap<&'static str, Origin>;
+}
 
 /// One setting, as the command line, the environment, the file and the help need it.
-pub struct Setting {
+pub struct Row<T> {
     /// Name in a file, and of the flag without its dashes: `election-timeout`.
     pub key: &'static str,
-    /// The name with `-file` appended: see [`Setting::names`].
-    pub(super) file_key: &'static str,
+    /// The name with `-file` appended: see [`Row::names`].
+    pub file_key: &'static str,
     /// The value's placeholder in help, such as `DURATION`.
     pub value_name: &'static str,
     /// The value if no source gives one; empty if the setting is then not set.
     pub default: &'static str,
     /// The lines of the help text.
     pub doc: &'static [&'static str],
-    pub(super) marks: &'static [Mark],
+    pub marks: &'static [Mark],
     /// Reads a value, or says what was expected instead.
-    pub(super) write: fn(&mut Config, &str) -> Result<(), String>,
+    pub write: fn(&mut T, &str) -> Result<(), String>,
     /// The value as a TOML literal; `None` if the setting is not set.
-    pub(super) read: fn(&Config) -> Option<String>,
-    /// Gives the first configuration the value of the second.
-    pub(super) copy: fn(&mut Config, &Config),
+    pub read: fn(&T) -> Option<String>,
+    /// Gives the first table the value of the second.
+    pub copy: fn(&mut T, &T),
     /// Returns the bounds of the range if the value is outside of it.
-    pub(super) violated_range: fn(&Config) -> Option<[&'static str; 2]>,
+    pub violated_range: fn(&T) -> Option<[&'static str; 2]>,
 }
 
 /// A property that a row gives its setting.
@@ -51,33 +68,33 @@ pub enum Mark {
     SetByDev,
 }
 
-impl Setting {
+impl<T: Table> Row<T> {
     /// The setting of a name.
-    pub fn by_key(key: &str) -> Option<&'static Setting> {
-        Config::settings().iter().find(|setting| setting.key == key)
+    pub fn by_key(key: &str) -> Option<&'static Self> {
+        T::ROWS.iter().find(|setting| setting.key == key)
     }
 
     /// The environment variable that sets it: `QUORATE_ELECTION_TIMEOUT`.
     pub fn variable(&self) -> String {
-        Setting::variable_of(self.key)
+        Self::variable_of(self.key)
     }
 
-    /// Returns the environment variable for one of [`Setting::names`].
+    /// Returns the environment variable for one of [`Row::names`].
     pub fn variable_of(name: &str) -> String {
-        format!("QUORATE_{}", name.replace('-', "_").to_ascii_uppercase())
+        T::VARIABLE_PREFIX.to_owned() + &name.replace('-', "_").to_ascii_uppercase()
     }
 
     /// Returns the key, and then `KEY-file`, which names a file with the value. That form is
     /// omitted if the table already has it.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let is_in_table = self.key.ends_with("-file") || Setting::by_key(self.file_key).is_some();
-        std::iter::once(self.key).chain((!is_in_table).then_some(self.file_key))
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<T> {
+        let is_in_table = self.key.ends_with("-file") || Self::by_key(self.file_key).is_some();
+        std::iter::once(self.key)
+            .chain((T::HAS_FILE_FORMS && !is_in_table).then_some(self.file_key))
     }
 
     /// Finds a setting by any of its names, and returns that name too.
-    pub(super) fn by_name(name: &str) -> Option<(&'static Setting, &'static str)> {
-        let setting =
-            Setting::by_key(name).or_else(|| Setting::by_key(name.strip_suffix("-file")?))?;
+    pub(super) fn by_name(name: &str) -> Option<(&'static Self, &'static str)> {
+        let setting = Self::by_key(name).or_else(|| Self::by_key(name.strip_suffix("-file")?))?;
         Some((setting, setting.names().find(|known| *known == name)?))
     }
 
@@ -103,16 +120,27 @@ impl Setting {
         self.value_name == "PASSWORD"
     }
 
+    /// Returns the error about a value. It repeats no value that may hold a password, as a URL can.
+    pub fn refuse(&self, text: &str, origin: &Origin, expected: String) -> ConfigError {
+        let is_secret = self.is_secret() || text.contains(['@', '?']);
+        ConfigError::from(Problem::BadValue {
+            key: self.key,
+            value: if is_secret { "(hidden)" } else { text }.to_owned(),
+            origin: origin.clone(),
+            expected,
+        })
+    }
+
     /// Returns the value as a flag would give it, or `None` if the setting is not set.
-    pub(super) fn text(&self, config: &Config) -> Option<String> {
-        let literal = (self.read)(config)?;
+    pub fn text(&self, table: &T) -> Option<String> {
+        let literal = (self.read)(table)?;
         let value = DeValue::parse(&literal).expect("a value prints as TOML");
         source::as_text(value.get_ref())
     }
 }
 
 /// Returns the bounds if a value is set, and lies outside of them.
-pub(super) fn violated<V: Value + PartialOrd>(
+pub fn violated<V: Value + PartialOrd>(
     value: &V,
     bounds: [&'static str; 2],
 ) -> Option<[&'static str; 2]> {
@@ -120,66 +148,69 @@ pub(super) fn violated<V: Value + PartialOrd>(
     (value.print().is_some() && !(least..=most).contains(value)).then_some(bounds)
 }
 
-/// Makes [`Config`], its defaults and the table of settings from lines of the form
-/// `"key" field: Type, "VALUE NAME", "default" in "least"..="most", Mark, Mark;`, each under its
-/// documentation. The range and the marks are optional.
+/// Declares a struct with its defaults and its [`Table`]. Each row stands under its documentation, and has the form
+/// `"key" field: Type, "VALUE NAME", "default" in "least"..="most", Mark, Mark;`. The range and the marks are optional.
+#[macro_export]
 macro_rules! settings {
-    ($(
-        $(#[doc = $doc:literal])+
-        $key:literal $field:ident: $type:ty, $value_name:literal,
-            $default:literal $(in $least:literal..=$most:literal)? $(, $mark:expr)*;
-    )+) => {
-        /// The configuration of a node. Made by [`Config::load`], which has checked it.
+    (
+        $(#[$attribute:meta])* pub struct $table:ident;
+        impl Table { $($constants:tt)* }
+        $(
+            $(#[doc = $doc:literal])+
+            $key:literal $field:ident: $type:ty, $value_name:literal,
+                $default:literal $(in $least:literal..=$most:literal)? $(, $mark:expr)*;
+        )+
+    ) => {
+        $(#[$attribute])*
         #[derive(Debug, Clone, PartialEq, Eq)]
-        pub struct Config {
-            $(
-                $(#[doc = $doc])+
-                pub $field: $type,
-            )+
+        pub struct $table {
+            $($(#[doc = $doc])+ pub $field: $type,)+
             /// The source of each value. Settings at their default have no entry.
-            origins: std::collections::BTreeMap<&'static str, $crate::config::source::Origin>,
+            origins: std::collections::BTreeMap<&'static str, $crate::config::Origin>,
         }
 
-        impl Default for Config {
+        impl Default for $table {
             fn default() -> Self {
                 Self {
-                    $(
-                        $field: <$type as $crate::config::value::Value>::parse($default)
-                            .expect("the default of a setting is a value of it"),
-                    )+
-                    origins: std::collections::BTreeMap::new(),
+                    $($field: $crate::config::value::Value::parse($default).expect("a valid default"),)+
+                    origins: Default::default(),
                 }
             }
         }
 
-        impl Config {
+        impl $table {
             /// Every setting, in the order in which help and `--print-config` show them.
-            pub fn settings() -> &'static [$crate::config::table::Setting] {
-                use $crate::config::table::Mark::*;
-                const SETTINGS: &[$crate::config::table::Setting] = &[$(
-                    $crate::config::table::Setting {
-                        key: $key,
-                        file_key: concat!($key, "-file"),
-                        value_name: $value_name,
-                        default: $default,
-                        doc: &[$($doc),+],
-                        marks: &[$($mark),*],
-                        write: |config, text| {
-                            config.$field = <$type as $crate::config::value::Value>::parse(text)?;
-                            Ok(())
-                        },
-                        read: |config| $crate::config::value::Value::print(&config.$field),
-                        copy: |config, other| config.$field.clone_from(&other.$field),
-                        violated_range: |_config| None
-                            $(.or($crate::config::table::violated(&_config.$field, [$least, $most])))?,
-                    },
-                )+];
-                SETTINGS
+            pub fn settings() -> &'static [$crate::config::table::Row<Self>] {
+                <Self as $crate::config::table::Table>::ROWS
             }
 
-            #[cfg(test)]
-            pub(crate) const FIELDS: &[(&str, &str)] = &[$(($key, stringify!($field))),+];
+            /// Returns the source of a setting's value.
+            pub fn origin(&self, key: &str) -> &$crate::config::Origin {
+                self.origins.get(key).unwrap_or(&$crate::config::Origin::Default)
+            }
+        }
+
+        impl $crate::config::table::Table for $table {
+            $($constants)*
+            const ROWS: &'static [$crate::config::table::Row<Self>] = &[$(
+                $crate::config::table::Row::<Self> {
+                    key: $key,
+                    file_key: concat!($key, "-file"),
+                    value_name: $value_name,
+                    default: $default,
+                    doc: &[$($doc),+],
+                    marks: &[$($mark),*],
+                    write: |table, text| $crate::config::value::Value::parse(text).map(|it| table.$field = it),
+                    read: |table| $crate::config::value::Value::print(&table.$field),
+                    copy: |table, other| table.$field.clone_from(&other.$field),
+                    violated_range: |_table| None
+                        $(.or($crate::config::table::violated(&_table.$field, [$least, $most])))?,
+                },
+            )+];
+
+            fn origins_mut(&mut self) -> &mut std::collections::BTreeMap<&'static str, $crate::config::Origin> {
+                &mut self.origins
+            }
         }
     };
 }
-pub(super) use settings;

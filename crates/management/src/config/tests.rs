@@ -52,8 +52,10 @@ fn refusal(result: Result<Config, ConfigError>) -> String {
 
 #[test]
 fn names_are_stated_once() {
-    for (key, field) in Config::FIELDS {
-        assert_eq!(key.replace('-', "_"), *field);
+    let fields = format!("{:?}", Config::default());
+    for key in Config::settings().iter().map(|it| it.key) {
+        let field = format!(" {}: ", key.replace('-', "_"));
+        assert!(fields.contains(&field), "{key}");
     }
     assert_eq!(
         Setting::by_key("election-timeout")

@@ -134,19 +134,15 @@ impl Value for Address {
     }
 }
 
-impl Value for Vec<Address> {
+impl<T: Value> Value for Vec<T> {
     fn parse(text: &str) -> Result<Self, String> {
-        text.split(',').map(Address::parse).collect()
+        text.split(',').map(T::parse).collect()
     }
 
     fn print(&self) -> Option<String> {
-        let addresses: Vec<_> = self
-            .iter()
-            .map(|address| quoted(address.to_string()))
-            .collect();
-        match addresses.as_slice() {
+        match Vec::from_iter(self.iter().filter_map(T::print)).as_slice() {
             [one] => Some(one.clone()),
-            _ => Some(format!("[{}]", addresses.join(", "))),
+            items => Some(format!("[{}]", items.join(", "))),
         }
     }
 }

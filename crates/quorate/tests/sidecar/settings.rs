@@ -29,7 +29,7 @@ fn a_mistake_is_one_line_with_its_place_and_no_password() {
     }
     for (flags, expected) in [
         ("", "give --cluster"),
-        ("--cluster a", "--cluster \"a\": not an address"),
+        ("--cluster a", "--cluster: cluster = \"a\" is not an"),
         ("--cluster 1=a:7379", "without ids"),
         ("--cluster rediss://me:secret@a:1", "not as a URL"),
         ("--cluster 0.0.0.0:1", "not an address at which"),
@@ -49,9 +49,9 @@ fn a_mistake_is_one_line_with_its_place_and_no_password() {
         ("--cluster a:1 --maxclients 0", "too small"),
         ("--cluster a:1 --maxmemory 1KiB", "too small"),
         ("--cluster a:1 --shutdown-timeout 5", "write 5ms or 5s"),
-        ("--config missing.toml", "cannot read missing.toml"),
-        ("--config node.toml", "node.toml:2: the sidecar has no"),
-        ("--config size.toml", "size.toml:3: maxmemory \"much\": "),
+        ("--config missing.toml", "missing.toml: cannot read"),
+        ("--config node.toml", "node.toml:2: no setting is called"),
+        ("--config size.toml", "size.toml:3: maxmemory = \"much\""),
         ("--config broken.toml", "broken.toml:1: not TOML"),
     ] {
         let Output { code, stderr, .. } = check(directory.path(), flags, &[]);

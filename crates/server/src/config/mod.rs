@@ -9,6 +9,6 @@ pub use management::config::{
     Address, AllowedNames, ByteSize, Config, ConfigError, DrainHold, FileMode, Keep, LogFormat,
     LogLevel, Mark, MasterName, Members, Origin, Parameters, PeerCompression, PeerTlsMode, Problem,
     RestoreEntry, RestoreTime, RestoreTimeline, Secret, Setting, TestVfs, TlsClientAuth, TlsMode,
-    TlsProtocols, UserField, Zone, expand_home, text_file, value,
+    TlsProtocols, UserField, Zone, expand_home, table, text_file, value,
 };
 pub(crate) use management::config::{cluster_id, reload, user_files};

@@ -118,7 +118,7 @@ fn listen_on_path(
     settings: &Settings,
     inherited: &mut Vec<Inherited>,
 ) -> Result<LocalListener, ServeError> {
-    let mode = Some(settings.socket_mode);
+    let mode = Some(settings.unixsocketperm);
     if let Some(at) = inherited.iter().position(|it| it.has_path(path)) {
         let Inherited { socket, is_own } = inherited.remove(at);
         return LocalListener::inherit(OwnedFd::from(socket).into(), path, mode.filter(|_| is_own));

@@ -28,7 +28,7 @@ use tracing::{info, warn};
 
 use self::event_loop::EventLoop;
 use self::garbage::Garbage;
-pub use self::settings::{Bind, KEYS, Key, Settings, SettingsError};
+pub use self::settings::{Bind, Nodes, Settings};
 use self::tls::LinkTls;
 use crate::admin::{Admin, Subject, metrics, sidecar::SidecarStatus};
 use crate::config::{ByteSize, Config, logging};
@@ -125,27 +125,28 @@ fn options(settings: &Settings) -> Result<Options, ServeError> {
     getrandom::fill(&mut seed)
         .map_err(|error| io::Error::other(error.to_string()))
         .map_err(ServeError::system("draw random bytes"))?;
-    let seeds = settings.cluster.iter().map(ToString::to_string);
+    let seeds = settings.cluster.0.iter().map(ToString::to_string);
     let mut options = Options::new(seeds.collect(), seed);
-    options.zone.clone_from(&settings.zone);
-    if let Some(password) = &settings.password {
+    options.zone = settings.zone.clone().map(|it| it.0);
+    if let Some(password) = &settings.pass {
         let words = settings.user.as_deref().into_iter();
         options.login = words.chain([password.expose()]).map(Vec::from).collect();
     }
     // Each client takes two descriptors: its own socket, and its link.
     let possible = (descriptors::clients_possible() / 2).max(1);
-    options.clients_max = (settings.clients_max.unwrap_or(options.clients_max)).min(possible);
-    if settings.clients_max.is_some_and(|it| it > possible) {
+    let wanted = settings.maxclients.map(|it| it as usize);
+    options.clients_max = wanted.unwrap_or(options.clients_max).min(possible);
+    if wanted.is_some_and(|it| it > possible) {
         warn!(
             "the limit of open files allows only {possible} clients, which is less than \
              maxclients; raise it with `ulimit -n` or LimitNOFILE"
         );
     }
-    options.socket_bytes = SOCKET_BYTES + if settings.has_tls { TLS_BYTES } else { 0 };
+    options.socket_bytes = SOCKET_BYTES + if settings.has_tls() { TLS_BYTES } else { 0 };
     let default = match platform::usable_bytes() {
         0 => BUFFERED_BYTES,
         usable => BUFFERED_BYTES.min(usable / 2),
     };
-    options.memory_bytes_max = settings.memory_max.unwrap_or(ByteSize(default)).bytes();
+    options.memory_bytes_max = settings.maxmemory.unwrap_or(ByteSize(default)).bytes();
     Ok(options)
 }

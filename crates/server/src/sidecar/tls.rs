@@ -56,7 +56,7 @@ impl LinkTls {
         let thread = std::thread::Builder::new().name("certificates".into());
         (thread.spawn(move || watch(&own, seen, &shared, &woken)))
             .map_err(ServeError::system("start a thread"))?;
-        let name = settings.tls_name.clone();
+        let name = settings.sni.clone();
         Ok(Some(LinkTls { config, name, wake }))
     }
 
@@ -75,11 +75,11 @@ impl LinkTls {
 }
 
 pub(super) fn load(settings: &Settings) -> Result<Option<Arc<ClientConfig>>, ServeError> {
-    if !settings.has_tls {
+    if !settings.has_tls() {
         return Ok(None);
     }
-    let identity = settings.identity.as_ref().map(|it| (&*it.0, &*it.1));
-    let mut config = NAMES.load(settings.authority.as_deref(), identity)?;
+    let identity = settings.cert.as_deref().zip(settings.key.as_deref());
+    let mut config = NAMES.load(settings.cacert.as_deref(), identity)?;
     Arc::make_mut(&mut config).resumption = Resumption::store(Arc::new(Sessions {
         tickets: Mutex::default(),
         others: ClientSessionMemoryCache::new(TICKETS_MAX),
@@ -127,8 +127,8 @@ fn watch(
 }
 
 fn contents(settings: &Settings) -> Vec<Option<Vec<u8>>> {
-    let identity = settings.identity.iter().flat_map(|it| [&it.0, &it.1]);
-    crate::net::tls::contents(settings.authority.iter().chain(identity))
+    let identity = settings.cert.iter().chain(&settings.key);
+    crate::net::tls::contents(settings.cacert.iter().chain(identity))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
