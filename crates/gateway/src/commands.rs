@@ -97,10 +97,10 @@ pub(crate) use facts::{answers_for_cluster, is_only_shard, same_port};
 pub use node::activity::{
     AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
-pub use node::config::NodeParameter;
 pub(crate) use node::config::{apply_local_config, check_config};
 pub(crate) use node::info::{begin_counts, needs_counts};
-pub(crate) use node::parameters::parameter_name;
+pub use node::parameters::check_parameter;
+pub(crate) use node::parameters::{parameter_name, set_local};
 pub use node::state::NodeState;
 pub use node::status::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,

@@ -79,6 +79,13 @@ struct Closing {
 }
 
 impl Dismissal {
+    pub(crate) fn new(timeout_us: u64) -> Self {
+        Dismissal {
+            timeout_us,
+            ..Dismissal::default()
+        }
+    }
+
     /// Looks for a freeze since the last tick, and returns its length. Call it before [`Self::tick`].
     /// A gap below `usual_us` is no freeze.
     fn watch_clock(&mut self, now_us: u64, usual_us: u64, doubt: Doubt) -> Option<u64> {

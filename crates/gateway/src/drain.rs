@@ -21,7 +21,7 @@
 //!
 //! The [later phases](Phase) close the connections of clients that never pause, or that wait for a key.
 
-use group::{Group, Now};
+use group::{DrainTimes, Group, Held, Now};
 use kv::{CommandFlags, CommandSpec, Handler};
 use resp::{Encoder, Protocol};
 use shards::Standing;
@@ -33,31 +33,6 @@ const QUIET_US: u64 = 250_000;
 
 /// The time for the last replies, after the closing time.
 const LAST_REPLIES_US: u64 = 1_000_000;
-
-/// The requests that wait until their client is quiet, because more of their pipeline may follow.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Held {
-    Nothing,
-    /// The requests of a client that has just sent one before it had the reply to another.
-    Pipelines,
-    #[default]
-    All,
-}
-
-/// The lengths of the phases of a drain. Without a notice, a node does not drain.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct DrainTimes {
-    pub notice_us: u64,
-    pub closing_us: u64,
-    /// The requests that wait during the first half of the closing time.
-    pub held: Held,
-}
-
-impl DrainTimes {
-    pub(crate) fn total_us(self) -> u64 {
-        self.notice_us + self.closing_us + LAST_REPLIES_US
-    }
-}
 
 /// The way of this node out of service. A process drains at most once.
 #[derive(Debug, Default)]
@@ -95,6 +70,18 @@ pub(crate) enum Phase {
 }
 
 impl Drain {
+    pub(crate) fn new(times: DrainTimes) -> Self {
+        Drain {
+            times,
+            ..Drain::default()
+        }
+    }
+
+    /// Returns the longest time that a drain takes.
+    pub(crate) fn total_us(&self) -> u64 {
+        self.times.notice_us + self.times.closing_us + LAST_REPLIES_US
+    }
+
     /// Begins the drain, unless it has begun. It ends at once if it would help no client.
     pub(crate) fn begin(&mut self, group: &Group, connections: &Connections, now: Now) {
         if !matches!(self.progress, Progress::Unbegun) {
@@ -120,6 +107,7 @@ impl Drain {
         (started, now): (Now, Now),
         is_busy: bool,
     ) {
+        let total_us = self.total_us();
         let (Some(phase), Progress::Running { began_us, used_us }) =
             (self.phase(now), &mut self.progress)
         else {
@@ -128,7 +116,7 @@ impl Drain {
         if has_applications(connections) {
             *used_us = now.mono_us;
         }
-        let end_us = (*used_us + QUIET_US).min(*began_us + self.times.total_us());
+        let end_us = (*used_us + QUIET_US).min(*began_us + total_us);
         match phase {
             _ if !can_send_clients_on(group) || now.mono_us >= end_us => {
                 self.progress = Progress::Ended

@@ -10,7 +10,6 @@
 //! | `passwords` | keeps `masterauth` out of the log |
 //! | `upgrade` | limits the feature level |
 
-mod cluster_setting;
 mod configured;
 mod defrag;
 mod eviction;
@@ -27,11 +26,10 @@ use self::configured::Configured;
 use self::defrag::Defragmenter;
 use self::eviction::VictimWriter;
 use self::passwords::SourcePasswords;
+use self::upgrade::Upgrade;
 
-pub use self::cluster_setting::ClusterSetting;
 pub(crate) use self::configured::Review;
 pub use self::restored::kept_bytes_max;
-pub(crate) use self::upgrade::Upgrade;
 
 /// The command that changes settings of the cluster.
 pub(crate) const QUORATE_SET: CommandId = CommandId(760);
@@ -49,12 +47,14 @@ pub struct Duties {
 }
 
 impl Duties {
-    pub(crate) fn new(config: &Config, now: Now) -> Self {
+    pub(crate) fn new(config: &Config, now: Now, upgraded_ms: Option<u64>) -> Self {
         Duties {
-            configured: Configured::default(),
+            configured: Configured::new(config.cluster_settings.clone()),
             defrag: Defragmenter::default(),
             passwords: SourcePasswords::new(config, now),
-            upgrade: Upgrade::new(false, now.wall_ms),
+            upgrade: Upgrade {
+                since_ms: upgraded_ms.unwrap_or(now.wall_ms),
+            },
             victims: VictimWriter::default(),
             room_sequence: 0,
         }

@@ -93,7 +93,7 @@ pub use client::{
 pub use commands::{
     AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
-pub use commands::{COMMANDS, NodeParameter};
+pub use commands::{COMMANDS, check_parameter};
 pub use commands::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };
@@ -101,8 +101,7 @@ pub use commands::{NodeState, RegionReport, StandbyReport};
 pub use connection::Orders;
 pub use connection::blocked::Deferred;
 pub use connection::output_limits::{Backlog, OutputLimits};
-pub use drain::{DrainTimes, Held};
-pub use duties::{ClusterSetting, kept_bytes_max};
+pub use duties::kept_bytes_max;
 pub use errors::Failure;
 pub use metrics::{Figure, Metrics};
 pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};

@@ -120,8 +120,8 @@ pub enum GroupRequest {
 }
 
 impl Gateway {
-    /// Creates the gateway of a group.
-    pub fn new(group: &Group, now: Now) -> Self {
+    /// Creates the gateway of a group. The node has run this release since `upgraded_ms`, or else since this start.
+    pub fn new(group: &Group, now: Now, upgraded_ms: Option<u64>) -> Self {
         let (config, commands) = (group.config().clone(), group.store().commands());
         let (settings, applied) = (Settings::new(&config), group.consensus().applied.0);
         let patience_us = (config.election_timeout_ms * 4).max(1000) * 1000;
@@ -143,11 +143,11 @@ impl Gateway {
             reads: Reads::default(),
             errands: Errands::default(),
             audit: Audit::default(),
-            drain: Drain::default(),
-            dismissal: Dismissal::default(),
+            drain: Drain::new(config.drain_times),
+            dismissal: Dismissal::new(config.unready_client_timeout_us),
             sidecars: Sidecars::new(group),
             sharded: Sharded::new(&config, applied),
-            duties: Duties::new(&config, now),
+            duties: Duties::new(&config, now, upgraded_ms),
             stats: Stats::new(applied),
             command_logs: CommandLogs::default(),
             timing: Timing::default(),

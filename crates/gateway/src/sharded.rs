@@ -76,6 +76,7 @@ impl Sharded {
         let mut agent = Agent::new(random.next_u64(), config.shard_of.clone(), limits);
         let terms = agent.terms_mut();
         terms.entry_bytes_max = config.entry_bytes_max as u64;
+        terms.protection = config.protection;
         terms.archive = config.archive.map(|it| shards::ArchiveTerms {
             keep_ms: it.keep_ms.unwrap_or(u64::MAX),
             lag_ms: it.lag_ms,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raft::{ClusterId, GroupId, NodeId};
 
 use crate::entry::features::FeatureLevels;
+use crate::{ClusterSetting, Placement};
 
 /// The time of an input, read by the shell and passed in: this crate sees no clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,7 +24,7 @@ impl Now {
     }
 }
 
-/// The configuration of a replica.
+/// The identity and the settings of a replica.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The cluster this node belongs to; every message and record names it.
@@ -37,22 +38,21 @@ pub struct Config {
     /// Initial peer addresses, including this node's: the founders, or the members at the time of
     /// joining. The log overrides them; they fill in addresses that it does not have yet.
     pub members: BTreeMap<NodeId, String>,
-    /// Peer addresses from log entries that are not applied yet at startup. See
-    /// [`storage::addresses`](crate::storage::addresses).
-    pub addresses: BTreeMap<NodeId, String>,
     /// The feature levels that this program knows: [`FeatureLevels::OF_THIS_RELEASE`], except in tests.
     pub feature_levels: FeatureLevels,
-    /// The highest feature level in the log on disk, or 0: see
-    /// [`storage::feature_level`](crate::storage::feature_level).
-    pub feature_level_found: u32,
     /// The highest feature level to which this node raises the cluster while it leads. 0 means no
     /// limit.
     pub feature_level_max: u32,
+    /// The value of `feature-level-hold`.
+    pub holds_feature_level: bool,
     /// True if this node joined an existing cluster. It has no configuration until its log provides
     /// one.
     pub is_joined: bool,
     /// True if other nodes can reach this one at its address in [`members`](Self::members).
     pub serves_peers: bool,
+    pub placement: Placement,
+    /// Empty if the node has no region.
+    pub region: String,
     /// The period at which the shell calls `Replica::tick`, in milliseconds.
     pub tick_ms: u64,
     /// The least time without a leader before an election, in milliseconds; the most is twice that.
@@ -70,6 +70,8 @@ pub struct Config {
     pub request_timeout_ms: u64,
     /// The largest entry, hence the largest command, in bytes (`max-entry-size`).
     pub entry_bytes_max: usize,
+    /// The limit on a write, if it exceeds `entry_bytes_max`.
+    pub large_write_bytes_max: usize,
     /// A batch is closed when it reaches this many bytes.
     pub batch_bytes_max: usize,
     /// Batches not yet applied may hold this many bytes; beyond it client sockets are not read.
@@ -97,6 +99,18 @@ pub struct Config {
     /// have eight times as much in replies before its requests are paused, because clients often
     /// send a whole pipeline before reading.
     pub output_bytes_max: usize,
+    /// The unread output that a client may exceed only for `output_soft_us`.
+    pub output_soft_bytes_max: usize,
+    pub output_soft_us: u64,
+    pub drain_times: DrainTimes,
+    /// The value of `unready-client-timeout`, or 0.
+    pub unready_client_timeout_us: u64,
+    /// Valid names and values of the parameters that CONFIG SET changes on one node. They override the fields above.
+    pub parameters: Vec<(String, String)>,
+    /// The values that this node's configuration gives for settings of the cluster.
+    pub cluster_settings: Vec<ClusterSetting>,
+    /// The shell's protection of the client ports.
+    pub protection: shards::Protection,
     /// The password of the default user, if one is required.
     pub requirepass: Option<String>,
     /// The address at which clients reach this node, told to clients and peers.
@@ -139,12 +153,13 @@ impl Config {
             cluster_secret,
             group: GroupId(1),
             incarnation: 1,
-            addresses: BTreeMap::new(),
             feature_levels: FeatureLevels::OF_THIS_RELEASE,
-            feature_level_found: 0,
             feature_level_max: 0,
+            holds_feature_level: false,
             is_joined: false,
             serves_peers: true,
+            placement: Placement::default(),
+            region: String::new(),
             tick_ms: 10,
             election_timeout_ms: 150,
             heartbeat_ms: 30,
@@ -152,6 +167,7 @@ impl Config {
             seed: node.0,
             request_timeout_ms: 5_000,
             entry_bytes_max: 16 << 20,
+            large_write_bytes_max: 0,
             batch_bytes_max: 1 << 20,
             unapplied_bytes_max: 64 << 20,
             snapshot_log_bytes_min: Config::SNAPSHOT_LOG_BYTES_MIN,
@@ -164,6 +180,13 @@ impl Config {
             archive: None,
             clients_max: 10_000,
             output_bytes_max: 64 << 20,
+            output_soft_bytes_max: usize::MAX,
+            output_soft_us: u64::MAX,
+            drain_times: DrainTimes::default(),
+            unready_client_timeout_us: 0,
+            parameters: Vec::new(),
+            cluster_settings: Vec::new(),
+            protection: shards::Protection::None,
             requirepass: None,
             client_addr: String::new(),
             direct_addr: String::new(),
@@ -173,6 +196,25 @@ impl Config {
             info: NodeInfo::default(),
         }
     }
+}
+
+/// The requests that a draining node holds back until their client is quiet, because more of their pipeline may follow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Held {
+    Nothing,
+    /// The requests of a client that has just sent one before it had the reply to another.
+    Pipelines,
+    #[default]
+    All,
+}
+
+/// The lengths of the phases of a drain. Without a notice, a node does not drain.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DrainTimes {
+    pub notice_us: u64,
+    pub closing_us: u64,
+    /// The requests that wait during the first half of the closing time.
+    pub held: Held,
 }
 
 /// The settings of a node as a Sentinel.

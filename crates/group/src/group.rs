@@ -38,7 +38,7 @@ use bytes::Bytes;
 use kv::{CommandTable, Spill};
 use raft::{
     Entry, EntryKind, Envelope, LogIndex, Message, NodeId, Raft, ReadEntries, ReadRequestId,
-    ReadToken, Recovered, SendSnapshot, WriteId,
+    ReadToken, SendSnapshot, WriteId,
 };
 
 use crate::admission::Refused;
@@ -54,7 +54,7 @@ use crate::notice::Notice;
 use crate::peer_clock::PeerClock;
 use crate::state::Machine;
 use crate::state::snapshot::LoadedSnapshot;
-use crate::storage;
+use crate::storage::{self, RecoveredLog};
 
 use self::archiving::Archiving;
 use self::commit_notices::CommitNotices;
@@ -115,6 +115,10 @@ pub struct Group {
     pub(crate) compaction: Compaction,
     /// The commit index that this node has found on its disk.
     recovered_commit: LogIndex,
+    /// The highest feature level in the log at the start, committed or not, or 0.
+    recovered_level: u32,
+    /// The peer addresses in the log at the start. They fill in for rosters that are not applied yet.
+    recovered_addresses: BTreeMap<NodeId, String>,
     /// The repairs of this node's log.
     repairs: Repairs,
     /// The members' state hashes.
@@ -184,7 +188,7 @@ impl Group {
     pub fn new(
         config: Config,
         commands: &'static CommandTable,
-        mut recovered: Recovered,
+        mut recovered: RecoveredLog,
         snapshot: Option<LoadedSnapshot>,
         spill: Arc<Spill>,
         now: Now,
@@ -195,9 +199,10 @@ impl Group {
                 heartbeat_ms: config.heartbeat_ms,
             });
         }
-        config.feature_levels.check(config.feature_level_found)?;
-        recovered.snapshot = snapshot.as_ref().map(|snapshot| snapshot.meta.clone());
-        let raft = Raft::new(start::raft_config(&config), recovered)?;
+        config.feature_levels.check(recovered.feature_level)?;
+        let recovered_addresses = recovered.addresses();
+        recovered.raft.snapshot = snapshot.as_ref().map(|snapshot| snapshot.meta.clone());
+        let raft = Raft::new(start::raft_config(&config), recovered.raft)?;
         let (machine, loaded) = match snapshot {
             Some(snapshot) => {
                 let level = snapshot.machine.feature_level();
@@ -213,6 +218,8 @@ impl Group {
             consensus: Consensus::of(&raft),
             changes: Changes::new(raft.status().conf_index),
             recovered_commit: raft.commit(),
+            recovered_level: recovered.feature_level,
+            recovered_addresses,
             raft,
             last_leader: None,
             last_leader_us: 0,
@@ -249,6 +256,10 @@ impl Group {
         if let Some((meta, bytes)) = loaded {
             group.note_loaded(&meta, bytes);
         }
+        group.set_placement(group.config.placement.clone());
+        group.recover_regions(recovered.rosters);
+        let last = group.raft.status().last.index;
+        group.compaction.note_recovered(&recovered.places, last);
         Ok(group)
     }
 

@@ -37,6 +37,7 @@ pub mod founding;
 pub mod storage;
 
 mod apply;
+mod cluster_setting;
 mod compaction;
 mod config;
 mod consistency;
@@ -52,8 +53,11 @@ mod state;
 pub use apply::{
     Applied, Cursor, Observer, Sink, Start, misrouted_for, transaction_need, watches_hold,
 };
+pub use cluster_setting::ClusterSetting;
 pub use compaction::{Compaction, LastSnapshot};
-pub use config::{Config, Disconnect, Membership, NodeInfo, Now, PeerInfo, SentinelConfig};
+pub use config::{
+    Config, Disconnect, DrainTimes, Held, Membership, NodeInfo, Now, PeerInfo, SentinelConfig,
+};
 pub use consistency::{Consistency, StateHash};
 pub use entry::fork::Fork;
 pub use group::{

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use archive::{Point, Position, Segment};
 use kv::{CommandTable, Effects, Notifications, PopId, WriteOutcome};
-use raft::{ClusterId, ConfChange, Entry, EntryKind, LogIndex, NodeId, Recovered, SnapshotMeta};
+use raft::{ClusterId, ConfChange, Entry, EntryKind, LogIndex, NodeId, SnapshotMeta};
 use resp::{Encoder, Protocol};
 
 use crate::apply::{Applied, Cursor, Observer, Sink};
@@ -333,7 +333,7 @@ fn idle_group(commands: &'static CommandTable) -> Group {
         state_check_entries: 0,
         ..Config::new(ClusterId(1), NodeId(1), members, [0; 16])
     };
-    let (recovered, spill) = (Recovered::default(), kv::Spill::in_memory());
+    let (recovered, spill) = (Default::default(), kv::Spill::in_memory());
     let group = Group::new(config, commands, recovered, None, spill, Now::default());
     group.expect("the default settings are valid")
 }

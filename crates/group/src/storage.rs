@@ -37,6 +37,43 @@ pub enum StorageError {
     NotAnEntry(u64),
 }
 
+/// The contents of the log on disk, as a group needs them at its start.
+#[derive(Debug, Default)]
+pub struct RecoveredLog {
+    pub raft: Recovered,
+    /// The highest feature level in the log, committed or not, or 0.
+    pub feature_level: u32,
+    /// The rosters of its changes of members, with their indexes.
+    pub rosters: Vec<(LogIndex, Roster)>,
+    /// Its size, which counts towards the next snapshot. See [`GroupLog::places`].
+    pub places: Vec<(u64, u64)>,
+}
+
+impl RecoveredLog {
+    /// Reads a log that was opened with [`KEPT_TAGS`]. `log` is `None` at the first start. Malformed rosters are
+    /// skipped here, and refused when applied.
+    pub fn of(log: Option<&GroupLog>) -> Result<Self, StorageError> {
+        let Some(log) = log else {
+            return Ok(RecoveredLog::default());
+        };
+        let rosters = changes(log).filter_map(|it| Some((LogIndex(it.index), roster(&it.body)?)));
+        Ok(RecoveredLog {
+            raft: recovered(Some(log))?,
+            feature_level: feature_level(log),
+            rosters: rosters.collect(),
+            places: log.places.clone(),
+        })
+    }
+
+    /// Returns the last peer address that the rosters give for each node.
+    pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
+        let members = self.rosters.iter().flat_map(|(_, it)| &it.members);
+        members
+            .map(|(id, it)| (*id, it.peer_addr.clone()))
+            .collect()
+    }
+}
+
 /// Returns true if an entry may use the log's reserve on a full disk. A new leader needs its first
 /// entry to serve reads. A membership change may resolve the shortage. A script that waits for its
 /// verdict holds up snapshots. Old data serves no deletion before its level has risen.
@@ -128,17 +165,17 @@ fn changes(log: &GroupLog) -> impl Iterator<Item = &Record> {
     tagged.filter(|record| record.tag == MEMBERSHIP_TAG)
 }
 
-/// Returns the highest feature level in the log, committed or not, or 0. See
-/// [`Config::feature_level_found`](crate::Config::feature_level_found). Malformed entries are
+/// Returns the highest feature level in the log, committed or not, or 0. Malformed entries are
 /// skipped here and refused when applied.
-pub fn feature_level(log: Option<&GroupLog>) -> u32 {
-    let levels = log.iter().flat_map(|log| &log.tagged).filter_map(|record| {
-        match EntryKind::try_from(record.tag) {
+fn feature_level(log: &GroupLog) -> u32 {
+    let levels = log
+        .tagged
+        .iter()
+        .filter_map(|record| match EntryKind::try_from(record.tag) {
             Ok(EntryKind::Bootstrap) => Some(Bootstrap::decode(&record.body).ok()?.feature_level),
             Ok(EntryKind::FeatureLevel) => features::decode(&record.body).ok(),
             _ => None,
-        }
-    });
+        });
     levels.max().unwrap_or(0)
 }
 
@@ -149,23 +186,6 @@ fn conf(record: &Record) -> Result<(LogIndex, ConfState), StorageError> {
         reason: error.to_string(),
     })?;
     Ok((LogIndex(record.index), change.conf))
-}
-
-/// Returns the peer addresses in the log's membership entries, for
-/// [`Config::addresses`](crate::Config::addresses). Malformed entries are skipped here and refused
-/// when applied.
-pub fn addresses(log: Option<&GroupLog>) -> BTreeMap<NodeId, String> {
-    let mut addresses = BTreeMap::new();
-    for record in log.into_iter().flat_map(changes) {
-        let members = roster(&record.body).into_iter().flat_map(|it| it.members);
-        addresses.extend(members.map(|(id, enrolled)| (id, enrolled.peer_addr)));
-    }
-    addresses
-}
-
-/// Returns the log's membership entries, for [`Group::recover_regions`](crate::Group::recover_regions).
-pub fn memberships(log: Option<&GroupLog>) -> Vec<Record> {
-    log.into_iter().flat_map(changes).cloned().collect()
 }
 
 /// Returns the last entry that a failover has kept, if this membership entry ends the log of a superseded node.

@@ -1,6 +1,7 @@
 //! A node that stops or is removed sends its clients to other nodes first.
 
-use gateway::{ClientPort, ClusterSetting, DrainTimes, Held};
+use gateway::ClientPort;
+use group::{ClusterSetting, DrainTimes, Held};
 
 use crate::common::{Client, World, show};
 

@@ -1,6 +1,6 @@
 //! Settings of the cluster whose lines are removed from the nodes' configurations.
 
-use gateway::ClusterSetting;
+use group::ClusterSetting;
 use group::entry::features::FeatureLevels;
 
 use crate::common::World;

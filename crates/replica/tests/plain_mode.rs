@@ -1,6 +1,7 @@
 //! `redis-mode plain`, and the libraries that need it.
 
-use gateway::{ClientPort, ClusterSetting};
+use gateway::ClientPort;
+use group::ClusterSetting;
 
 use crate::common::{Client, World, show};
 

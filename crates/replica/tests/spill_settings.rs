@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use gateway::ClusterSetting;
-use group::MemorySample;
+use group::{ClusterSetting, MemorySample};
 use kv::{SPILL, Store};
 
 use crate::common::{TICK_MS, World};

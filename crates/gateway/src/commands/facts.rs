@@ -127,7 +127,7 @@ fn redis_mode(node: &Node) -> u64 {
     let logged = store.setting(&kv::REDIS_MODE);
     let is_new = match node.group.machine().is_bootstrapped() {
         true => logged == kv::PLAIN_MODE && !store.is_chosen(&kv::REDIS_MODE),
-        false => config.feature_level_found == 0 && !config.is_joined,
+        false => node.group.recovered_level() == 0 && !config.is_joined,
     };
     match is_new && owns_common_state(node.group) {
         true => (node.gateway.duties.configured.value(&kv::REDIS_MODE)).unwrap_or(kv::PLAIN_MODE),

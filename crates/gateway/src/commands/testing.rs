@@ -31,9 +31,9 @@ impl TestNode {
     /// Node 1, leading, of a cluster of nodes 1 to `count` at 10.0.0.x:7000, all connected.
     pub(crate) fn of(count: u64) -> Self {
         // The log of the first release gives the node `redis-mode cluster`.
-        let config = Config {
-            feature_level_found: 1,
-            ..config(count)
+        let log = group::storage::RecoveredLog {
+            feature_level: 1,
+            ..Default::default()
         };
         let member = |id: u64| Member {
             peer_addr: format!("10.0.0.{id}:8000"),
@@ -50,11 +50,11 @@ impl TestNode {
             ..Member::default()
         };
         let mut group = Group::new(
-            config,
+            config(count),
             &COMMANDS,
-            raft::Recovered::default(),
-            None,
-            kv::Spill::in_memory(),
+            log,
+ None,
+ kv::Spill::in_memory(),
             STARTED,
         )
         .expect("a valid configuration");
@@ -74,7 +74,7 @@ impl TestNode {
         };
         group.pretend(members, consensus);
         TestNode {
-            gateway: Gateway::new(&group, STARTED),
+            gateway: Gateway::new(&group, STARTED, None),
             group,
         }
     }

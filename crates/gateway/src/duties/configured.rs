@@ -5,13 +5,13 @@ mod lines;
 mod share;
 
 use group::entry::features::FeatureLevels;
-use group::{Group, Now};
+use group::{ClusterSetting, Group, Now};
 use kv::{CONFIGURED_PREFIX, LineChange, SETTINGS, SPILL, Setting};
 use shards::Overview;
 
 use self::checks::{HELD_TOGETHER, Refusal};
 use self::share::ShareHistory;
-use super::{ClusterSetting, QUORATE_SET};
+use super::QUORATE_SET;
 use crate::common_state::{is_shard, owns_common_state};
 use crate::outbox::Outbox;
 
@@ -39,6 +39,13 @@ pub(crate) struct Review<'a> {
 }
 
 impl Configured {
+    pub(super) fn new(values: Vec<ClusterSetting>) -> Self {
+        Configured {
+            values,
+            ..Configured::default()
+        }
+    }
+
     /// Does the work of a tick on a ready node. Returns the names in each new change, for the audit log.
     pub(crate) fn tick(
         &mut self,

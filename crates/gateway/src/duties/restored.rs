@@ -1,9 +1,7 @@
 //! Foresees the eviction with which a restored cluster would begin on smaller machines.
 
-use group::MemorySample;
+use group::{ClusterSetting, MemorySample};
 use kv::{MAXMEMORY, MAXMEMORY_POLICY, SPILL, Setting, Store};
-
-use super::ClusterSetting;
 
 /// Returns the size above which a node with this configuration and memory would evict a restored state's keys.
 /// `store` needs only the state's settings. Returns `None` if the node would evict nothing.

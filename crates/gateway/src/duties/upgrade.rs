@@ -8,20 +8,11 @@ use crate::common_state::is_shard;
 
 #[derive(Debug)]
 pub(crate) struct Upgrade {
-    /// The value of `feature-level-hold`, before any CONFIG SET.
-    started_with_hold: bool,
     /// The wall-clock time since which this node has run this release.
-    since_ms: u64,
+    pub(super) since_ms: u64,
 }
 
 impl Upgrade {
-    pub(crate) fn new(started_with_hold: bool, since_ms: u64) -> Self {
-        Upgrade {
-            started_with_hold,
-            since_ms,
-        }
-    }
-
     /// Returns the highest level to which this node may raise its group, or 0 for any. `max` and `holds` are the
     /// present values of `feature-level-max` and `feature-level-hold`.
     pub(crate) fn level_limit(
@@ -42,7 +33,8 @@ impl Upgrade {
         if let Some(named) = named {
             return if max == 0 { named } else { named.min(max) };
         }
-        let is_configured = self.started_with_hold || group.config().feature_level_max != 0;
+        let config = group.config();
+        let is_configured = config.holds_feature_level || config.feature_level_max != 0;
         match holds {
             true => level,
             false if max != 0 || is_configured => max,

@@ -4,16 +4,9 @@ use group::Group;
 use kv::MemoryRoom;
 
 use crate::audit::AuditKind;
-use crate::duties::Upgrade;
 use crate::node::{Gateway, Node};
 
 impl Gateway {
-    /// Sets `feature-level-hold`, and the wall-clock time of this node's upgrade.
-    pub fn hold_feature_level(&mut self, holds: bool, since_ms: Option<u64>) {
-        self.settings.holds_feature_level = holds;
-        self.duties.upgrade = Upgrade::new(holds, since_ms.unwrap_or(self.started.wall_ms));
-    }
-
     /// Returns the highest level to which this node may raise its group, or 0 for any.
     pub fn feature_level_limit(&self, group: &Group) -> u32 {
         let (max, holds) = (

@@ -30,8 +30,6 @@ const KEPT_US: u64 = 3_000_000;
 /// This node's knowledge of the room for large writes on the members' disks.
 #[derive(Debug, Default)]
 pub(crate) struct LargeWrites {
-    /// The limit on a write, if it exceeds the size of a usual entry.
-    bytes_max: usize,
     /// The free bytes of the nearly full disks, each with the time of its report.
     free: BTreeMap<NodeId, (u64, u64)>,
     next_report_us: u64,
@@ -40,14 +38,9 @@ pub(crate) struct LargeWrites {
 }
 
 impl Group {
-    /// Raises the limit on a write above the size of a usual entry.
-    pub fn allow_large_writes(&mut self, bytes_max: usize) {
-        self.large_writes.bytes_max = bytes_max;
-    }
-
     /// Returns the limit on a write.
     pub fn write_bytes_max(&self) -> usize {
-        (self.config.entry_bytes_max).max(self.large_writes.bytes_max)
+        (self.config.entry_bytes_max).max(self.config.large_write_bytes_max)
     }
 
     /// Returns the number of equal shares into which the gateways divide the members' spare room.

@@ -53,7 +53,7 @@ impl Group {
 
     /// Returns true if the log from before this start may have a roster with leases that is not applied yet.
     fn has_unread_rosters(&self) -> bool {
-        let level = (self.config.feature_level_found).max(self.machine.feature_level());
+        let level = self.recovered_level.max(self.machine.feature_level());
         self.consensus.applied < self.changes.unread_until && level >= levels::NOTICES
     }
 }

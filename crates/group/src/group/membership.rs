@@ -14,7 +14,6 @@ use crate::config::{Membership, PeerInfo};
 use crate::entry::bootstrap::Bootstrap;
 use crate::entry::roster::{Roster, Rosters};
 use crate::group::Member;
-use crate::storage;
 
 use super::Group;
 
@@ -72,15 +71,9 @@ impl Changes {
 
 impl Group {
     /// Reads the rosters of the recovered log, if it has regions. A failover cannot wait until they are committed.
-    /// Call it before any input.
-    pub fn recover_regions(&mut self, memberships: &[wal::Record]) {
-        let unapplied = self.consensus.applied.next().0..=self.raft.last_index().0;
-        let records = memberships
-            .iter()
-            .filter(|it| unapplied.contains(&it.index));
-        let rosters = Vec::from_iter(
-            records.filter_map(|it| Some((LogIndex(it.index), storage::roster(&it.body)?))),
-        );
+    pub(super) fn recover_regions(&mut self, mut rosters: Vec<(LogIndex, Roster)>) {
+        let unapplied = self.consensus.applied.next()..=self.raft.last_index();
+        rosters.retain(|(index, _)| unapplied.contains(index));
         if self.has_regions() || rosters.iter().any(|(_, it)| !it.regions.is_empty()) {
             for (index, roster) in rosters {
                 self.changes.rosters.append(index, roster);
@@ -243,10 +236,9 @@ impl Group {
 
     /// Returns a member's address from the roster, or else from the configuration.
     fn address_of(&self, id: NodeId) -> String {
-        let config = &self.config;
         let configured = || {
-            let found = config.addresses.get(&id).or(config.members.get(&id));
-            found.cloned()
+            let recovered = self.recovered_addresses.get(&id);
+            recovered.or(self.config.members.get(&id)).cloned()
         };
         let address = self.roster().address(id).map(str::to_owned);
         let address = address.filter(|address| !address.is_empty());

@@ -49,8 +49,6 @@ pub(crate) struct Memories {
     spare_bytes: Option<u64>,
     disk_sample: Option<DiskSample>,
     allocator: Option<&'static dyn Allocator>,
-    /// False if the shell cannot give up a snapshot whose view is revoked.
-    may_revoke_views: bool,
     /// The view of the last snapshot that this node has begun.
     pub(super) snapshot_view: Option<ViewLease>,
 }
@@ -85,11 +83,6 @@ impl Group {
         self.memories.allocator = Some(allocator);
     }
 
-    /// Lets views give way if the memory runs short. The shell must then handle [`kv::Revoked`].
-    pub fn allow_revocation(&mut self) {
-        self.memories.may_revoke_views = true;
-    }
-
     /// Does a step of freeing old values, if the memory waits for that.
     #[inline]
     pub fn free_passed_values(&mut self) {
@@ -101,9 +94,7 @@ impl Group {
     /// Revokes the views that would keep the keys alive through the load of a snapshot. The load waits for this node's
     /// own snapshot.
     pub(super) fn revoke_views_for_load(&mut self) {
-        if self.memories.may_revoke_views {
-            (self.machine.store).revoke_views(self.memories.snapshot_view.as_ref());
-        }
+        (self.machine.store).revoke_views(self.memories.snapshot_view.as_ref());
     }
 
     /// As the leader, notes the bytes by which a member's data may still grow.
@@ -302,7 +293,7 @@ impl Group {
             .state_mut()
             .allowance
             .renew(self.memories.allocator, chores.allowance_bytes);
-        let has_revoked = match chores.revocation.filter(|_| self.memories.may_revoke_views) {
+        let has_revoked = match chores.revocation {
             Some(Revocation::Stalled) => store.revoke_stalled_views(),
             Some(Revocation::All) => store.revoke_views(None),
             None => false,

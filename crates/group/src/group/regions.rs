@@ -21,10 +21,9 @@ pub(super) const REGIONS_MAX: usize = 2;
 /// Writes wait for the target of a switchover, so it may lag by this much at most.
 const SWITCHOVER_LAG_US_MAX: u64 = 1_000_000;
 
-/// The regions that nodes have in their settings. The roster has the ones in force.
+/// The regions that peers have in their settings. The roster has the ones in force.
 #[derive(Debug, Default)]
 pub(super) struct AnnouncedRegions {
-    own: String,
     /// An empty name stands for a peer that has announced none.
     peers: BTreeMap<NodeId, String>,
     next_us: u64,
@@ -71,11 +70,6 @@ pub struct StandbyLag {
 }
 
 impl Group {
-    /// Sets this node's region. Call it before any peer connects.
-    pub fn set_region(&mut self, region: &str) {
-        region.clone_into(&mut self.announced_regions.own);
-    }
-
     /// As the leader, gives all votes to the nodes of a region. Raft then hands the leadership over.
     pub fn switch_over(&mut self, region: &str) -> Result<(), ChangeRefusal> {
         self.must_lead()?;
@@ -103,7 +97,7 @@ impl Group {
 
     /// Returns this node's setting `region`.
     pub fn configured_region(&self) -> &str {
-        &self.announced_regions.own
+        &self.config.region
     }
 
     /// Returns true if this node or the roster has a region, or if the log has been through a failover.
@@ -277,7 +271,7 @@ impl Group {
     fn write_regions(&mut self) {
         let before = self.own_roster();
         let (mut roster, announced) = (before.clone(), &self.announced_regions);
-        let own = (&self.config.node, &announced.own);
+        let own = (&self.config.node, &self.config.region);
         for (id, region) in std::iter::once(own).chain(&announced.peers) {
             let names = &mut roster.regions.names;
             // One wrong setting must not turn all standbys into ordinary learners.

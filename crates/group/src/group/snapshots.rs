@@ -47,13 +47,6 @@ impl Group {
         self.compaction.forget_last();
     }
 
-    /// Reports the size of the log at the start: see `wal::GroupLog::places`. Without this call,
-    /// only new writes count towards the next snapshot.
-    pub fn log_recovered(&mut self, places: &[(u64, u64)]) {
-        self.compaction
-            .note_recovered(places, self.raft.status().last.index);
-    }
-
     /// Reports the start of a snapshot transfer. The log after `last` is kept until it ends, within
     /// a limit.
     pub fn snapshot_sending(&mut self, to: NodeId, last: EntryId) {

@@ -22,6 +22,11 @@ impl Group {
         &self.config
     }
 
+    /// Returns the highest feature level in the log at the start, committed or not, or 0.
+    pub fn recovered_level(&self) -> u32 {
+        self.recovered_level
+    }
+
     /// Returns the data.
     #[inline]
     pub fn store(&self) -> &Store {

@@ -1,6 +1,6 @@
 //! The settings that belong to the whole cluster. The leader writes them into the log.
 
-use gateway::ClusterSetting;
+use group::ClusterSetting;
 
 use super::value::{ByteSize, Value};
 use super::{Config, Mark, Setting};

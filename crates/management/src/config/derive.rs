@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gateway::{DrainTimes, Held};
+use group::{DrainTimes, Held};
 
 use super::value::{Value, quoted, words};
 use super::{ByteSize, Config, Origin};

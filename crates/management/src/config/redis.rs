@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use gateway::NodeParameter;
-
 use super::value::Value;
 use super::{Config, LogLevel, TlsClientAuth, TlsProtocols, UserField};
 
@@ -12,13 +10,8 @@ use super::{Config, LogLevel, TlsClientAuth, TlsProtocols, UserField};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Parameters {
     text: String,
-    checked: Vec<NodeParameter>,
-}
-
-impl Parameters {
-    pub fn checked(&self) -> &[NodeParameter] {
-        &self.checked
-    }
+    /// The names with their values.
+    pub checked: Vec<(String, String)>,
 }
 
 impl Value for Parameters {
@@ -28,8 +21,10 @@ impl Value for Parameters {
             let (name, value) = part
                 .split_once('=')
                 .ok_or("not a list of parameters: write NAME=VALUE, such as timeout=300")?;
-            NodeParameter::parse(name.trim(), value.trim())
-                .map_err(|reason| format!("not valid for {}: {reason}", name.trim()))
+            let (name, value) = (name.trim(), value.trim());
+            gateway::check_parameter(name, value)
+                .map_err(|reason| format!("not valid for {name}: {reason}"))?;
+            Ok((name.to_owned(), value.to_owned()))
         });
         Ok(Parameters {
             checked: checked.collect::<Result<_, String>>()?,

@@ -151,8 +151,8 @@ fn convert_parameters(lines: &mut Lines, conversion: &mut Conversion) -> Result<
     let mut values: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     let mut sources = Vec::new();
     for (name, line) in &given {
-        match gateway::NodeParameter::parse(name, &line.text()) {
-            Ok(_) => {
+        match gateway::check_parameter(name, &line.text()) {
+            Ok(()) => {
                 values.entry(name).or_default().push(line.text());
                 sources.push(line);
             }

@@ -10,17 +10,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
-use gateway::{ClientId, ClientInfo, DrainTimes, OutputLimits, Witness};
+use gateway::{ClientId, ClientInfo, Witness};
 use group::entry::features::FeatureLevels;
 use group::{
-    Config, Disconnect, GAVE_WAY, LoadedSnapshot, Now, PeerInfo, PeerMessage, Placement, Snapshot,
+    Config, Disconnect, GAVE_WAY, LoadedSnapshot, Now, PeerInfo, PeerMessage, Snapshot,
     SnapshotLoader, StartError, Write, storage,
 };
 use kv::Spill;
 use raft::{ClusterId, EntryId, GroupId, NodeId, SendSnapshot, SnapshotMeta};
 use replica::{Output, Replica, Startup};
 use resp::{ReplyBuffer, Value};
-use shards::Protection;
 use vfs::{Crash, MemVfs};
 use wal::data_dir::DataDir;
 use wal::{Options, Wal};
@@ -106,38 +105,25 @@ impl Stored {
 
 /// Starts a replica as the server does.
 fn open(
-    config: Config,
+    mut config: Config,
     region: &str,
     log: Option<&wal::GroupLog>,
     stored: Option<&Stored>,
     spill: Arc<Spill>,
     now: Now,
 ) -> Result<Replica, StartError> {
+    region.clone_into(&mut config.region);
+    // As in the program, only the default limit rises.
+    if config.entry_bytes_max == 16 << 20 {
+        config.large_write_bytes_max = 160 << 20;
+    }
     Replica::open(Startup {
-        // As in the program, only the default limit rises.
-        large_write_bytes_max: if config.entry_bytes_max == 16 << 20 {
-            160 << 20
-        } else {
-            0
-        },
-        output_limits: OutputLimits::new(config.output_bytes_max),
         config,
         now,
         snapshot: stored.map(|it| it.load_with(Arc::clone(&spill))),
         spill,
-        recovered: storage::recovered(log).expect("readable"),
-        memberships: &storage::memberships(log),
-        places: log.map_or(&[], |log| &log.places),
-        cluster_settings: Vec::new(),
-        parameters: &[],
-        placement: Placement::default(),
-        region,
-        drain_times: DrainTimes::default(),
-        unready_client_timeout_us: 0,
-        holds_feature_level: false,
+        recovered: storage::RecoveredLog::of(log).expect("readable"),
         upgraded_ms: None,
-        protection: Protection::None,
-        handles_revocation: true,
     })
 }
 
@@ -363,7 +349,6 @@ impl World {
             group: GroupId(GROUP),
             incarnation: node.incarnation,
             feature_levels: node.levels,
-            feature_level_found: storage::feature_level(recovery.groups.get(&GROUP)),
             is_joined: id > first,
             tick_ms: TICK_MS,
             seed: id * 31 + node.incarnation + other * 1_000,

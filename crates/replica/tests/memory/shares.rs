@@ -1,6 +1,6 @@
 //! A `maxmemory` that is configured as a share of the memory.
 
-use gateway::ClusterSetting;
+use group::ClusterSetting;
 
 use super::{MIB, Machines};
 use crate::common::World;

@@ -1,7 +1,7 @@
 //! Users, functions and settings are equal on all shards, whichever shard or link fails.
 
-use gateway::{COMMANDS, ClusterSetting, UserNews};
-use group::Config;
+use gateway::{COMMANDS, UserNews};
+use group::{ClusterSetting, Config};
 use kv::users::UsersFile;
 use raft::NodeId;
 use shards::Standing;

@@ -1,6 +1,6 @@
 //! Settings of the cluster, and `maxmemory` as clients see it.
 
-use gateway::ClusterSetting;
+use group::ClusterSetting;
 
 use super::{cluster, received, run};
 use crate::common::{Fate, World, show};

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bucket::Bucket;
-use gateway::{ClientPort, OutputLimits};
+use gateway::ClientPort;
 use group::NodeInfo;
 use group::founding::{LISTEN_US, must_listen};
 use mio::{Interest, Poll, Waker};
@@ -398,8 +398,6 @@ impl Run {
     ) -> Result<Restored, ServeError> {
         let clock = Clock::new();
         let replica_config = group::Config {
-            addresses: storage.addresses,
-            feature_level_found: storage.feature_level,
             sentinel: config.sentinel(&addresses(&bound.sentinel)?),
             direct_addr: config.direct_address(&addresses(&bound.direct)?),
             shard_of: config.shard_of.as_ref().map(Address::to_string),
@@ -409,25 +407,12 @@ impl Run {
         let state = storage.snapshots.choice.state;
         let loaded = state.as_ref().map(|state| (state.meta.last, state.bytes));
         let mut replica = Replica::open(Startup {
-            handles_revocation: true,
-            large_write_bytes_max: config.max_entry_size.bytes(),
             config: replica_config,
             now: clock.now(),
             spill: Arc::clone(self.spill.spill()),
             snapshot: state,
             recovered: storage.recovered,
-            memberships: &storage.memberships,
-            places: &storage.places,
-            cluster_settings: config.cluster_settings(),
-            output_limits: output_limits(config),
-            parameters: config.parameters.checked(),
-            placement: config.placement(),
-            region: config.region_name(),
-            drain_times: config.drain_times(),
-            unready_client_timeout_us: config.unready_client_timeout.as_micros() as u64,
-            holds_feature_level: config.feature_level_hold,
             upgraded_ms: self.upgraded_ms,
-            protection: config.protection(),
         })?;
         let receipts = match self.has_real_files {
             true => Receipts::open(&config.data_dir, self.directory_id, &mut replica),
@@ -714,8 +699,11 @@ fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> gr
         incarnation: run.data_dir.incarnation(),
         feature_levels: config.feature_levels(),
         feature_level_max: config.feature_level_max,
+        holds_feature_level: config.feature_level_hold,
         is_joined: identity.is_joined,
         serves_peers: config.serves_peers(),
+        placement: config.placement(),
+        region: config.region_name().to_owned(),
         tick_ms: millis(config.tick),
         election_timeout_ms: millis(config.election_timeout),
         heartbeat_ms: millis(config.heartbeat_interval),
@@ -723,6 +711,7 @@ fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> gr
         seed: drawn.seed,
         request_timeout_ms: millis(config.request_timeout),
         entry_bytes_max: entry_bytes,
+        large_write_bytes_max: config.max_entry_size.bytes(),
         batch_bytes_max: config.max_batch_size.bytes(),
         unapplied_bytes_max: (entry_bytes * UNAPPLIED_ENTRIES)
             .min(entry_bytes + UNAPPLIED_EXTRA_BYTES),
@@ -734,6 +723,13 @@ fn replica_config(config: &Config, run: &Run, client_addrs: &[SocketAddr]) -> gr
         archive: config.uploader(),
         clients_max: clients_possible,
         output_bytes_max: config.client_output_limit.bytes(),
+        output_soft_bytes_max: config.client_output_soft_limit.bytes(),
+        output_soft_us: micros(config.client_output_soft_time),
+        drain_times: config.drain_times(),
+        unready_client_timeout_us: micros(config.unready_client_timeout),
+        parameters: config.parameters.checked.clone(),
+        cluster_settings: config.cluster_settings(),
+        protection: config.protection(),
         requirepass: config
             .requirepass
             .as_ref()
@@ -873,20 +869,13 @@ fn snapshot_settings(config: &Config, scope: Scope) -> SnapshotSettings {
 /// Finds the membership in the log, the snapshot or the list of founders, in that order. It is
 /// empty for a node that has joined and has no log yet.
 fn conf_found(identity: &Identity, storage: &Storage) -> ConfState {
-    let of_log = storage.recovered.confs.last().map(|(_, conf)| conf);
+    let of_log = storage.recovered.raft.confs.last().map(|(_, conf)| conf);
     let loaded = storage.snapshots.choice.state.as_ref();
     match of_log.or(loaded.map(|loaded| &loaded.meta.conf)) {
         Some(conf) => conf.clone(),
         None if identity.is_joined => ConfState::default(),
         None => ConfState::of_voters(identity.members.keys().copied()),
     }
-}
-
-fn output_limits(config: &Config) -> OutputLimits {
-    OutputLimits::new(config.client_output_limit.bytes()).with_soft_limit(
-        config.client_output_soft_limit.bytes(),
-        micros(config.client_output_soft_time),
-    )
 }
 
 fn millis(duration: Duration) -> u64 {

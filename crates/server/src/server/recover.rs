@@ -1,12 +1,11 @@
 //! Recovers the newest valid snapshot and the log from the data directory.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 
-use group::storage;
+use group::storage::{self, RecoveredLog};
 use raft::{ClusterId, NodeId};
 use snapshot::Directory;
 use tracing::{error, info, warn};
@@ -28,15 +27,7 @@ use crate::status::progress::{self, LoadProgress};
 pub(super) struct Storage {
     pub(super) snapshots: snapshots::Start,
     pub(super) log: Log,
-    pub(super) recovered: raft::Recovered,
-    /// The positions of entries in the log: see [`wal::GroupLog::places`].
-    pub(super) places: Vec<(u64, u64)>,
-    /// The peer addresses recorded in the log.
-    pub(super) addresses: BTreeMap<NodeId, String>,
-    /// The entries in the log that change the members.
-    pub(super) memberships: Vec<wal::Record>,
-    /// The highest feature level recorded in the log.
-    pub(super) feature_level: u32,
+    pub(super) recovered: RecoveredLog,
     /// The first members of the cluster, as log or snapshot name them.
     pub(super) founders: Option<Vec<(NodeId, String)>>,
     /// True if there was neither a log nor a snapshot.
@@ -101,14 +92,10 @@ pub(super) fn open_storage(
     }
     let (wal, recovery) = joined?;
     let log = recovery.groups.get(&GROUP.0);
-    let recovered = storage::recovered(log).map_err(|source| ServeError::Storage {
+    let recovered = RecoveredLog::of(log).map_err(|source| ServeError::Storage {
         dir: dir.clone(),
         source,
     })?;
-    let addresses = storage::addresses(log);
-    let memberships = storage::memberships(log);
-    let places = log.map(|log| log.places.clone()).unwrap_or_default();
-    let feature_level = storage::feature_level(log);
     let founders = storage::founders(log, snapshots.choice.state.as_ref());
     let is_new = recovery.is_new && snapshots.choice.state.is_none();
     let log = Log {
@@ -122,10 +109,6 @@ pub(super) fn open_storage(
         snapshots,
         log,
         recovered,
-        places,
-        addresses,
-        memberships,
-        feature_level,
         founders,
         is_new,
         is_healed: recovery.healed.is_some() || loss.is_some(),

@@ -3,7 +3,7 @@
 //! Each process starts with its own value of `read-lease`, and the leader's takes effect. So elections switch leases
 //! on and off, and change their length, under load.
 
-use gateway::ClusterSetting;
+use group::ClusterSetting;
 use raft::{EntryId, LogIndex};
 
 use crate::judges::Violation;

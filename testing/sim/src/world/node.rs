@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
-use gateway::{ClientId, ClusterSetting, DrainTimes};
+use gateway::ClientId;
 use group::founding::{Founding, LISTEN_US, must_listen};
-use group::{Config, Membership, Now, Write, storage};
+use group::{ClusterSetting, Config, DrainTimes, Membership, Now, Write, storage};
 use raft::{ClusterId, EntryId, GroupId, LogIndex, NodeId, ReadEntries, Role, Term};
 use replica::{Output, Replica, Startup};
 use vfs::{Crash, MemVfs};
@@ -296,7 +296,7 @@ impl Node {
             opened => opened?,
         };
         let group = recovery.groups.get(&GROUP);
-        let recovered = storage::recovered(group).map_err(refused)?;
+        let recovered = storage::RecoveredLog::of(group).map_err(refused)?;
         let mut records = Vec::new();
         if let Some(group) = group {
             if group.base.1 > 0 {
@@ -326,8 +326,6 @@ impl Node {
             StartFailure::Refused("the list of known peers was already taken".to_owned())
         })?;
         let mut config = self.config(swarm, run.incarnation, tape);
-        config.addresses = storage::addresses(group);
-        config.feature_level_found = storage::feature_level(group);
         let membership = Membership {
             members: config.members.clone(),
             ..Membership::default()
@@ -340,29 +338,14 @@ impl Node {
             Snapshots::open(vfs, &spill, self.is_damaged, base, log_last)?;
         let snapshot = loaded.as_ref().map(|loaded| loaded.meta.last);
         let lease = super::leases::draw(config.node.0, swarm, tape);
+        config.cluster_settings = super::spill::cluster_settings(swarm, lease.as_ref());
         let startup = Startup {
-            handles_revocation: true,
-            large_write_bytes_max: 0,
+            config,
             now,
             spill,
             snapshot: loaded,
             recovered,
-            memberships: &storage::memberships(group),
-            places: group.map_or(&[], |group| &group.places),
-            cluster_settings: super::spill::cluster_settings(swarm, lease.as_ref()),
-            output_limits: gateway::OutputLimits::new(config.output_bytes_max),
-            parameters: &[],
-            placement: swarm.placement(config.node),
-            region: swarm.region(self.index),
-            drain_times: match (config.node.0 + config.incarnation).is_multiple_of(2) {
-                true => super::process::DRAIN_TIMES,
-                false => DrainTimes::default(),
-            },
-            unready_client_timeout_us: swarm.unready_client_timeout_us,
-            holds_feature_level: swarm.level == Level::Held,
             upgraded_ms: None,
-            protection: shards::Protection::None,
-            config,
         };
         let mut replica = Replica::open(startup).map_err(refused)?;
         self.receipt
@@ -479,6 +462,14 @@ impl Node {
             clients_max: 100,
             feature_level_max: HELD_LEVEL * u32::from(swarm.level == Level::Previous),
             output_bytes_max: 1 << 20,
+            placement: swarm.placement(self.process_id()),
+            region: swarm.region(self.index).to_owned(),
+            drain_times: match (self.process_id().0 + incarnation).is_multiple_of(2) {
+                true => super::process::DRAIN_TIMES,
+                false => DrainTimes::default(),
+            },
+            unready_client_timeout_us: swarm.unready_client_timeout_us,
+            holds_feature_level: swarm.level == Level::Held,
             client_addr: self.client_addr(),
             direct_addr: self.direct_addr(swarm),
             ..Config::new(

@@ -4,8 +4,7 @@
 //! writes that wait at once (group commit), works for a while, and reports; a crash in between finds
 //! them written and not synced.
 
-use gateway::{DrainTimes, Held};
-use group::{Disconnect, PeerMessage, Write, storage};
+use group::{Disconnect, DrainTimes, Held, PeerMessage, Write, storage};
 use raft::{NodeId, WriteId};
 use replica::{Output, Replica};
 use vfs::Crash;

@@ -20,7 +20,7 @@ impl Node<'_> {
                 // The other node probably drains as long as this one would.
                 let drain_us = match goal {
                     Goal::Removed { .. } if gateway.drain.times.notice_us > 0 => {
-                        gateway.drain.times.total_us()
+                        gateway.drain.total_us()
                     }
                     _ => 0,
                 };

@@ -4,7 +4,6 @@ use kv::users::UserId;
 use kv::{Setting, glob};
 
 use crate::commands::prelude::*;
-use crate::connection::output_limits::{ClassLimits, OutputLimits};
 use crate::node::Gateway;
 use crate::settings::Settings;
 use crate::stats::Base;
@@ -186,37 +185,6 @@ pub(crate) fn apply_local_config(node: &mut Node, client: ClientId) {
     let pairs: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
     if let Ok(change) = check_config(node, &pairs) {
         activate_settings(node.gateway, change.settings);
-    }
-}
-
-/// A valid value for a parameter that CONFIG SET changes on one node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeParameter {
-    name: String,
-    text: String,
-}
-
-impl NodeParameter {
-    /// Checks a name and a value as CONFIG SET does.
-    ///
-    /// # Errors
-    /// Returns the reason if the name or the value is not valid.
-    pub fn parse(name: &str, text: &str) -> Result<Self, String> {
-        parameters::set_local(&mut Settings::default(), name, text)?;
-        let (name, text) = (name.to_owned(), text.to_owned());
-        Ok(NodeParameter { name, text })
-    }
-}
-
-impl Gateway {
-    /// Sets the limits on unread output, and then the parameters of this node's configuration.
-    pub fn configure_node(&mut self, limits: OutputLimits, given: &[NodeParameter]) {
-        let mut settings = self.settings.clone();
-        settings.class_limits = ClassLimits::new(limits);
-        for NodeParameter { name, text } in given {
-            parameters::set_local(&mut settings, name, text).expect("a checked parameter");
-        }
-        activate_settings(self, settings);
     }
 }
 

@@ -590,8 +590,16 @@ pub(crate) fn parameter_name(name: &[u8]) -> Option<&'static str> {
     find(name).map(|(name, _)| name)
 }
 
+/// Checks a parameter for [`group::Config::parameters`] as CONFIG SET does.
+///
+/// # Errors
+/// Returns the reason if the name or the value is not valid.
+pub fn check_parameter(name: &str, text: &str) -> Result<(), String> {
+    set_local(&mut Settings::default(), name, text)
+}
+
 /// Sets a parameter that takes effect on this node alone. The error is the reason.
-pub(super) fn set_local(settings: &mut Settings, name: &str, text: &str) -> Result<(), String> {
+pub(crate) fn set_local(settings: &mut Settings, name: &str, text: &str) -> Result<(), String> {
     // These have settings of their own.
     let is_reserved = |name| {
         [

@@ -3,10 +3,10 @@
 //! Only this node knows the members' memory, so it checks a change before that enters the log. There are two ways in:
 //! a client's QUORATE SET, which CONFIG SET becomes, and the leader's configuration.
 
+use group::ClusterSetting;
 use kv::{CONFIGURED_PREFIX, MAXMEMORY, MAXMEMORY_POLICY, SPILL, Setting};
 
 use super::Review;
-use crate::duties::ClusterSetting;
 
 /// The configured values that wait together, for a check or a feature level. One of them alone could evict the
 /// data that another protects.

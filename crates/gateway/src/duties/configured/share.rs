@@ -4,12 +4,11 @@
 //! may raise the limit, but never lowers it. So neither a change of leader nor a voter that is down
 //! evicts a key. The measured memory still protects the smaller voters.
 
-use group::{Group, Now, VoterSizes};
+use group::{ClusterSetting, Group, Now, VoterSizes};
 use kv::{MAXMEMORY, SPILL};
 
 use super::Configured;
 use crate::common_state::owns_common_state;
-use crate::duties::ClusterSetting;
 
 /// The time for which the status names a move of the limit.
 const MOVE_SHOWN_US: u64 = 24 * 3_600 * 1_000_000;

@@ -9,7 +9,7 @@ mod disk;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use gateway::ClusterSetting;
+use group::ClusterSetting;
 use kv::{Spill, SpillDisk, SpillState};
 use vfs::Crash;
 

@@ -5,13 +5,13 @@ use kv::Setting;
 /// A valid value for a setting of the whole cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterSetting {
-    pub(super) setting: &'static Setting,
-    pub(super) value: u64,
-    pub(super) text: String,
+    pub setting: &'static Setting,
+    pub value: u64,
+    pub text: String,
     /// The distance within which another node's value counts as the same.
     tolerance: u64,
     /// The share of the memory for which the value stands.
-    pub(super) percent: Option<f64>,
+    pub percent: Option<f64>,
 }
 
 impl ClusterSetting {
@@ -53,7 +53,7 @@ impl ClusterSetting {
     }
 
     /// Gives a share another value.
-    pub(super) fn resize(&mut self, value: u64) {
+    pub fn resize(&mut self, value: u64) {
         if value != self.value {
             let text = value.to_string();
             *self = ClusterSetting {
@@ -66,12 +66,12 @@ impl ClusterSetting {
     }
 
     /// Returns true if the value follows from the size of this machine.
-    pub(super) fn is_share(&self) -> bool {
+    pub fn is_share(&self) -> bool {
         self.tolerance > 0
     }
 
     /// Returns true if the log has this value as the configured one.
-    pub(super) fn matches(&self, logged: Option<u64>) -> bool {
+    pub fn matches(&self, logged: Option<u64>) -> bool {
         logged.is_some_and(|it| it.abs_diff(self.value) <= self.tolerance)
     }
 }
