@@ -119,6 +119,7 @@ use crate::client::ClientId;
 use crate::connection::blocked::Deferred;
 use crate::node::Node;
 
+pub use self::kinds::only_reports;
 use self::kinds::{Kind, kind};
 
 /// All commands of the server: the data commands of [`kv`], and the session commands.
@@ -179,6 +180,8 @@ pub(crate) struct SessionCommand {
     pub(crate) begin: Option<Begin>,
     /// Its replies are pushes: CLIENT REPLY does not silence them.
     pub(crate) is_push: bool,
+    /// True if it changes nothing, so a sidecar may send it again.
+    pub(crate) is_repeatable: bool,
 }
 
 impl SessionCommand {
@@ -188,6 +191,7 @@ impl SessionCommand {
             handler,
             begin: None,
             is_push: false,
+            is_repeatable: false,
         }
     }
 
@@ -199,7 +203,7 @@ impl SessionCommand {
 }
 
 /// The HELP subcommand of any container.
-pub(crate) const HELP: SessionCommand = in_place(node::command::help);
+pub(crate) const HELP: SessionCommand = reporting(node::command::help);
 
 /// A command that replies OK, because it asks for something that always holds here.
 const NO_EFFECT: SessionCommand = in_place(|_, _, _, out| out.ok());
@@ -218,6 +222,13 @@ const EACH_SHARD_TIPS: &[&str] = &[
 
 const fn in_place(handler: Handler) -> SessionCommand {
     SessionCommand::new(Schedule::InPlace, handler)
+}
+
+/// A command that runs in place, and changes nothing. Any other gets `UNCERTAIN` from a sidecar after a failure.
+const fn reporting(handler: Handler) -> SessionCommand {
+    let mut command = in_place(handler);
+    command.is_repeatable = true;
+    command
 }
 
 const fn alone(handler: Handler) -> SessionCommand {

@@ -93,7 +93,7 @@ pub use client::{
 pub use commands::{
     AttachedReport, ClientsReport, FeedReport, FlushReport, PauseReport, SourceReport,
 };
-pub use commands::{COMMANDS, check_parameter};
+pub use commands::{COMMANDS, check_parameter, only_reports};
 pub use commands::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,
 };

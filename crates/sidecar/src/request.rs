@@ -310,7 +310,7 @@ fn of_session_command(spec: &CommandSpec, args: &[&[u8]]) -> (Class, Effect) {
         ("client", "id") => Effect::ClientId,
         // With these, a stopping node would send the client away from its sidecar.
         ("client", "capa" | "maint_notifications") => Effect::Local(OK),
-        _ if only_reports(spec) => Effect::None,
+        _ if gateway::only_reports(spec.id) => Effect::None,
         _ => return (Class::Once, Effect::None),
     };
     match effect {
@@ -321,27 +321,6 @@ fn of_session_command(spec: &CommandSpec, args: &[&[u8]]) -> (Class, Effect) {
 
 fn has_word(args: &[&[u8]], word: &[u8]) -> bool {
     args.iter().any(|it| it.eq_ignore_ascii_case(word))
-}
-
-/// Returns true for the session commands that change nothing. A command that is missing here gets
-/// `UNCERTAIN` after a failure, which is safe.
-fn only_reports(spec: &CommandSpec) -> bool {
-    let reports: &[&str] = match spec.container {
-        "command" | "pubsub" | "module" => return true,
-        "" => &[
-            "ping", "echo", "info", "role", "time", "command", "lastsave", "lolwut", "asking",
-        ],
-        "client" => &["getname", "getredir", "info", "list", "trackinginfo"],
-        "config" => &["get"],
-        "acl" => &[
-            "whoami", "cat", "list", "users", "getuser", "dryrun", "genpass",
-        ],
-        "cluster" => &["info", "slots", "shards", "nodes", "myid", "keyslot"],
-        "slowlog" | "commandlog" => &["get", "len"],
-        "memory" => &["stats", "doctor"],
-        _ => &[],
-    };
-    spec.name == "help" || reports.contains(&spec.name)
 }
 
 /// Returns the place of a blocking command's timeout, and the microseconds of its unit.
@@ -407,6 +386,8 @@ mod tests {
             ("PING", Class::Harmless),
             ("SET k", Class::Harmless),
             ("CONFIG GET save", Class::Harmless),
+            ("CONFIG HELP", Class::Harmless),
+            ("PUBSUB NUMPAT", Class::Harmless),
             ("GET k", Class::Read),
             ("XREAD STREAMS block 0", Class::Read),
             ("XREAD BLOCK 0 STREAMS s 0", Class::LocalRead),

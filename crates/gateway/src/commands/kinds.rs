@@ -66,3 +66,8 @@ pub(crate) fn kind(id: CommandId) -> Kind {
 pub(crate) fn is_push(id: CommandId) -> bool {
     matches!(kind(id), Kind::Session(command) if command.is_push)
 }
+
+/// Returns true for a session command that changes nothing.
+pub fn only_reports(id: CommandId) -> bool {
+    matches!(kind(id), Kind::Session(command) if command.is_repeatable)
+}

@@ -15,5 +15,5 @@ pub(super) use crate::node::Node;
 pub(super) use super::reply::*;
 pub(super) use super::{
     COMMANDS, EACH_NODE_TIPS, EACH_SHARD_TIPS, NO_EFFECT, after_copies, after_election, alone,
-    deferred, in_place, push, read_alone,
+    deferred, in_place, push, read_alone, reporting,
 };

@@ -94,14 +94,14 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             .tips(&["nondeterministic_output"])
             .docs("Reports the state of the cluster.", "O(1)", "")
             .shards(kv::ShardRule::Health)
-            .session(&in_place(info)),
+            .session(&reporting(info)),
         cluster_row(714, "keyslot", 3, "3.0.0")
             .docs(
                 "Returns the hash slot of a key.",
                 "O(N), N being the length of the key",
                 "key",
             )
-            .session(&in_place(keyslot)),
+            .session(&reporting(keyslot)),
         cluster_row(715, "links", 2, "7.0.0")
             .tips(&["nondeterministic_output"])
             .docs(
@@ -119,7 +119,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             .refused("start the new node with \"quorate serve --join\""),
         cluster_row(717, "myid", 2, "3.0.0")
             .docs("Returns the id of this node.", "O(1)", "")
-            .session(&in_place(myid)),
+            .session(&reporting(myid)),
         cluster_row(718, "myshardid", 2, "7.2.0")
             .tips(&["nondeterministic_output"])
             .docs("Returns the id of this node's shard.", "O(1)", "")
@@ -131,7 +131,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of nodes",
                 "",
             )
-            .session(&in_place(nodes)),
+            .session(&reporting(nodes)),
         cluster_row(720, "replicas", 3, "5.0.0")
             .flags(&[ADMIN])
             .tips(&["nondeterministic_output"])
@@ -180,7 +180,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of nodes",
                 "",
             )
-            .session(&in_place(shards)),
+            .session(&reporting(shards)),
         cluster_row(727, "slaves", 3, "3.0.0")
             .flags(&[ADMIN])
             .tips(&["nondeterministic_output"])
@@ -200,7 +200,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 "O(N), N being the number of nodes",
                 "",
             )
-            .session(&in_place(slots)),
+            .session(&reporting(slots)),
     ]),
     command(729, "readonly", 1)
         .in_group(Group::Cluster, "3.0.0")
@@ -228,7 +228,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(1)",
             "",
         )
-        .session(&NO_EFFECT),
+        .session(&reporting(|_, _, _, out| out.ok())),
 ];
 
 /// `READONLY`: affects only PUBSUB. The node's role counts as of now, because only a node that

@@ -31,7 +31,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "O(N), N being the number of commands",
                 "[categoryname]",
             )
-            .session(&in_place(cat)),
+            .session(&reporting(cat)),
         admin_row(472, "deluser", -3, "6.0.0")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .docs("Deletes users.", "O(1)", "username [username ...]")
@@ -44,7 +44,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "username command [arg [arg ...]]",
             )
             .facts(&UNAUDITED)
-            .session(&in_place(dryrun)),
+            .session(&reporting(dryrun)),
         subcommand(474, "acl", "genpass", -2)
             .in_group(Group::Server, "6.0.0")
             .flags(&[NOSCRIPT, LOADING, STALE])
@@ -53,7 +53,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "O(1)",
                 "[bits]",
             )
-            .session(&in_place(genpass)),
+            .session(&reporting(genpass)),
         admin_row(456, "getuser", 3, "6.0.0")
             .docs(
                 "Describes a user.",
@@ -61,7 +61,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "username",
             )
             .facts(&UNAUDITED)
-            .session(&in_place(getuser)),
+            .session(&reporting(getuser)),
         help_row(457, "acl", Group::Server, "6.0.0"),
         admin_row(458, "list", 2, "6.0.0")
             .docs(
@@ -70,7 +70,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "",
             )
             .facts(&UNAUDITED)
-            .session(&in_place(list)),
+            .session(&reporting(list)),
         admin_row(475, "load", -2, "6.0.0")
             .docs(
                 "Applies the edits of the file of users, or all of it.",
@@ -112,12 +112,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(454, "acl", -2)
                 "",
             )
             .facts(&UNAUDITED)
-            .session(&in_place(users)),
+            .session(&reporting(users)),
         subcommand(461, "acl", "whoami", 2)
             .in_group(Group::Server, "6.0.0")
             .flags(&[NOSCRIPT, LOADING, STALE])
             .docs("Returns the user of this connection.", "O(1)", "")
-            .session(&in_place(whoami)),
+            .session(&reporting(whoami)),
     ])];
 
 /// The most bits of ACL GENPASS, as in Redis.

@@ -23,11 +23,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .flags(&[FAST])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs("Returns PONG, or the given message.", "O(1)", "[message]")
-        .session(&in_place(ping)),
+        .session(&reporting(ping)),
     row(301, "echo", 2, "1.0.0")
         .flags(&[LOADING, STALE, FAST])
         .docs("Returns the given message.", "O(1)", "message")
-        .session(&in_place(echo)),
+        .session(&reporting(echo)),
     row(302, "quit", -1, "1.0.0")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST, NO_AUTH, ALLOW_BUSY])
         .docs(

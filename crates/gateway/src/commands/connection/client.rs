@@ -51,10 +51,10 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .session(&in_place(capa)),
             client_row(309, "getname", 2, "2.6.9")
                 .docs("Returns the name of this connection.", "O(1)", "")
-                .session(&in_place(getname)),
+                .session(&reporting(getname)),
             client_row(324, "getredir", 2, "6.0.0")
                 .docs("Returns where invalidation messages go.", "O(1)", "")
-                .session(&in_place(tracking::getredir)),
+                .session(&reporting(tracking::getredir)),
             help_row(310, "client", Group::Connection, "5.0.0")
                 .categories(&[category::CONNECTION]),
             client_row(311, "id", 2, "5.0.0")
@@ -63,7 +63,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             client_row(312, "info", 2, "6.2.0")
                 .tips(&["nondeterministic_output"])
                 .docs("Describes this connection.", "O(1)", "")
-                .session(&in_place(client_list::info)),
+                .session(&reporting(client_list::info)),
             client_row(313, "kill", -3, "2.4.0").flags(&[ADMIN])
                 .docs(
                     "Closes connections of all nodes, or of this one.",
@@ -82,7 +82,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 )
                 .shards(kv::ShardRule::Clients)
                 .facts(&UNAUDITED)
-                .session(&in_place(client_list::list).deferring(client_list::begin)),
+                .session(&reporting(client_list::list).deferring(client_list::begin)),
             client_row(327, "maint_notifications", -3, "8.8.0")
                 .level(levels::DRAIN)
                 .docs(
@@ -137,7 +137,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .session(&in_place(tracking::tracking)),
             client_row(326, "trackinginfo", 2, "6.2.0")
                 .docs("Describes the tracking options of this connection.", "O(1)", "")
-                .session(&in_place(tracking::info)),
+                .session(&reporting(tracking::info)),
             client_row(321, "unblock", -3, "5.0.0").flags(&[ADMIN])
                 .docs(
                     "Ends the wait of a blocked connection.",

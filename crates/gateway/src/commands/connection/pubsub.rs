@@ -82,12 +82,12 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[pattern]",
                 )
                 .shards(kv::ShardRule::EachUnion)
-                .session(&in_place(count_here).deferring(count_everywhere)),
+                .session(&reporting(count_here).deferring(count_everywhere)),
             help_row(510, "pubsub", Group::PubSub, "6.2.0"),
             pubsub_row(511, "numpat", 2, "2.8.0")
                 .docs("Counts the subscribed patterns.", "O(1)", "")
                 .shards(kv::ShardRule::EachSum)
-                .session(&in_place(count_here).deferring(count_everywhere)),
+                .session(&reporting(count_here).deferring(count_everywhere)),
             pubsub_row(512, "numsub", -2, "2.8.0")
                 .docs(
                     "Counts the subscribers of channels.",
@@ -95,7 +95,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[channel [channel ...]]",
                 )
                 .shards(kv::ShardRule::EachSum)
-                .session(&in_place(count_here).deferring(count_everywhere)),
+                .session(&reporting(count_here).deferring(count_everywhere)),
             pubsub_row(513, "shardchannels", -2, "7.0.0")
                 .docs(
                     "Lists the shard channels that have subscribers.",
@@ -103,7 +103,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[pattern]",
                 )
                 .shards(kv::ShardRule::EachUnion)
-                .session(&in_place(count_here).deferring(count_everywhere)),
+                .session(&reporting(count_here).deferring(count_everywhere)),
             pubsub_row(514, "shardnumsub", -2, "7.0.0")
                 .docs(
                     "Counts the subscribers of shard channels.",
@@ -111,7 +111,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[shardchannel [shardchannel ...]]",
                 )
                 .shards(kv::ShardRule::EachSum)
-                .session(&in_place(count_here).deferring(count_everywhere)),
+                .session(&reporting(count_here).deferring(count_everywhere)),
         ]),
 ];
 

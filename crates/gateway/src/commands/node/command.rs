@@ -36,11 +36,11 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
         "O(N), N being the number of commands",
         "",
     )
-    .session(&in_place(describe))
+    .session(&reporting(describe))
     .subcommands(&[
         command_row(401, "count", 2, "2.8.13")
             .docs("Counts the commands.", "O(1)", "")
-            .session(&in_place(describe)),
+            .session(&reporting(describe)),
         command_row(402, "docs", -2, "7.0.0")
             .tips(&["nondeterministic_output_order"])
             .docs(
@@ -48,21 +48,21 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
                 "O(N), N being the number of commands asked for",
                 "[command-name [command-name ...]]",
             )
-            .session(&in_place(describe)),
+            .session(&reporting(describe)),
         command_row(403, "getkeys", -3, "2.8.13")
             .docs(
                 "Lists the keys in a command line.",
                 "O(N), N being the number of arguments",
                 "command [arg ...]",
             )
-            .session(&in_place(describe)),
+            .session(&reporting(describe)),
         command_row(404, "getkeysandflags", -3, "7.0.0")
             .docs(
                 "Lists the keys in a command line and how each is used.",
                 "O(N), N being the number of arguments",
                 "command [arg ...]",
             )
-            .session(&in_place(describe)),
+            .session(&reporting(describe)),
         help_row(405, "command", Group::Server, "5.0.0").categories(&[category::CONNECTION]),
         command_row(406, "info", -2, "2.8.13")
             .tips(&["nondeterministic_output_order"])
@@ -71,7 +71,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
                 "O(N), N being the number of commands asked for",
                 "[command-name [command-name ...]]",
             )
-            .session(&in_place(describe)),
+            .session(&reporting(describe)),
         command_row(407, "list", -2, "7.0.0")
             .tips(&["nondeterministic_output_order"])
             .docs(
@@ -79,7 +79,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(400, "command", -1)
                 "O(N), N being the number of commands",
                 "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
             )
-            .session(&in_place(describe)),
+            .session(&reporting(describe)),
     ])];
 
 /// `COMMAND [COUNT | DOCS | GETKEYS | GETKEYSANDFLAGS | HELP | INFO | LIST] …`

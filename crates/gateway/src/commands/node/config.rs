@@ -27,7 +27,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(409, "config", -2)
                 "parameter [parameter ...]",
             )
             .facts(&UNAUDITED)
-            .session(&in_place(get)),
+            .session(&reporting(get)),
         help_row(411, "config", Group::Server, "5.0.0"),
         subcommand(412, "config", "resetstat", 2)
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])

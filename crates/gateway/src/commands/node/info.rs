@@ -28,7 +28,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[command(408, "info", -1)
         "[section [section ...]]",
     )
     .shards(kv::ShardRule::Counts)
-    .session(&in_place(info))];
+    .session(&reporting(info))];
 
 /// A section: its heading, which is also its name in INFO's arguments, true if INFO shows it unasked,
 /// and its writer.

@@ -10,7 +10,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "memory").subcommands(&[
         .in_group(Group::Server, "4.0.0")
         .tips(EACH_SHARD_TIPS)
         .docs("Comments on the use of memory.", "O(1)", "")
-        .session(&in_place(doctor::doctor)),
+        .session(&reporting(doctor::doctor)),
     help_row(423, "memory", Group::Server, "4.0.0"),
     subcommand(424, "memory", "malloc-stats", 2)
         .in_group(Group::Server, "4.0.0")
@@ -26,7 +26,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "memory").subcommands(&[
         .in_group(Group::Server, "4.0.0")
         .tips(EACH_SHARD_TIPS)
         .docs("Reports memory usage.", "O(1)", "")
-        .session(&in_place(stats)),
+        .session(&reporting(stats)),
     data_row("memory", "usage"),
 ])];
 

@@ -20,7 +20,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "",
         )
         .facts(&UNAUDITED)
-        .session(&in_place(lastsave)),
+        .session(&reporting(lastsave)),
     command(463, "save", 1)
         .in_group(Group::Server, "1.0.0")
         .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING, NO_MULTI])

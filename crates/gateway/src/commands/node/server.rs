@@ -17,13 +17,13 @@ pub(crate) static ROWS: &[CommandSpec] = &[
         .flags(&[LOADING, STALE, FAST])
         .tips(&["nondeterministic_output"])
         .docs("Returns the time of the node's clock.", "O(1)", "")
-        .session(&in_place(time)),
+        .session(&reporting(time)),
     row(419, "role", 1, "2.8.12")
         .flags(&[NOSCRIPT, LOADING, STALE, FAST])
         .categories(&[category::ADMIN, category::DANGEROUS])
         .docs("Returns the role of the node in its cluster.", "O(1)", "")
         .facts(&UNAUDITED)
-        .session(&in_place(role::role)),
+        .session(&reporting(role::role)),
     command(441, "module", -2)
         .in_group(Group::Server, "4.0.0")
         .docs(
@@ -39,7 +39,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 .tips(&["nondeterministic_output_order"])
                 .docs("Lists the loaded modules.", "O(1)", "")
                 .facts(&UNAUDITED)
-                .session(&in_place(|_, _, _, out| modules::list(out))),
+                .session(&reporting(|_, _, _, out| modules::list(out))),
             subcommand(444, "module", "load", -3)
                 .in_group(Group::Server, "4.0.0")
                 .flags(&[ADMIN, NOSCRIPT, NO_ASYNC_LOADING])
@@ -94,7 +94,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
             "O(N), N being the number of nodes",
             "[VERSION version]",
         )
-        .session(&in_place(lolwut)),
+        .session(&reporting(lolwut)),
 ];
 
 /// `TIME`: seconds and microseconds of the clock that absolute expiries go by. It is read in milliseconds.

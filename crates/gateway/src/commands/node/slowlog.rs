@@ -22,7 +22,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "[count]",
                 )
                 .facts(&UNAUDITED)
-                .session(&in_place(get)),
+                .session(&reporting(get)),
             help_row(430, "slowlog", Group::Server, "6.2.0"),
             subcommand(431, "slowlog", "len", 2)
                 .in_group(Group::Server, "2.2.12")
@@ -34,7 +34,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                 ])
                 .docs("Counts the entries of the slow log.", "O(1)", "")
                 .facts(&UNAUDITED)
-                .session(&in_place(len)),
+                .session(&reporting(len)),
             subcommand(432, "slowlog", "reset", 2)
                 .in_group(Group::Server, "2.2.12")
                 .flags(&[ADMIN, LOADING, STALE])
@@ -65,7 +65,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "count <SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 )
                 .facts(&UNAUDITED)
-                .session(&in_place(get)),
+                .session(&reporting(get)),
             help_row(1874, "commandlog", Group::Server, "8.1.0").level(5),
             commandlog_row(1875, "len", 3)
                 .like(Equivalent::SlowlogLen)
@@ -80,7 +80,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[
                     "<SLOW | LARGE-REQUEST | LARGE-REPLY>",
                 )
                 .facts(&UNAUDITED)
-                .session(&in_place(len)),
+                .session(&reporting(len)),
             commandlog_row(1876, "reset", 3)
                 .like(Equivalent::SlowlogReset)
                 .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
