@@ -78,12 +78,12 @@ mod system;
 mod types;
 mod work;
 
+pub use commands::cursor;
 pub use commands::{
     DATA_COMMANDS, MIGRATE_DELETE, MIGRATE_READ, SHARD_STEP, by_id, early_refusal, lookup,
     lookup_request,
 };
 pub use commands::{SHARD_COMMON, SHARD_FEED, SHARD_LOAN, changes_common_state};
-pub use commands::{cursor, early_refusal};
 pub use data::Skew;
 pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};

@@ -53,8 +53,8 @@ impl TestNode {
             config(count),
             &COMMANDS,
             log,
- None,
- kv::Spill::in_memory(),
+            None,
+            kv::Spill::in_memory(),
             STARTED,
         )
         .expect("a valid configuration");

@@ -159,7 +159,7 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
                 return false;
             }
             // Only the client's node reports them.
-            store.take_script_denials();
+            store.state().take_script_denials();
         }
         self.end_command();
         self.inner.read(group, spec, command)
@@ -188,7 +188,7 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
                 None => is_cut = false,
             }
             if outcome == WriteOutcome::Stopped {
-                let error = group.store().stop_error();
+                let error = group.store().state().work().stop_error();
                 self.recorder.fail_command(error.as_bytes());
                 self.recorder.stop_transaction(error.as_bytes());
             }
