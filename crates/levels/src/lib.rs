@@ -44,9 +44,6 @@ pub const FOLLOWING: u32 = 5;
 /// JSON documents exist. Lower levels refuse their payloads as those of any module.
 pub const JSON: u32 = 5;
 
-/// The rules of a user may name commands and categories that older nodes cannot read.
-pub const LATER_NAMES: u32 = 5;
-
 /// The log holds the memory by which the state may grow.
 pub const MEMORY_ROOM: u32 = 5;
 

@@ -1,9 +1,7 @@
-//! Names that rules may use from feature level 5 on: the commands and categories of Redis 8 and
-//! Valkey 9 that release 0.2.0 lacks.
+//! Names that rules may use beside those of our commands: commands and categories of Redis 8 and Valkey 9.
 //!
-//! Such a rule has no effect until Quorate gains the command, and then it holds. A gateway keeps it
-//! out of the log below [`levels::LATER_NAMES`], because older nodes cannot read it. For the same reason these
-//! lists grow only with a new level, and never shrink.
+//! Such a rule has no effect until Quorate gains the command, and then it holds. Every member must read the rules
+//! in the log alike, so these lists grow only with a new feature level, and never shrink.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
