@@ -100,7 +100,7 @@ pub use node::activity::{
 pub(crate) use node::config::{apply_local_config, check_config};
 pub(crate) use node::info::{begin_counts, needs_counts};
 pub use node::parameters::check_parameter;
-pub(crate) use node::parameters::{parameter_name, set_local};
+pub(crate) use node::parameters::{configured_settings, parameter_name};
 pub use node::state::NodeState;
 pub use node::status::{
     IndexesReport, MemberReport, PrefixReport, RaftReport, ScriptReport, ServerReport, StatusReport,

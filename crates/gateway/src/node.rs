@@ -120,10 +120,14 @@ pub enum GroupRequest {
 }
 
 impl Gateway {
-    /// Creates the gateway of a group. The node has run this release since `upgraded_ms`, or else since this start.
-    pub fn new(group: &Group, now: Now, upgraded_ms: Option<u64>) -> Self {
+    pub(crate) fn with_settings(
+        group: &Group,
+        settings: Settings,
+        now: Now,
+        upgraded_ms: Option<u64>,
+    ) -> Self {
         let (config, commands) = (group.config().clone(), group.store().commands());
-        let (settings, applied) = (Settings::new(&config), group.consensus().applied.0);
+        let applied = group.consensus().applied.0;
         let patience_us = (config.election_timeout_ms * 4).max(1000) * 1000;
         let unnumbered = config.shard_of.as_ref().map(|_| UNNUMBERED);
         let shard = group.store().shards().number().or(unnumbered);

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use group::Config;
 use kv::export::Target;
 
-use crate::commands::set_local;
 use crate::connection::output_limits::{ClassLimits, OutputLimits};
 
 /// This node's current settings. CONFIG SET edits a copy, and installs it only if all arguments are
@@ -60,18 +59,14 @@ impl Settings {
     pub(crate) fn new(config: &Config) -> Self {
         let limits = OutputLimits::new(config.output_bytes_max)
             .with_soft_limit(config.output_soft_bytes_max, config.output_soft_us);
-        let mut settings = Settings {
+        Settings {
             requirepass: password(config.requirepass.as_deref().unwrap_or_default().as_bytes()),
             clients_max: config.clients_max,
             class_limits: ClassLimits::new(limits),
             feature_level_max: config.feature_level_max,
             holds_feature_level: config.holds_feature_level,
             ..Settings::default()
-        };
-        for (name, text) in &config.parameters {
-            set_local(&mut settings, name, text).expect("a checked parameter");
         }
-        settings
     }
 }
 

@@ -9,7 +9,7 @@ mod shell;
 pub(crate) mod steps;
 mod subscribers;
 
-use group::{AskCopies, Copies, ForwardRefused, Now};
+use group::{AskCopies, Copies, ForwardRefused, Group, Now};
 use kv::{MemoryRoom, Store};
 use raft::{LogIndex, NodeId, ReadToken};
 
@@ -22,6 +22,12 @@ use crate::node::{Gateway, Node};
 use crate::outbox::plan::Plan;
 
 impl Gateway {
+    /// Creates the gateway of a group. The node has run this release since `upgraded_ms`, or else since this start.
+    pub fn new(group: &Group, now: Now, upgraded_ms: Option<u64>) -> Self {
+        let settings = commands::configured_settings(group.config());
+        Gateway::with_settings(group, settings, now, upgraded_ms)
+    }
+
     /// Sets the time of the input that comes next.
     #[inline]
     pub fn set_now(&mut self, now: Now) {

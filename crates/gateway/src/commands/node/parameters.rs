@@ -598,8 +598,17 @@ pub fn check_parameter(name: &str, text: &str) -> Result<(), String> {
     set_local(&mut Settings::default(), name, text)
 }
 
+/// Returns the settings that a node starts with. [`check_parameter`] has accepted its parameters.
+pub(crate) fn configured_settings(config: &group::Config) -> Settings {
+    let mut settings = Settings::new(config);
+    for (name, text) in &config.parameters {
+        set_local(&mut settings, name, text).expect("a checked parameter");
+    }
+    settings
+}
+
 /// Sets a parameter that takes effect on this node alone. The error is the reason.
-pub(crate) fn set_local(settings: &mut Settings, name: &str, text: &str) -> Result<(), String> {
+fn set_local(settings: &mut Settings, name: &str, text: &str) -> Result<(), String> {
     // These have settings of their own.
     let is_reserved = |name| {
         [
