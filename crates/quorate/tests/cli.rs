@@ -388,14 +388,15 @@ fn a_refusal_is_printed_if_all_nodes_refuse_or_one_was_named() {
 
 /// A mock node that answers INFO and lists all nodes.
 fn node(id: u64, role: &'static str, leader: u64, ports: &'static Mutex<Vec<u16>>) -> FakeServer {
-    FakeServer::start(move |words| {
-        if words[0] == "CLUSTER" {
-            return Reply::text(&nodes_reply(&ports.lock().expect("not poisoned")));
+    FakeServer::start(move |_| {
+        let mut members = String::new();
+        for (member, port) in (1..).zip(ports.lock().expect("not poisoned").iter()) {
+            members += &format!("member_{member}:client=127.0.0.1:{port}\r\n");
         }
         let info = format!(
             "# Server\r\nuptime_in_seconds:65\r\nquorate_version:0.1.0\r\n# Raft\r\nraft_node_id:{id}\r\n\
              raft_role:{role}\r\nraft_leader_id:{leader}\r\nraft_term:3\r\nraft_commit_index:20\r\n\
-             raft_applied_index:{}\r\nraft_voters:1,2,3\r\n",
+             raft_applied_index:{}\r\nraft_voters:1,2,3\r\n{members}",
             20 - id
         );
         Reply::text(&format!("${}\r\n{info}\r\n", info.len()))
