@@ -149,7 +149,7 @@ def table(results: Results, program: int) -> list[str]:
 
 def comparison(results: Results) -> list[str]:
     lines = [
-        [*cells, *map(quotient, *([*it.rates(), it.gain()] for it in own))] for cells, own in lines_of(results) if own[1:]
+        [*cells, *map(quotient, *([*it.rates(), it.gain()] for it in own), strict=True)] for cells, own in lines_of(results) if own[1:]
     ]
     return report.table(["the first program, divided by the second", "shards", "unsharded node", "all shards", "gain"], lines)
 

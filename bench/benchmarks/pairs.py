@@ -24,7 +24,6 @@ import statistics
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from benchmarks import tail, zones
 from comparison import clusters, cpu, machine, report, steal, tails, works
@@ -35,7 +34,6 @@ from nodes import Failure
 
 # The values of one row, by system and round.
 Row = dict[str, list[float]]
-Result = TypeVar("Result")
 ROUNDS = {"writes": 9, "zones": 5, "cpu": cpu.ROUNDS, "tail": 7}
 WRITES = ("set-1", "set-50", "set-50-p16")
 
@@ -140,7 +138,7 @@ def awake(system: System) -> Iterator[None]:
     process.send_signal(signal.SIGSTOP)
 
 
-def shuffled_rounds(title: str, measures: Mapping[str, Callable[[int], Result]], rounds: int) -> dict[str, list[Result]]:
+def shuffled_rounds[Result](title: str, measures: Mapping[str, Callable[[int], Result]], rounds: int) -> dict[str, list[Result]]:
     """Calls each measure once in each round, with the round's seed."""
     results: dict[str, list[Result]] = {name: [] for name in measures}
     for number in range(rounds):

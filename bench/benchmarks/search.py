@@ -27,7 +27,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from comparison import machine, pages, passages, search_node, searches, steal, workers
 from comparison.machine import ROOT, TARGET, say
@@ -91,10 +91,9 @@ class VectorData:
         return workers.started(name, [*command, name, self.path, DIMENSION, self.query_count, self.count])
 
 
-System = TypeVar("System", TextSystem, VectorSystem)
-
-
-def built(stack: contextlib.ExitStack, start: Callable[[contextlib.ExitStack], System], trials: int) -> System:
+def built[System: (TextSystem, VectorSystem)](
+    stack: contextlib.ExitStack, start: Callable[[contextlib.ExitStack], System], trials: int
+) -> System:
     """Builds the index in a new process for each trial. The last process stays for the queries."""
     own, latest = stack.enter_context(contextlib.ExitStack()), list[System]()
 

@@ -104,16 +104,16 @@ class Cluster:
     def cpu_seconds(self) -> float:
         return float(sum(machine.cpu_seconds(node.pid) for node in self.nodes.values()))
 
-    def direct(self) -> "Route":
+    def direct(self) -> Route:
         return Route(self, self.leader, None)
 
-    def sidecar(self) -> "Route":
+    def sidecar(self) -> Route:
         (port,) = machine.free_ports(1)
         flags = ["--cluster", ",".join(f"127.0.0.1:{it}" for it in self.ports), "--bind", f"127.0.0.1:{port}"]
         flags += ["--tls", "--cacert", str(self.authority)] if self.authority else []
         return Route(self, port, self.spawn(Quorate.program, "sidecar", *flags)).awaited()
 
-    def haproxy(self) -> "Route":
+    def haproxy(self) -> Route:
         """HAProxy has one thread, like the sidecar, and sends all connections to the leader."""
         (port,), file = machine.free_ports(1), self.folder / "haproxy.cfg"
         tls = f"ssl verify required ca-file {self.authority}" if self.authority else ""
@@ -137,7 +137,7 @@ class Route:
     port: int
     proxy: Process | None
 
-    def awaited(self) -> "Route":
+    def awaited(self) -> Route:
         def serves() -> bool:
             if self.proxy:
                 self.proxy.check("a proxy")

@@ -183,7 +183,7 @@ class Figures:
         self.lines.setdefault(title, {}).setdefault(store.side, []).append(value)
         machine.say(f"{title} ({store.side}): {with_spread([value])}")
 
-    def add_pair(self, measure: Callable[[str, "Figures"], None], trial: int) -> None:
+    def add_pair(self, measure: Callable[[str, Figures], None], trial: int) -> None:
         """Measures a node with the switch and one without. Each is one turn."""
 
         def attempt(side: str) -> Figures:

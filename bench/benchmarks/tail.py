@@ -147,7 +147,7 @@ class Run:
         self.trials(name, {"growth": growth})
 
     @contextlib.contextmanager
-    def server(self, name: str, nodes: int) -> Iterator["Server"]:
+    def server(self, name: str, nodes: int) -> Iterator[Server]:
         with works.started(SYSTEMS[name], self.folder, nodes=nodes) as system:
             server = Server(system, self.options)
             with contextlib.closing(server.client):

@@ -20,7 +20,7 @@ class Cgroup:
     version: int
 
     @contextlib.contextmanager
-    def child(self) -> Iterator["Cgroup"]:
+    def child(self) -> Iterator[Cgroup]:
         """Makes a cgroup below this one, and removes it at the end. Its processes must have ended by then."""
         child = Cgroup(self.folder / f"quorate-bench-{os.getpid()}-{next(NUMBERS)}", self.version)
         try:

@@ -6,18 +6,16 @@ A ratio divides two figures as they are printed, so that a reader gets the same 
 import math
 import statistics
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from . import steal
 
-Item = TypeVar("Item")
 # The least number of trials of a published figure.
 TRIALS = 3
 # The quartiles of fewer values would hide most of their range.
 QUARTILE_VALUES_MIN = 5
 
 
-def rotated(items: Sequence[Item], round_number: int) -> list[Item]:
+def rotated[Item](items: Sequence[Item], round_number: int) -> list[Item]:
     """Returns the order of a round's turns. It rotates, so that no system is always first."""
     first = round_number % len(items)
     return [*items[first:], *items[:first]]

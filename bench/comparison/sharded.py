@@ -17,7 +17,7 @@ CONNECTIONS, PIPELINE = 8, 128
 
 
 class Shard(Quorate):
-    def __init__(self, folder: Path, first: "Shard | None", nodes: int) -> None:
+    def __init__(self, folder: Path, first: Shard | None, nodes: int) -> None:
         super().__init__(folder, nodes)
         self.direct_ports = machine.free_ports(len(self.ports))
         self.flags = ["--shard-of", f"127.0.0.1:{first.peer_ports[0]}"] if first else []

@@ -11,10 +11,7 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import ParamSpec, TypedDict, TypeVar
-
-Result = TypeVar("Result")
-Arguments = ParamSpec("Arguments")
+from typing import TypedDict
 
 PERCENT_MAX, ATTEMPTS_MAX = 3, 3
 # Each turn adds this share of its length to the time for repeats.
@@ -64,18 +61,18 @@ def begin_part(earlier: Tally | None = None) -> Tally:
     return part_tally
 
 
-def turn(measure: Callable[Arguments, Result], *arguments: Arguments.args, **named: Arguments.kwargs) -> Result:
+def turn[**Arguments, Result](measure: Callable[Arguments, Result], *arguments: Arguments.args, **named: Arguments.kwargs) -> Result:
     """Calls `measure`, and returns the attempt that counts."""
     return attempts(lambda: measure(*arguments, **named))[0]
 
 
-def seeded_turn(measure: Callable[[int], Result], seed: int) -> Result:
+def seeded_turn[Result](measure: Callable[[int], Result], seed: int) -> Result:
     """Gives each attempt its own seed. With the same keys, a repeat would find its work done already."""
     seeds = itertools.count(seed, SEED_STEP)
     return turn(lambda: measure(next(seeds)))
 
 
-def attempts(
+def attempts[Result](
     measure: Callable[[], Result], percent_of: Callable[[Result], float] | None = None, limits: Limits | None = None
 ) -> list[Result]:
     """Returns all attempts, beginning with the one that counts. A turn that runs its own `Watch` passes `percent_of`."""

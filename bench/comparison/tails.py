@@ -64,7 +64,7 @@ def table(results: Results, separator: str) -> list[str]:
     peers = [peer for peer in ("against", "redis") if {"quorate", peer} <= set(stores)]
     for row, own in results["rows"].items():
         cells = {store: [cell(own[store], command) for command in ("GET", "SET") if store in own] for store in stores}
-        ratios = [list(map(ratio, cells["quorate"], cells[peer])) for peer in peers]
+        ratios = [list(map(ratio, cells["quorate"], cells[peer], strict=False)) for peer in peers]
         rows.append([ROWS[row], *map(separator.join, [*cells.values(), *ratios])])
     head = [f"p99, ms: GET{separator}SET", *(STORES[store] for store in stores), *(f"Quorate ÷ {STORES[peer]}" for peer in peers)]
     return report.table(head, rows)

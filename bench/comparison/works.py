@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from nodes import Failure
 
@@ -19,7 +19,6 @@ VALUE_BYTES = 128
 # The connections and the pipeline that fill the keys in.
 FILL = ("--connections", "8", "--pipeline", "64")
 FILL_ETCD = ("--connections", "4", "--pipeline", "32")
-Kind = TypeVar("Kind", bound=System)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -80,7 +79,9 @@ def generate(generator: Path, *flags: object) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def started(kind: type[Kind], folder: str | Path, *, nodes: int = NODES, sync_ms: float = 0, is_proxied: bool = False) -> Iterator[Kind]:
+def started[Kind: System](
+    kind: type[Kind], folder: str | Path, *, nodes: int = NODES, sync_ms: float = 0, is_proxied: bool = False
+) -> Iterator[Kind]:
     """Runs a system in a temporary directory. Slower syncs and proxies put it on the test bed."""
     own = Path(tempfile.mkdtemp(prefix=f"{kind.name}-", dir=folder))
     try:

@@ -19,7 +19,7 @@ class Setup:
     options: frozenset[str]
 
     @staticmethod
-    def parse(name: str) -> "Setup":
+    def parse(name: str) -> Setup:
         """Parses a name such as `sentinel+shards`."""
         way, *options = name.split("+")
         if way not in ROUTES or not set(options) <= set(OPTIONS):

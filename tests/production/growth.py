@@ -26,7 +26,7 @@ class Sample:
     disk: int
 
     @classmethod
-    def of(cls, node: Node, zones: Zones) -> "Sample":
+    def of(cls, node: Node, zones: Zones) -> Sample:
         """Omits the ballast in memory and its room on disk, whose use varies. Raises KeyError if INFO lacks a field."""
         info = node.info("memory") | node.info("stats")
         accounts = {name: int(info[f"mem_{name}"]) for name in ACCOUNTS}

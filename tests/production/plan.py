@@ -45,10 +45,10 @@ class Plan:
     expiring: bool = one_of(False, True, True)
 
     @classmethod
-    def draw(cls, seed: int) -> "Plan":
+    def draw(cls, seed: int) -> Plan:
         return cls(**{name: random.Random(f"{seed} {name}").choice(values) for name, values in FEATURES.items()})
 
-    def pinned(self, pins: Mapping[str, Any]) -> "Plan":
+    def pinned(self, pins: Mapping[str, Any]) -> Plan:
         return dataclasses.replace(self, **pins)
 
     @property

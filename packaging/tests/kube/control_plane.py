@@ -10,13 +10,12 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 from http.client import HTTPResponse
-from typing import Any, TypeVar
+from typing import Any
 
 from nodes import Failure, Process, wait_until
 from support import ONLY_IPV6, QUORATE, Case, Host, host_port, run
 
 Object = dict[str, Any]
-Seen = TypeVar("Seen")
 
 SERVER = f"https://{host_port(Host.HUB, 6443)}"
 SERVICE_NETWORK = "2001:db8:1::/112" if ONLY_IPV6 else "198.51.100.0/24"
@@ -147,7 +146,7 @@ class ControlPlane:
 
         threading.Thread(target=guarded, daemon=True).start()
 
-    def wait(self, what: str, look: Callable[[], Seen], is_good: Callable[[Seen], object] = bool) -> Seen:
+    def wait[Seen](self, what: str, look: Callable[[], Seen], is_good: Callable[[Seen], object] = bool) -> Seen:
         def checked() -> Seen:
             for name, process in self.processes.items():
                 process.check(name)
