@@ -25,7 +25,9 @@ pub fn search(data: &[u8]) -> usize {
                 .map(|it| current = Some(open(it))),
             ([b"HSET", key, rest @ ..], Some((_, index))) => {
                 let fields = rest
-                    .chunks_exact(2)
+                    .as_chunks::<2>()
+                    .0
+                    .iter()
                     .map(|it| (it[0].to_vec(), it[1].to_vec()));
                 let hash = Hash {
                     key: key.to_vec(),

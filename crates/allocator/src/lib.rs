@@ -11,16 +11,9 @@ mod sparse;
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::any::Any;
-use std::ffi::c_void;
 
-use libmimalloc_sys::{mi_collect, mi_realloc, mi_usable_size, mi_zalloc};
+use libmimalloc_sys::{mi_collect, mi_realloc, mi_ufree, mi_umalloc, mi_usable_size, mi_zalloc};
 use mimalloc::MiMalloc;
-
-// The bindings lack these forms, which also report the size of the block.
-unsafe extern "C" {
-    fn mi_umalloc(size: usize, block_size: *mut usize) -> *mut c_void;
-    fn mi_ufree(block: *mut c_void, block_size: *mut usize);
-}
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;

@@ -11,8 +11,8 @@
   CHECK(offsetof(mi_page_t, name) == (offset) && sizeof(((mi_page_t*)0)->name) == (size))
 
 FIELD(xthread_id, 0, WORD);
-FIELD(used, 2 * WORD, 2);
-FIELD(capacity, 2 * WORD + 2, 2);
+FIELD(xused.used_alloc, 5 * WORD, WORD);
+FIELD(capacity, 7 * WORD, 2);
 
 // OWNER_MIN
-CHECK((MI_THREADID_ABANDONED | MI_THREADID_ABANDONED_MAPPED | MI_PAGE_FLAG_MASK) + 1 == 8);
+CHECK((MI_THREAD_ID_ABANDONED | MI_THREAD_ID_ABANDONED_MAPPED | MI_PAGE_FLAG_MASK) + 1 == 8);

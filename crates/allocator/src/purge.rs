@@ -11,12 +11,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_set, mi_option_t};
+use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_purge_delay, mi_option_set};
 
 use super::live;
-
-/// `mi_option_purge_delay`, which the bindings lack: the milliseconds for which free memory is kept.
-const PURGE_DELAY: mi_option_t = 15;
 
 /// A delay that never runs out between two rounds of the thread.
 const HOUR_MS: c_long = 3_600_000;
@@ -32,7 +29,7 @@ static WASTE_BYTES: AtomicI64 = AtomicI64::new(0);
 pub(super) fn start() {
     let delay_ms = purge_delay_ms();
     // SAFETY: The option exists, and no other thread reads the options yet.
-    let set_delay = |delay_ms| unsafe { mi_option_set(PURGE_DELAY, delay_ms) };
+    let set_delay = |delay_ms| unsafe { mi_option_set(mi_option_purge_delay, delay_ms) };
     // `MIMALLOC_PURGE_DELAY` can ask for no delay, or for no purging. The thread then only measures.
     let purges = (1..HOUR_MS).contains(&delay_ms);
     if purges {
@@ -85,7 +82,7 @@ fn run(interval: Duration, purges: bool) {
 
 fn purge_delay_ms() -> c_long {
     // SAFETY: The option exists, and no other thread changes it.
-    unsafe { mi_option_get(PURGE_DELAY) }
+    unsafe { mi_option_get(mi_option_purge_delay) }
 }
 
 #[cfg(test)]

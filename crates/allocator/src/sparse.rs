@@ -17,37 +17,35 @@ use std::ptr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicUsize};
 
+use libmimalloc_sys::mi_unsafe_heap_page_is_under_utilized;
+
 /// A page is sparse if at most this percentage of its blocks is used.
 const USED_PERCENT_MAX: usize = 90;
 
 /// Lower values of [`Page::owner`] mark an abandoned page.
 const OWNER_MIN: usize = 8;
 
-/// The start of `mi_page_t` in mimalloc 3.3. Other threads may change it, so it gives only a hint.
+/// The start of `mi_page_t` in mimalloc 3.7. Other threads may change it, so it gives only a hint.
 #[repr(C)]
 struct Page {
     owner: AtomicUsize,
-    _free_list: AtomicUsize,
-    used: AtomicU16,
+    _blocks: [AtomicUsize; 4],
+    /// The lowest 16 bits count the used blocks.
+    counts: AtomicUsize,
+    _first_slice: AtomicUsize,
     capacity: AtomicU16,
-    _rest: [AtomicU16; 2],
 }
 
 // `page_layout.c` demands the same values of mimalloc's header.
 const _: () = {
     let word = size_of::<usize>();
     assert!(offset_of!(Page, owner) == 0 && OWNER_MIN == 8);
-    assert!(offset_of!(Page, used) == 2 * word);
-    assert!(offset_of!(Page, capacity) == 2 * word + 2);
+    assert!(offset_of!(Page, counts) == 5 * word);
+    assert!(offset_of!(Page, capacity) == 7 * word);
 };
 
 unsafe extern "C" {
     fn _mi_safe_ptr_page(address: *const c_void) -> *const Page;
-    fn mi_unsafe_heap_page_is_under_utilized(
-        heap: *mut c_void,
-        address: *const c_void,
-        percent: usize,
-    ) -> bool;
 }
 
 pub(super) fn is_sparse(part: &dyn Any) -> bool {
@@ -55,14 +53,17 @@ pub(super) fn is_sparse(part: &dyn Any) -> bool {
     if size_of_val(part) == 0 {
         return false;
     }
-    let address = ptr::from_ref(part).cast();
+    let address = ptr::from_ref(part).cast_mut().cast();
     // SAFETY: The result is null for foreign memory. Otherwise the borrow of `part` keeps the page alive.
     let Some(page) = (unsafe { _mi_safe_ptr_page(address).as_ref() }) else {
         return false;
     };
     if page.owner.load(Relaxed) < OWNER_MIN {
-        let (used, capacity) = (page.used.load(Relaxed), page.capacity.load(Relaxed));
-        return usize::from(used) * 100 <= usize::from(capacity) * USED_PERCENT_MAX;
+        let (used, capacity) = (
+            page.counts.load(Relaxed) & 0xFFFF,
+            page.capacity.load(Relaxed),
+        );
+        return used * 100 <= usize::from(capacity) * USED_PERCENT_MAX;
     }
     // SAFETY: The page is alive, and the call only compares fields of its header, despite the race above.
     // Its divisor, the capacity, is never 0 while a block lives.

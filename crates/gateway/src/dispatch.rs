@@ -53,7 +53,7 @@ use crate::node::Node;
 use crate::outbox::plan::{Mark, Plan};
 use crate::stats::timing::RequestKind;
 
-type Request<'a> = SmallVec<[&'a [u8]; 8]>;
+type Request<'a> = SmallVec<&'a [u8], 8>;
 
 /// The most reads in a run that has a write. They cannot wait for their client to take the replies.
 const LOGGED_READS_MAX: usize = 1_024;
@@ -738,7 +738,7 @@ impl Node<'_> {
         connection.input.waiting_since_us = None;
         let limit_us = match connection.deadline {
             Some(crate::resumption::Deadline::At(limit_us)) => {
-                Some(limit_us).filter(|_| self.is_numbered(client))
+                self.is_numbered(client).then_some(limit_us)
             }
             _ => None,
         };

@@ -121,7 +121,11 @@ impl Keys {
     }
 
     fn iter(&self) -> impl Iterator<Item = &[u8]> {
-        self.bytes.chunks_exact(KEY_BYTES)
+        self.bytes
+            .as_chunks::<KEY_BYTES>()
+            .0
+            .iter()
+            .map(|key| &key[..])
     }
 }
 

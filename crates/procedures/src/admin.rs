@@ -107,7 +107,7 @@ fn member(value: &Value) -> Option<Member> {
 
 /// A field of a map, which RESP2 sends as a flat array.
 pub fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
-    let mut pairs = value.as_slice()?.chunks_exact(2);
+    let mut pairs = value.as_slice()?.as_chunks::<2>().0.iter();
     let pair = pairs.find(|pair| pair[0].as_bytes() == Some(name.as_bytes()))?;
     Some(&pair[1])
 }

@@ -76,7 +76,7 @@ pub(crate) fn run(arguments: &ConvertArguments) -> Result<ExitCode, Failure> {
         );
         conversion.set_derived("acl-file", path.to_string_lossy().into_owned());
     }
-    arguments
+    _ = arguments
         .format
         .print(conversion.to_toml().trim_end(), conversion.to_json())?;
     for warning in conversion.warnings() {

@@ -57,7 +57,7 @@ fn sample_config() -> String {
         "## Every setting of `quorate serve` with its default, or with a placeholder if it has none.\n\
          ## `quorate init` writes a whole setup.\n",
     );
-    for setting in Config::settings()
+    for setting in Config::rows()
         .iter()
         .filter(|setting| !setting.has(Mark::Hidden))
     {

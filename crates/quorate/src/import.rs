@@ -165,7 +165,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> Result<ExitCode, Failure> {
         eprintln!("quorate: warning: no key of the source matches --match and --db");
     }
     let summary = target.tally.summary(started.elapsed()).to_string();
-    arguments
+    _ = arguments
         .format
         .print(summary.trim_end(), target.tally.to_json())?;
     verdict(&target.tally, arguments)

@@ -368,10 +368,7 @@ mod tests {
         for name in ["serve", "restore"] {
             let help = parse(&["quorate", name, "--help"].map(OsString::from)).expect_err("help");
             let help = help.to_string();
-            for heading in server::Config::settings()
-                .iter()
-                .filter_map(|it| it.heading())
-            {
+            for heading in server::Config::rows().iter().filter_map(|it| it.heading()) {
                 assert!(
                     help.contains(&format!("\n{heading}:\n")),
                     "{name}: {heading}"

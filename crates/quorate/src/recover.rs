@@ -359,7 +359,7 @@ mod tests {
         assert!(line.contains("belongs to cluster"), "{line}");
         assert!(!to.exists());
         arguments.data_dir.remove(1);
-        run(&arguments).expect("made");
+        _ = run(&arguments).expect("made");
         let made = SurvivingData::of(&to, "quorate", kv::Spill::in_memory()).expect("a node");
         assert_eq!(made.node(), 2);
         assert_eq!(made.last().index, LogIndex(3), "and who belongs");

@@ -177,12 +177,12 @@ impl Args for ServeArguments {
                     .help("Stop when standard input ends"),
             );
         let command = JoinArguments::augment_args(command);
-        let file_forms = Config::settings()
+        let file_forms = Config::rows()
             .iter()
             .flat_map(|setting| setting.names().skip(1));
         let command = command
             .args(file_forms.map(|name| Arg::new(name).long(name).value_name("FILE").hide(true)));
-        Config::settings().iter().fold(command, |command, setting| {
+        Config::rows().iter().fold(command, |command, setting| {
             let remark = match setting.key {
                 "cluster" => " The --cluster of tools such as `quorate status` takes client addresses instead.",
                 _ => "",
@@ -227,7 +227,7 @@ impl FromArgMatches for ServeArguments {
         self.require_archive = matches.get_flag("require-archive");
         self.exit_with_parent = matches.get_flag("exit-with-parent");
         self.join = JoinArguments::from_arg_matches(matches)?;
-        self.flags = Config::settings()
+        self.flags = Config::rows()
             .iter()
             .flat_map(Setting::names)
             .filter_map(|name| Some((name, matches.get_one::<String>(name)?.clone())))

@@ -65,7 +65,7 @@ pub(crate) fn run(arguments: &ShardCheckArguments) -> Result<ExitCode, Failure> 
             .map_err(|error| Failure::running(format!("cannot handle signals: {error}")))?;
     }
     let report = nodes.watch(arguments.duration, &stop)?;
-    arguments.format.print(report.to_text(), report.to_json())?;
+    _ = arguments.format.print(report.to_text(), report.to_json())?;
     let is_good = report.is_fit() && report.is_complete();
     Ok(ExitCode::from(u8::from(!is_good)))
 }

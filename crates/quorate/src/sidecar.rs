@@ -52,7 +52,7 @@ struct Flags(Vec<(&'static str, String)>);
 
 impl Args for Flags {
     fn augment_args(command: Command) -> Command {
-        command.args(Settings::settings().iter().map(|setting| {
+        command.args(Settings::rows().iter().map(|setting| {
             let arg = flag(setting, "");
             match setting.key {
                 "cluster" | "bind" => arg.action(ArgAction::Append),
@@ -74,9 +74,7 @@ impl FromArgMatches for Flags {
             let values = matches.get_many::<String>(setting.key)?;
             Some((setting.key, Vec::from_iter(values.cloned()).join(",")))
         };
-        Ok(Flags(
-            Settings::settings().iter().filter_map(given).collect(),
-        ))
+        Ok(Flags(Settings::rows().iter().filter_map(given).collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

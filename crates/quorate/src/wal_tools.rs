@@ -109,7 +109,7 @@ fn verify(dir: &Path, format: Format) -> Result<ExitCode, Failure> {
         "segments": report.segments.len(),
         "text": text,
     });
-    format.print(text.trim_end(), json)?;
+    _ = format.print(text.trim_end(), json)?;
     Ok(if report.is_intact() {
         ExitCode::SUCCESS
     } else {

@@ -129,10 +129,9 @@ fn a_jump_of_the_only_clock_neither_ends_times_to_live_nor_stops_them() {
 fn one_wrong_clock_of_three_is_named_and_decides_nothing() {
     let clocks = Clocks::new();
     let mut cluster = Cluster::of_three();
-    for index in 0..3 {
-        let node = &mut cluster.nodes[index];
+    for (id, node) in (1..).zip(&mut cluster.nodes) {
         node.kill();
-        node.set_program(&clocks.program(index + 1));
+        node.set_program(&clocks.program(id));
         node.start();
     }
     let leader = cluster.leader();

@@ -85,7 +85,7 @@ pub use founding::{RESTORE_ONCE, Start, StartOptions, Waiting, found, has_data, 
 pub use founding::{Unanswered, ask_peer, check_lone_start, confirm_restored, foresee};
 pub use management::config::journal;
 pub use net::blocking::BlockingStream;
-pub use net::tls::Identity as TlsIdentity;
+pub use net::tls::{Identity as TlsIdentity, provider as crypto_provider};
 pub use os::allocator::set_allocator;
 pub use ports::tls::{
     Certificate, DROPPED_LABEL, Names as CertificateNames, dropped_names, probe_client,

@@ -249,9 +249,8 @@ fn the_admin_port_has_tls_and_all_ports_can_refuse_version_1_2() {
         roots
             .add(CertificateDer::from_pem_file(&own.ca).expect("a file"))
             .expect("an authority");
-        let old =
-            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-                .with_protocol_versions(&[&rustls::version::TLS12]);
+        let old = ClientConfig::builder_with_provider(server::crypto_provider())
+            .with_protocol_versions(&[&rustls::version::TLS12]);
         let old = Arc::new(
             old.expect("a version")
                 .with_root_certificates(roots)

@@ -45,7 +45,7 @@ impl Pki {
         let mut roots = RootCertStore::empty();
         let ca = CertificateDer::from_pem_file(&self.ca).expect("the authority");
         roots.add(ca).expect("an authority");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = server::crypto_provider();
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("versions")

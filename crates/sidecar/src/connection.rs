@@ -174,7 +174,7 @@ impl Connection {
                 Ok(None) => return,
                 Ok(Some(length)) => {
                     let (source, ranges) = (self.parser.source(input), self.parser.args().iter());
-                    let args: SmallVec<[_; 8]> = ranges.map(|it| &source[it.clone()]).collect();
+                    let args: SmallVec<_, 8> = ranges.map(|it| &source[it.clone()]).collect();
                     self.classifier.classify(&args, length, context.now_us)
                 }
                 Err(error) if admission::needs_login(error) => {

@@ -111,7 +111,7 @@ impl Header {
             self.index,
             self.time_ms,
         ];
-        for (field, number) in bytes[16..56].chunks_exact_mut(8).zip(numbers) {
+        for (field, number) in bytes[16..56].as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
             field.copy_from_slice(&number.to_le_bytes());
         }
         bytes[56..60].copy_from_slice(&self.head_checksum.to_le_bytes());

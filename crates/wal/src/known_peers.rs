@@ -140,7 +140,7 @@ impl KnownPeers {
         if !is_ours || runs.len() != u32_at(body, 12) as usize * PEER_RUN_BYTES {
             return Err(damaged());
         }
-        let runs = runs.chunks_exact(PEER_RUN_BYTES).map(|bytes| {
+        let runs = runs.as_chunks::<PEER_RUN_BYTES>().0.iter().map(|bytes| {
             let run = PeerRun {
                 node: u64_at(bytes, 0),
                 incarnation: u64_at(bytes, 8),

@@ -212,6 +212,6 @@ fn is_resting(status: &Value) -> bool {
 }
 
 fn field<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
-    let mut pairs = map.as_slice()?.chunks_exact(2);
+    let mut pairs = map.as_slice()?.as_chunks::<2>().0.iter();
     Some(&pairs.find(|pair| pair[0].as_bytes() == Some(name.as_bytes()))?[1])
 }

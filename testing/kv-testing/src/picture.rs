@@ -86,12 +86,16 @@ fn value(key: &[u8], details: Details, ask: &mut impl FnMut(&[&[u8]]) -> Value) 
             let pairs = texts(&ask(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]));
             // Versions of Redis print scores differently, and some drop the sign of zero.
             let score = |text: &str| text.parse::<f64>().map(|score| score + 0.0);
-            let pairs = pairs.chunks_exact(2).map(|it| (&it[0], score(&it[1])));
+            let pairs = pairs
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .map(|it| (&it[0], score(&it[1])));
             format!("{:?}", Vec::from_iter(pairs))
         }
         "hash" => {
             let all = ask(&[b"HGETALL", key]);
-            let (pairs, mut times) = (items(&all).chunks_exact(2), Vec::new());
+            let (pairs, mut times) = (items(&all).as_chunks::<2>().0.iter(), Vec::new());
             if details.has_field_times {
                 let count = pairs.len().to_string();
                 let mut question = vec![&b"HPEXPIRETIME"[..], key, b"FIELDS", count.as_bytes()];
@@ -117,7 +121,7 @@ fn value(key: &[u8], details: Details, ask: &mut impl FnMut(&[&[u8]]) -> Value) 
 
 /// Shows a stream, a group or a consumer.
 fn stream(info: &Value, details: Details) -> String {
-    let field = |pair: &[Value]| {
+    let field = |pair: &[Value; 2]| {
         let (name, parts) = (text(&pair[0]), items(&pair[1]).iter());
         let value = match name.as_str() {
             "groups" | "consumers" => {
@@ -132,7 +136,12 @@ fn stream(info: &Value, details: Details) -> String {
             || (details.has_entries_read && name == "entries-read");
         is_compared.then(|| format!("{name}=({value}) "))
     };
-    items(info).chunks_exact(2).filter_map(field).collect()
+    items(info)
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .filter_map(field)
+        .collect()
 }
 
 /// Shows a pending entry. Its time and its count come last.

@@ -162,7 +162,7 @@ impl Generator<'_> {
         }
         let same = (self.below(3) == 0).then(|| self.below(usize::MAX) as u64);
         for round in 0..self.run_length {
-            self.run = Some(Run { round, same }).filter(|_| self.run_length > 2);
+            self.run = (self.run_length > 2).then_some(Run { round, same });
             self.state = same.unwrap_or(self.state);
             let sequence = self.pick(sequences);
             self.sequence(sequence);

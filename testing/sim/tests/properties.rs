@@ -79,7 +79,7 @@ fn names_in(source: &str) -> Vec<String> {
         .replace(r#"'"'"#, "");
     let parts = Vec::from_iter(code.split('"'));
     let (mut before, mut names) = (String::new(), Vec::new());
-    for pair in parts.chunks_exact(2) {
+    for pair in parts.as_chunks::<2>().0 {
         before.extend(pair[0].split_whitespace());
         let statement = before.rsplit(';').next().unwrap();
         let is_name = LEADS.iter().any(|it| before.ends_with(it))

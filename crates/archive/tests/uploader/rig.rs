@@ -325,7 +325,7 @@ impl Cluster {
             let last = Position::of(self.entry(view.applied));
             let node = &mut self.nodes[at];
             node.snapshots_asked += 1;
-            node.snapshot = Some(last).filter(|_| !node.snapshots_fail);
+            node.snapshot = (!node.snapshots_fail).then_some(last);
         }
         if let Some(report) = needs.report.filter(|_| is_connected) {
             for node in self.nodes.iter_mut().filter(|it| it.role == Role::Follower) {

@@ -62,6 +62,7 @@ impl Variables {
     pub(super) fn build(&self, bucket: &str, connect: Duration) -> Result<AmazonS3, Problem> {
         self.check_credentials()?;
         // reqwest takes the provider of the process. An error means that one is installed already.
+        #[expect(deprecated, reason = "the rest of the program uses ring too")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let retry = RetryConfig {
             max_retries: 0,

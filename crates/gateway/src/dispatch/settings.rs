@@ -32,7 +32,7 @@ impl Node<'_> {
         let shared = pairs
             .chunks(2)
             .filter(|pair| Setting::named(pair[0]).is_some());
-        let mut write = Request::from_slice(&[b"QUORATE", b"SET"]);
+        let mut write = Request::inline([b"QUORATE", b"SET"]);
         write.extend(shared.flatten().copied());
         if write.len() == 2
             || (write.len() < args.len() && self.connection(client).multi().is_some())

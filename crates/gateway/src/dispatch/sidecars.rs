@@ -164,7 +164,7 @@ impl Node<'_> {
             return Some(self.tell_state(client, run));
         }
         let number = |it: &&[u8]| str::from_utf8(it).ok()?.parse::<u64>().ok();
-        let numbers: Option<smallvec::SmallVec<[u64; 3]>> = args[1..].iter().map(number).collect();
+        let numbers: Option<smallvec::SmallVec<u64, 3>> = args[1..].iter().map(number).collect();
         let numbers = numbers?;
         if let [number] = numbers[..]
             && [words::LINK, words::UNTIL].contains(&args[0])
@@ -233,7 +233,7 @@ impl Node<'_> {
             }
             (words::REPLAY, &[index, ordinal, skipped]) if attachment.is_held => {
                 let is_own = index > Store::opening_index(attachment.session);
-                let from = Some(Position { index, ordinal }).filter(|_| is_own);
+                let from = is_own.then_some(Position { index, ordinal });
                 return Some(self.replay_messages(client, from, skipped));
             }
             _ => return None,

@@ -116,7 +116,7 @@ impl<'a> Reporter<'a> {
                 }
             }
             let (connections, now) = (&mut gateway.connections, gateway.now);
-            let shown = Some(client).filter(|_| !has_missed && command.id != SHARD_LOAN.id);
+            let shown = (!has_missed && command.id != SHARD_LOAN.id).then_some(client);
             (gateway.watchers).after_command(connections, now, shown, &command.args, store);
         }
         if gateway.audit.is_on() && gateway.audit.is_own_batch() && !has_missed {

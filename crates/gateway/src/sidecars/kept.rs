@@ -6,7 +6,7 @@ use group::entry::batch::Numbered;
 use kv::{ClientSession, RequestId};
 use smallvec::SmallVec;
 
-type Reply = SmallVec<[u8; 24]>;
+type Reply = SmallVec<u8, 24>;
 
 /// The size of a kept reply, without its bytes.
 const REPLY_BYTES: usize = size_of::<(u64, Option<Reply>)>();
@@ -82,7 +82,7 @@ impl KeptReplies {
     pub(crate) fn keep(&mut self, id: RequestId, user: u64, reply: Option<&[u8]>) {
         let kept = self.sessions.entry(id.session);
         let kept = kept.or_insert_with(|| Kept::new(user, id.number - 1));
-        let reply = (id.number, reply.map(Reply::from_slice));
+        let reply = (id.number, reply.map(Reply::from));
         let bytes = size(&reply);
         kept.replies.push_back(reply);
         (kept.bytes, self.bytes) = (kept.bytes + bytes, self.bytes + bytes);

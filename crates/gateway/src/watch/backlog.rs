@@ -39,7 +39,7 @@ pub(crate) struct Item {
     pub(crate) position: Position,
     source: Source,
     /// The channel and the text of a message, or the key of an event.
-    bytes: SmallVec<[u8; 48]>,
+    bytes: SmallVec<u8, 48>,
 }
 
 #[derive(Debug)]
@@ -150,7 +150,7 @@ impl Backlog {
             return Some(position);
         }
         let mut bytes = SmallVec::with_capacity(length);
-        parts.iter().for_each(|it| bytes.extend_from_slice(it));
+        parts.iter().for_each(|it| bytes.extend_from_slice_copy(it));
         ring.bytes += size(length);
         ring.items.push_back(Item {
             position,

@@ -38,7 +38,7 @@ pub(crate) struct Tracking {
     /// The clients whose connection has a [`Tracker`].
     clients: BTreeSet<ClientId>,
     /// The readers of each key, sorted. Clients that stop tracking are removed lazily.
-    readers: BTreeMap<Bytes, SmallVec<[ClientId; 2]>>,
+    readers: BTreeMap<Bytes, SmallVec<ClientId, 2>>,
     /// The total length of those lists.
     reader_count: usize,
     /// The total length of those keys.

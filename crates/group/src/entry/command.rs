@@ -7,7 +7,7 @@ use kv::CommandId;
 use smallvec::SmallVec;
 
 /// Arguments of a command, borrowed from the buffer it is encoded in.
-pub(crate) type Args<'a> = SmallVec<[&'a [u8]; 8]>;
+pub(crate) type Args<'a> = SmallVec<&'a [u8], 8>;
 
 /// A command read back from its encoding.
 #[derive(Debug)]

@@ -103,7 +103,7 @@ pub(super) fn parse(
     level: u32,
 ) -> Result<Vec<(&'static Setting, u64, bool)>, Vec<u8>> {
     let mut changes: Vec<(&Setting, u64, bool)> = Vec::new();
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let configured = pair[0].strip_prefix(CONFIGURED_PREFIX.as_bytes());
         let Some(setting) = Setting::named(configured.unwrap_or(pair[0])) else {
             let before = &b"ERR Unknown option or number of arguments for CONFIG SET - '"[..];

@@ -166,7 +166,7 @@ pub(super) fn set_login(
 /// Returns the names and the stored values of [`LOGIN_SETTINGS`]. The error is the reply.
 pub(super) fn parse_login<'a>(pairs: &[&'a [u8]]) -> Result<Vec<(String, &'a [u8])>, Vec<u8>> {
     let mut changes = Vec::new();
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let name = String::from_utf8_lossy(pair[0]).to_ascii_lowercase();
         let value = match (name.as_str(), pair[1]) {
             ("tls-replication", word) if word.eq_ignore_ascii_case(b"yes") => Ok(&b"yes"[..]),

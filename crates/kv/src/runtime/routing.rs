@@ -184,9 +184,9 @@ impl Need {
 /// The data of an operation that may use any keys. It lacks those that a script or a pattern of SORT computes.
 #[derive(Debug, Default)]
 pub struct Reach<'a> {
-    keys: SmallVec<[&'a [u8]; 4]>,
+    keys: SmallVec<&'a [u8], 4>,
     /// The access of each of those.
-    accesses: SmallVec<[Access; 4]>,
+    accesses: SmallVec<Access, 4>,
     /// The keys that earlier commands delete. Those of the last command are still only a range of `keys`.
     deleted: (BTreeSet<&'a [u8]>, Range<usize>),
     /// True if a full store would refuse one of its commands.
@@ -237,8 +237,9 @@ impl<'a> Reach<'a> {
             }
             (Err(Refusal::TwoDatabases), rule @ (Rule::MoveToDatabase | Rule::CopyToDatabase)) => {
                 // The last option DB decides, so either key of COPY may be in database 0.
-                self.keys
-                    .extend_from_slice(&args[1..2 + usize::from(rule == Rule::CopyToDatabase)]);
+                self.keys.extend_from_slice_copy(
+                    &args[1..2 + usize::from(rule == Rule::CopyToDatabase)],
+                );
                 self.accesses.resize(self.keys.len(), Access::WRITE);
                 self.needs_first = true;
             }
@@ -372,7 +373,7 @@ fn slot_of_keys(spec: &CommandSpec, args: &[&[u8]]) -> Result<Need, Refusal> {
 
 /// Returns a command's keys. The key specifications of some commands miss keys, or take other arguments
 /// for keys. A command with malformed arguments fails before it uses any key.
-fn keys_of<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> SmallVec<[&'a [u8]; 4]> {
+fn keys_of<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> SmallVec<&'a [u8], 4> {
     match spec.shard_rule {
         Rule::Sort => {
             let destinations = sort_options(args).filter(|(is_pattern, _)| !is_pattern);
@@ -390,7 +391,7 @@ fn keys_of<'a>(spec: &CommandSpec, args: &[&'a [u8]]) -> SmallVec<[&'a [u8]; 4]>
             let keys = StreamRequest::parse_of_group(args).map_or(&[][..], |(it, _)| it.keys);
             // The request borrows the list, and the keys must outlive that.
             let first = args.len() - 2 * keys.len();
-            SmallVec::from_slice(&args[first..first + keys.len()])
+            SmallVec::from(&args[first..first + keys.len()])
         }
         _ => specified_keys(spec, args).map(|(key, _)| key).collect(),
     }
@@ -410,10 +411,10 @@ fn specified_keys<'a>(
 
 /// Returns the pattern of KEYS or SCAN.
 fn pattern_of<'a>(rule: Rule, args: &[&'a [u8]]) -> &'a [u8] {
-    let is_match = |option: &&[&[u8]]| option[0].eq_ignore_ascii_case(b"match");
+    let is_match = |option: &&[&[u8]; 2]| option[0].eq_ignore_ascii_case(b"match");
     match rule {
         Rule::KeyList => args[1],
-        _ => (args[2..].chunks_exact(2).rfind(is_match)).map_or(b"*", |option| option[1]),
+        _ => (args[2..].as_chunks::<2>().0.iter().rfind(is_match)).map_or(b"*", |option| option[1]),
     }
 }
 

@@ -21,7 +21,7 @@ const STORE_KEYS_MIN: usize = if buggify::ENABLED { 4 } else { 4_096 };
 #[must_use]
 pub struct Prefetch<'a> {
     state: &'a State,
-    probes: SmallVec<[Probe<'a>; GROUP_KEYS]>,
+    probes: SmallVec<Probe<'a>, GROUP_KEYS>,
     /// Set if the first command waits for the disk. The others then request their bales, so that the reads overlap.
     bale_bytes: Option<usize>,
     /// The keys and the commands without keys that were added.

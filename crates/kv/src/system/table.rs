@@ -22,7 +22,7 @@ pub(crate) struct Table<S, K: ?Sized, V: ?Sized> {
 pub(crate) struct System<'a>(&'a Database);
 
 /// The name of a record in the system database.
-type Name = SmallVec<[u8; 48]>;
+type Name = SmallVec<u8, 48>;
 
 impl<S, K: TableKey + ?Sized, V: TableValue + ?Sized> Table<S, K, V> {
     pub(super) const fn new(prefix: &'static str) -> Self {
@@ -63,7 +63,7 @@ impl<S, K: TableKey + ?Sized, V: TableValue + ?Sized> Table<S, K, V> {
     }
 
     pub(crate) fn name(&self, key: &K) -> Name {
-        let mut name = Name::from_slice(self.prefix.as_bytes());
+        let mut name = Name::from(self.prefix.as_bytes());
         key.append_to(&mut name);
         name
     }
@@ -104,20 +104,20 @@ impl TableKey for () {
 
 impl TableKey for [u8] {
     fn append_to(&self, name: &mut Name) {
-        name.extend_from_slice(self);
+        name.extend_from_slice_copy(self);
     }
 }
 
 impl TableKey for WaitId {
     fn append_to(&self, name: &mut Name) {
-        name.extend_from_slice(&self.0.to_be_bytes());
+        name.extend_from_slice_copy(&self.0.to_be_bytes());
     }
 }
 
 /// A node's id or an index, in decimal digits.
 impl TableKey for u64 {
     fn append_to(&self, name: &mut Name) {
-        name.extend_from_slice(itoa::Buffer::new().format(*self).as_bytes());
+        name.extend_from_slice_copy(itoa::Buffer::new().format(*self).as_bytes());
     }
 }
 

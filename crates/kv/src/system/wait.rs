@@ -43,7 +43,7 @@ pub(crate) struct Record<'a> {
     pub(crate) hears_of_loss: bool,
     pub(crate) database: u8,
     pub(crate) command_id: u16,
-    pub(crate) args: SmallVec<[&'a [u8]; 8]>,
+    pub(crate) args: SmallVec<&'a [u8], 8>,
     /// The arguments that are the keys to wait for.
     pub(crate) keys: Range<usize>,
     /// The elements that were taken for the client.

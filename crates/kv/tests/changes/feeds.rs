@@ -122,7 +122,7 @@ impl Run {
         let entries = read(store, 0, &[b"XRANGE", b"all", &start, b"+"]);
         let (position, mut is_whole) = (store.applied().to_string(), true);
         for entry in items(&entries) {
-            let pairs = items(&items(entry)[1]).chunks_exact(2);
+            let pairs = items(&items(entry)[1]).as_chunks::<2>().0.iter();
             let fields = BTreeMap::from_iter(pairs.map(|it| (text(&it[0]), bytes(&it[1]))));
             (self.last_id, self.read_count) = (bytes(&items(entry)[0]), self.read_count + 1);
             let number = format!("-{}", self.read_count);

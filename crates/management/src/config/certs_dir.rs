@@ -13,7 +13,7 @@ impl Config {
         };
         let origin = self.origin("certs-dir").clone();
         // A node that joins has no id yet.
-        let id = Some(self.node_id).filter(|_| *self.origin("node-id") != Origin::Default);
+        let id = (*self.origin("node-id") != Origin::Default).then_some(self.node_id);
         let name = node_name(&dir, id).map_err(|expected| Problem::BadValue {
             key: "certs-dir",
             value: dir.display().to_string(),

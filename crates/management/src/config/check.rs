@@ -21,7 +21,7 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
     if errors.is_empty() {
         errors = check_order(config);
     }
-    let settings = Config::settings().iter();
+    let settings = Config::rows().iter();
     errors.extend(settings.filter_map(|it| check_needs(it, config).err()));
     let checks = [
         check_cluster(config),
@@ -39,7 +39,7 @@ pub(super) fn check(config: &Config) -> Vec<ConfigError> {
 
 /// Returns the values that are out of range.
 pub(super) fn check_ranges(config: &Config) -> Vec<ConfigError> {
-    let of_rows = Config::settings().iter().filter_map(|setting| {
+    let of_rows = Config::rows().iter().filter_map(|setting| {
         let bounds = (setting.violated_range)(config)?.map(String::from);
         Some((setting.key, setting.text(config)?, bounds))
     });

@@ -88,7 +88,7 @@ impl Setting {
 impl Config {
     /// Returns the settings of the cluster that have a value here.
     pub fn cluster_settings(&self) -> Vec<ClusterSetting> {
-        let values = Config::settings().iter().filter_map(|setting| {
+        let values = Config::rows().iter().filter_map(|setting| {
             let value = setting.cluster_setting(&setting.text(self)?);
             value.expect("the loader has checked the value")
         });

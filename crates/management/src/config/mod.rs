@@ -551,7 +551,7 @@ impl Config {
             "sentinel-password" => self.sentinel_password != other.sentinel_password,
             _ => (setting.read)(self) != (setting.read)(other),
         };
-        let settings = Config::settings().iter().filter(differs);
+        let settings = Config::rows().iter().filter(differs);
         settings.map(|setting| setting.key).collect()
     }
 
@@ -563,7 +563,7 @@ impl Config {
 
     /// Returns the settings with a mark.
     pub fn marked(mark: Mark) -> impl Iterator<Item = &'static Setting> {
-        Config::settings().iter().filter(move |it| it.has(mark))
+        Config::rows().iter().filter(move |it| it.has(mark))
     }
 
     /// The members of the cluster. A node without `cluster` is the only member of its own.

@@ -10,7 +10,7 @@ pub(super) fn to_toml(config: &Config) -> String {
         "# The effective settings and their sources. In order of priority, the sources are\n\
          # flags, environment, configuration file, defaults. This is a configuration file itself.\n",
     );
-    for setting in Config::settings() {
+    for setting in Config::rows() {
         let origin = config.origin(setting.key);
         if setting.has(Mark::Hidden) && *origin == Origin::Default {
             continue;

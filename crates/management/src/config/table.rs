@@ -180,7 +180,7 @@ macro_rules! settings {
 
         impl $table {
             /// Every setting, in the order in which help and `--print-config` show them.
-            pub fn settings() -> &'static [$crate::config::table::Row<Self>] {
+            pub fn rows() -> &'static [$crate::config::table::Row<Self>] {
                 <Self as $crate::config::table::Table>::ROWS
             }
 

@@ -53,7 +53,7 @@ fn refusal(result: Result<Config, ConfigError>) -> String {
 #[test]
 fn names_are_stated_once() {
     let fields = format!("{:?}", Config::default());
-    for key in Config::settings().iter().map(|it| it.key) {
+    for key in Config::rows().iter().map(|it| it.key) {
         let field = format!(" {}: ", key.replace('-', "_"));
         assert!(fields.contains(&field), "{key}");
     }
@@ -67,7 +67,7 @@ fn names_are_stated_once() {
 
 #[test]
 fn the_marks_name_settings_that_exist() {
-    for setting in Config::settings() {
+    for setting in Config::rows() {
         for mark in setting.marks {
             match mark {
                 Mark::Needs(other) => assert!(Setting::by_key(other).is_some(), "{other}"),
@@ -733,7 +733,7 @@ fn a_node_on_all_addresses_tells_clients_the_host_that_its_peers_use() {
 fn the_page_of_settings_is_current() {
     const MARK: &str = "<!-- generated: QUORATE_REWRITE=1 cargo test -p quorate-management --lib the_page_of_settings -->\n";
     let mut table = String::from("\n| setting | value | default | meaning |\n|---|---|---|---|\n");
-    for setting in Config::settings().iter().filter(|it| !it.has(Mark::Hidden)) {
+    for setting in Config::rows().iter().filter(|it| !it.has(Mark::Hidden)) {
         let key = format!("`{}`", setting.key);
         let value = format!("`{}`", setting.value_name);
         let cells = [&key, &value, setting.default, &setting.help()];

@@ -11,7 +11,7 @@ pub(crate) fn answered(reply: &Value, charter: Charter, peer_addr: &str) -> Opti
     let text = |value: &Value| Some(String::from_utf8_lossy(value.as_bytes()?).into_owned());
     let node = u64::try_from(id.as_integer()?).ok()?;
     let mut addresses = vec![(node, peer_addr.to_owned())];
-    for pair in members.as_slice()?.chunks_exact(2) {
+    for pair in members.as_slice()?.as_chunks::<2>().0 {
         let id = u64::try_from(pair[0].as_integer()?).ok()?;
         addresses.push((id, text(&pair[1])?));
     }

@@ -34,7 +34,7 @@ impl Authority {
         let mut all = Certificate::read_all(&cert).map_err(fault_of(&cert))?;
         let private = server::pem_key(&key).map_err(fault_of(&key))?;
         let signer = KeyPair::try_from(&private).map_err(fault_of(&key))?;
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = server::crypto_provider();
         // The file may hold further authorities, and the key tells which one is meant.
         let place = all.iter().position(|(it, _)| {
             CertifiedKey::from_der(vec![it.der.clone()], private.clone_key(), &provider).is_ok()

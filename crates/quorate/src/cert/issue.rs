@@ -89,7 +89,7 @@ pub(super) fn with_names(
 /// Returns 128 random bits as hexadecimal digits, which need no quoting in a URL or a shell.
 pub(crate) fn password() -> Result<String, Failure> {
     let mut bytes = [0; 16];
-    let random = rustls::crypto::ring::default_provider().secure_random;
+    let random = server::crypto_provider().secure_random;
     random
         .fill(&mut bytes)
         .map_err(|_| Failure::running("cannot get random bytes for a password"))?;

@@ -98,7 +98,7 @@ impl Conversion {
 
     pub(super) fn to_toml(&self) -> String {
         let mut text = format!("{HEADER}\n");
-        for setting in Config::settings() {
+        for setting in Config::rows() {
             let Some((value, places)) = self.settings.get(setting.key) else {
                 continue;
             };

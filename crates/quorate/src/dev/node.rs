@@ -153,7 +153,7 @@ fn command(plan: &NodePlan, output: File, errors: File) -> Command {
         .stderr(errors)
         .process_group(0)
         .env_remove("QUORATE_CONFIG");
-    for name in Config::settings().iter().flat_map(Setting::names) {
+    for name in Config::rows().iter().flat_map(Setting::names) {
         let variable = Setting::variable_of(name);
         if exposure::inherited(&variable).is_none() {
             command.env_remove(variable);

@@ -150,7 +150,7 @@ impl Watch {
                     watched.is_reported_dead = false;
                 }
                 Err(failure) => {
-                    failure.report();
+                    _ = failure.report();
                     watched.restart_at = Some(Instant::now() + watched.restart_delay);
                 }
             }

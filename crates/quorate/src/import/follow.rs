@@ -254,7 +254,7 @@ fn report(
     json["users"] = user_count.into();
     json["following"] = pause.is_none().into();
     json["pause_ms"] = pause.map(|pause| pause.as_millis() as u64).into();
-    arguments.format.print(lines.join("\n"), json)?;
+    _ = arguments.format.print(lines.join("\n"), json)?;
     match comparison.is_equal() {
         true => Ok(ExitCode::SUCCESS),
         false => Err(Failure::running(

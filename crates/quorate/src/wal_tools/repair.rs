@@ -39,7 +39,7 @@ pub(super) fn run(dir: &Path, from: &Path, format: Format) -> Result<ExitCode, F
     let is_usable = !matches!(covered, Cover::Lacking(_));
     let text = format!("{}: entries copied: {entries}; {verdict}", dir.display());
     let json = json!({"usable": is_usable, "entries": entries, "snapshot": snapshot, "text": text});
-    format.print(&text, json)?;
+    _ = format.print(&text, json)?;
     Ok(ExitCode::from(u8::from(!is_usable)))
 }
 

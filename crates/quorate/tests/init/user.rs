@@ -42,9 +42,7 @@ impl Setup {
             plan = plan.set(key, settings[key].as_str().expect("a text"));
         }
         // The harness sends no password while it starts the nodes.
-        let others = Config::settings()
-            .iter()
-            .filter(|it| it.key != "requirepass");
+        let others = Config::rows().iter().filter(|it| it.key != "requirepass");
         for setting in others.filter(|it| it.is_secret()) {
             plan = plan.set(setting.key, SECRET);
         }
@@ -179,7 +177,7 @@ fn no_command_does_so_through_the_relay() {
 
 #[test]
 fn every_setting_that_looks_like_a_secret_is_marked_as_one() {
-    for setting in Config::settings() {
+    for setting in Config::rows() {
         let words = ["pass", "secret", "token", "credential"];
         let is_suspect =
             words.iter().any(|it| setting.key.contains(it)) || setting.value_name == "PASSWORD";

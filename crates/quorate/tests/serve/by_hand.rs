@@ -30,7 +30,7 @@ fn a_tilde_is_the_home_directory_in_every_path() {
     let (here, home) = (directory.path(), directory.path().join("home"));
     assert_eq!(run(here, "cert --dir=~/certs").code, 0);
     let write = |name: &str, text: &str| fs::write(home.join(name), text).expect("written");
-    let paths = server::Config::settings().iter();
+    let paths = server::Config::rows().iter();
     let paths = paths.filter(|it| ["FILE", "DIR", "PATH"].contains(&it.value_name));
     let keys: Vec<&str> = paths.map(|setting| setting.key).collect();
     let mut settings = "max-clients-file = '~/count'\n".to_owned();

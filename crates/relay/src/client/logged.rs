@@ -213,7 +213,7 @@ impl<K: Copy + Ord> Client<K> {
 /// Appends an encoded request as a command of a batch.
 #[inline]
 fn push_request(records: &mut Vec<u8>, request: &[u8], database: u8) {
-    let args: SmallVec<[&[u8]; 8]> = replies::arguments(request).collect();
+    let args: SmallVec<&[u8], 8> = replies::arguments(request).collect();
     // Every replica refuses an id that no command has.
     let id = kv::lookup_request(&args).map_or(CommandId(CommandId::LIMIT), |spec| spec.id);
     push_command(records, id, database, args.iter().copied());

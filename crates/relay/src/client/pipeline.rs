@@ -40,7 +40,7 @@ pub(super) struct Counts {
     asking: usize,
     pub(super) bounced: usize,
     /// The parts in flight on each path that has any, in the order of the paths.
-    sent: SmallVec<[(Path, usize); 2]>,
+    sent: SmallVec<(Path, usize), 2>,
     /// The parts of writes that are not done.
     pub(super) open_writes: usize,
     pub(super) request_bytes: usize,
@@ -75,10 +75,7 @@ impl Pipeline {
     }
 
     /// Gives the oldest job other parts, and returns those that it had. No connection may wait for one of those.
-    pub(super) fn replace_first_parts(
-        &mut self,
-        parts: SmallVec<[Part; 1]>,
-    ) -> SmallVec<[Part; 1]> {
+    pub(super) fn replace_first_parts(&mut self, parts: SmallVec<Part, 1>) -> SmallVec<Part, 1> {
         let mut job = self.jobs.pop_front().expect("the client has a job");
         self.counts.add_job(&job, -1);
         let old = std::mem::replace(&mut job.parts, parts);

@@ -54,7 +54,7 @@ struct Held {
     later_replies: Vec<u8>,
     owes: bool,
     /// The returns without which the job's write is uncertain.
-    pairs: SmallVec<[Pair; 1]>,
+    pairs: SmallVec<Pair, 1>,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +102,7 @@ impl<K: Copy + Ord> Client<K> {
         job: &mut Job,
         reply: &[u8],
     ) -> bool {
-        let mut pairs = SmallVec::<[Pair; 1]>::new();
+        let mut pairs = SmallVec::<Pair, 1>::new();
         let spans = job.parts.iter_mut().filter_map(|it| it.span.as_deref_mut());
         let is_write = job.is_write;
         for span in

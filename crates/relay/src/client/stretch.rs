@@ -45,7 +45,7 @@ pub(super) struct Stretch {
     is_due: bool,
     rests_until_us: u64,
     /// The shards whose lanes have answered this pipeline.
-    answered: SmallVec<[ShardId; 4]>,
+    answered: SmallVec<ShardId, 4>,
     /// The requests of this pipeline that have found their keys at a lower borrower.
     contested_count: usize,
     /// True if this pipeline has brought a PUBLISH to the relay.

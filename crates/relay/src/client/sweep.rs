@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use kv::{CommandSpec, key_hash};
 use shards::ShardId;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::channel::{Control, Place};
 use crate::job::{Part, Stage, Target};
@@ -40,7 +40,7 @@ pub(super) struct Sweeps {
 struct Sweep {
     /// The part of the oldest job.
     own: Part,
-    shards: SmallVec<[ShardId; 4]>,
+    shards: SmallVec<ShardId, 4>,
     /// The index of each read's shard, and the hash of its key.
     reads: Vec<(usize, u32)>,
     /// The replies that wait for their confirmation. It is empty in the first round.
@@ -93,7 +93,7 @@ impl<K: Copy + Ord> Client<K> {
         if !(shards.iter()).all(|it| self.connect(shared, place, *it).is_some()) {
             return false;
         }
-        let mut parts = SmallVec::<[Part; 1]>::from_iter(shards.iter().map(|it| Part {
+        let mut parts = SmallVec::<Part, 1>::from_iter(shards.iter().map(|it| Part {
             reply_count: 0,
             ..Part::of_request(Target::Shard(*it), Vec::new())
         }));
@@ -171,9 +171,9 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         shared: &Shared<K>,
         now_us: u64,
-    ) -> (SmallVec<[ShardId; 4]>, Vec<(usize, u32)>) {
+    ) -> (SmallVec<ShardId, 4>, Vec<(usize, u32)>) {
         let count_max = (self.sweeps.count_max).min(REPLY_BYTES / self.sweeps.reply_bytes.max(1));
-        let (mut shards, mut reads) = (SmallVec::<[ShardId; 4]>::new(), Vec::new());
+        let (mut shards, mut reads) = (SmallVec::<ShardId, 4>::new(), Vec::new());
         for job in 0..count_max.min(self.jobs.len()) {
             let (Some(hash), at) = (self.jobs[job].read_hash, (job, 0)) else {
                 break;
@@ -213,7 +213,7 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Gives the first jobs the replies of a sweep, and lets the others go on.
     fn end_sweep(&mut self, sweep: Sweep, count_max: usize) {
-        self.jobs.replace_first_parts(smallvec![sweep.own]);
+        self.jobs.replace_first_parts(SmallVec::from([sweep.own]));
         for (job, reply) in sweep.replies.into_iter().enumerate() {
             self.jobs.finish((job, 0), reply);
         }

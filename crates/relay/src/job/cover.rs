@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes};
 use kv::{CommandSpec, CoverNote, Extent, ShardRule as Rule, key_slot};
 use resp::{Encoder, Protocol, parse_i64};
 use shards::{SLOT_COUNT, ShardId, SlotRange, SlotSet, State};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::channel::Control;
 use crate::replies::{self, body, contents, is_error};
@@ -109,10 +109,10 @@ impl Cover {
     }
 
     /// Returns no parts if only the keys remain to be sorted out.
-    pub(crate) fn next_round(&self, places: (&Routes, &State)) -> SmallVec<[Part; 1]> {
+    pub(crate) fn next_round(&self, places: (&Routes, &State)) -> SmallVec<Part, 1> {
         let mut parts = match self.command {
             Command::Scan(cursor) if !self.coverage.has_slots() => {
-                smallvec![self.page_part(cursor, places.0)]
+                SmallVec::from([self.page_part(cursor, places.0)])
             }
             _ => self.coverage.round(places, &self.args),
         };

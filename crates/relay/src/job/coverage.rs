@@ -75,7 +75,7 @@ impl Coverage {
         &self,
         (routes, state): (&Routes, &State),
         args: &[Vec<u8>],
-    ) -> SmallVec<[Part; 1]> {
+    ) -> SmallVec<Part, 1> {
         if self.has_slots() && !self.keys.is_empty() {
             let keys = || Extent::Keys(self.keys.iter().cloned().collect());
             // A drained shard has no loans, and may have retired already.

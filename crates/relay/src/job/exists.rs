@@ -62,7 +62,7 @@ impl Exists {
         Some(self.reply(scripts))
     }
 
-    pub(crate) fn next_round(&self) -> SmallVec<[Part; 1]> {
+    pub(crate) fn next_round(&self) -> SmallVec<Part, 1> {
         let show = |(digest, shard): (&ScriptDigest, &ShardId)| {
             Part::new(Target::Shard(*shard), &[MARKED_SCRIPT, b"SHOW", digest])
         };

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use kv::{Extent, Share};
 use shards::{ShardId, SlotRange, State};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::replies::{self, contents};
 use crate::routes::Routes;
@@ -43,10 +43,10 @@ impl Gather {
         self.shares.iter().map(|(_, share)| share.len()).sum()
     }
 
-    pub(crate) fn next_round(&self, places: (&Routes, &State)) -> SmallVec<[Part; 1]> {
+    pub(crate) fn next_round(&self, places: (&Routes, &State)) -> SmallVec<Part, 1> {
         let all = || Extent::Slots(SlotRange::ALL.into());
         match self.is_of_first {
-            true => smallvec![Part::wanting(ShardId::FIRST, all(), &self.args)],
+            true => SmallVec::from([Part::wanting(ShardId::FIRST, all(), &self.args)]),
             false => self.coverage.round(places, &self.args),
         }
     }

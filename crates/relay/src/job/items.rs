@@ -134,7 +134,7 @@ impl Items {
     pub(super) fn divide(
         &self,
         targets: impl Iterator<Item = Target>,
-    ) -> (Vec<usize>, SmallVec<[Part; 1]>) {
+    ) -> (Vec<usize>, SmallVec<Part, 1>) {
         let (mut indexes, mut sizes) = (BTreeMap::new(), Vec::new());
         let mut order = Vec::with_capacity(self.items.len());
         for (item, target) in self.items.iter().zip(targets) {
@@ -147,7 +147,7 @@ impl Items {
             order.push(index);
         }
         let parts = sizes.into_iter().map(|it| self.begin_part(it));
-        let mut parts = SmallVec::<[Part; 1]>::from_iter(parts);
+        let mut parts = SmallVec::<Part, 1>::from_iter(parts);
         for (item, index) in self.items.iter().zip(&order) {
             (parts[*index].request).extend_from_slice(&self.bytes[item.encoded.clone()]);
         }

@@ -17,7 +17,7 @@ use kv::key_hash;
 use kv::routing::Misses;
 use resp::Protocol;
 use shards::ShardId;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::channel::Control;
 use crate::lent::LentKeys;
@@ -50,7 +50,7 @@ pub(crate) struct JointRead {
     pub(crate) miss_count: u32,
 }
 
-type Replies = SmallVec<[Vec<u8>; 1]>;
+type Replies = SmallVec<Vec<u8>, 1>;
 
 #[derive(Debug)]
 struct Read {
@@ -59,7 +59,7 @@ struct Read {
     borrowers: Vec<Option<ShardId>>,
     /// The request of each item in the first round, and the job's part that has each of those requests.
     order: Vec<usize>,
-    parts: SmallVec<[usize; 8]>,
+    parts: SmallVec<usize, 8>,
 }
 
 /// The step that follows a round.
@@ -67,7 +67,7 @@ struct Read {
 pub(crate) enum Next {
     /// The oldest reads are answered.
     Replies(Replies),
-    Round(SmallVec<[Part; 1]>),
+    Round(SmallVec<Part, 1>),
     /// Several reads have failed together, and fewer must begin again.
     Fewer,
     /// The oldest read becomes a job with a single part, which must get a span.
@@ -202,7 +202,7 @@ impl JointRead {
                 return self.answer(replies);
             }
             Some(_) => match join::failure(parts, false, false) {
-                Some(error) => return self.answer(smallvec![error]),
+                Some(error) => return self.answer(SmallVec::from([error])),
                 None => self.failure_count += 1,
             },
         }
@@ -230,8 +230,8 @@ impl JointRead {
         &mut self,
         (routes, lent): (&Routes, &mut LentKeys),
         now_us: u64,
-    ) -> SmallVec<[Part; 1]> {
-        let mut parts = SmallVec::<[Part; 1]>::new();
+    ) -> SmallVec<Part, 1> {
+        let mut parts = SmallVec::<Part, 1>::new();
         for read in self.reads.range_mut(..self.running_count) {
             read.parts.clear();
             for request in read.divide((routes, lent), now_us) {
@@ -257,7 +257,7 @@ impl JointRead {
                 .iter()
                 .map(|_| Vec::with_capacity(share.min(self.request_bytes))),
         );
-        let mut unread: SmallVec<[_; 8]> =
+        let mut unread: SmallVec<_, 8> =
             parts.iter().map(|it| replies::split(it.reply())).collect();
         let mut joined = Replies::new();
         for read in self.reads.range_mut(..self.running_count) {
@@ -316,7 +316,7 @@ impl Read {
         &mut self,
         (routes, lent): (&Routes, &mut LentKeys),
         now_us: u64,
-    ) -> SmallVec<[Part; 1]> {
+    ) -> SmallVec<Part, 1> {
         if self.borrowers.is_empty() {
             let guess = |(key, slot)| {
                 lent.may_have_slot(slot, now_us)

@@ -24,7 +24,7 @@ use kv::routing::Need;
 use kv::{CommandFlags, CommandSpec, Extent, Handler, ScriptDigest, ShardRule as Rule, WaitNote};
 use resp::encode_request;
 use shards::ShardId;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::replies;
 use crate::routes::Routes;
@@ -212,7 +212,7 @@ impl Kind {
         request: &[u8],
         mut database: u8,
     ) -> impl Iterator<Item = (u8, &[u8])> {
-        let mut all = SmallVec::<[&[u8]; 8]>::from_iter(replies::split(request));
+        let mut all = SmallVec::<&[u8], 8>::from_iter(replies::split(request));
         if matches!(self, Kind::Transaction { .. }) {
             all.pop();
             all.remove(0);
@@ -254,7 +254,7 @@ pub(crate) struct Job {
     pub(crate) slots: Box<[u16]>,
     pub(crate) started_us: u64,
     pub(crate) join: Join,
-    pub(crate) parts: SmallVec<[Part; 1]>,
+    pub(crate) parts: SmallVec<Part, 1>,
     /// The parts that are not done.
     pub(crate) open_count: usize,
 }
@@ -309,7 +309,7 @@ impl Job {
         }
         if matches!(need, Some(Need::Slot(_) | Need::FirstShard)) {
             let (kind, part) = (kind_of(spec, args, setting), Part::new(target, args));
-            return Job::of_command(spec, kind, (Join::Only, SmallVec::from_buf([part])));
+            return Job::of_command(spec, kind, (Join::Only, SmallVec::from([part])));
         }
         if spec.shard_rule == Rule::Broadcast {
             // Only the messages of one shard keep their order, and the client's others go to this one.
@@ -317,7 +317,7 @@ impl Job {
             return Job::of_command(
                 spec,
                 Kind::Plain,
-                (Join::Only, smallvec![Part::new(own, args)]),
+                (Join::Only, SmallVec::from([Part::new(own, args)])),
             );
         }
         let kind = match spec.shard_rule {
@@ -335,11 +335,7 @@ impl Job {
     }
 
     #[inline]
-    fn of_command(
-        spec: &CommandSpec,
-        kind: Kind,
-        (join, parts): (Join, SmallVec<[Part; 1]>),
-    ) -> Job {
+    fn of_command(spec: &CommandSpec, kind: Kind, (join, parts): (Join, SmallVec<Part, 1>)) -> Job {
         Job {
             kind,
             is_write: spec.is_write() || spec.shard_rule == Rule::Migrate,
@@ -356,7 +352,7 @@ impl Job {
             kind: Kind::Unblock,
             is_write: true,
             is_data: true,
-            ..Job::of_parts(Join::Only, smallvec![part])
+            ..Job::of_parts(Join::Only, SmallVec::from([part]))
         }
     }
 
@@ -385,7 +381,7 @@ impl Job {
     }
 
     #[inline]
-    fn of_parts(join: Join, parts: SmallVec<[Part; 1]>) -> Job {
+    fn of_parts(join: Join, parts: SmallVec<Part, 1>) -> Job {
         Job {
             kind: Kind::Plain,
             is_write: false,
@@ -446,7 +442,7 @@ impl Job {
             is_write: commands.iter().any(|(spec, _)| spec.is_write()),
             is_data: on_data().all(|(spec, _)| is_data(spec)),
             selects: on_data().count() < commands.len(),
-            ..Job::of_parts(Join::Transaction, smallvec![part])
+            ..Job::of_parts(Join::Transaction, SmallVec::from([part]))
         }
     }
 }
@@ -483,7 +479,7 @@ fn spread(
     spec: &CommandSpec,
     args: &[&[u8]],
     setting: &mut Setting<'_>,
-) -> (Join, SmallVec<[Part; 1]>) {
+) -> (Join, SmallVec<Part, 1>) {
     let Some(mut join) = Join::of_shards(spec) else {
         let cover = Box::new(Cover::new(spec, args, setting.now_us));
         let parts = cover.next_round((setting.routes, setting.state));

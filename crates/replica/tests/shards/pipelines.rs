@@ -374,7 +374,7 @@ fn compare_with_model(seed: u64) {
             expected.is_empty() || expected.len() < open_count
         });
     }
-    let is_in_order = order == "slots" || counts.chunks_exact(2).all(|it| it[0] <= it[1]);
+    let is_in_order = order == "slots" || counts.as_chunks::<2>().0.iter().all(|it| it[0] <= it[1]);
     assert!(is_in_order && counts.len() > 10, "seed {seed}: {counts:?}");
 }
 

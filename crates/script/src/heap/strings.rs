@@ -21,7 +21,7 @@ const UNLINKED_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
 struct Entry {
-    bytes: SmallVec<[u8; INLINE_BYTES]>,
+    bytes: SmallVec<u8, INLINE_BYTES>,
     /// See [`digest`].
     digest: u32,
     /// The next string of the same bucket.
@@ -91,7 +91,7 @@ impl Strings {
                         bytes.shrink_to_fit();
                         SmallVec::from_vec(bytes)
                     }
-                    other => SmallVec::from_slice(self.view(&other)),
+                    other => SmallVec::from(self.view(&other)),
                 };
                 self.insert(bytes, digest)
             }
@@ -102,7 +102,7 @@ impl Strings {
     }
 
     #[inline(always)]
-    fn insert(&mut self, bytes: SmallVec<[u8; INLINE_BYTES]>, digest: u32) -> u32 {
+    fn insert(&mut self, bytes: SmallVec<u8, INLINE_BYTES>, digest: u32) -> u32 {
         let bucket = self.bucket(digest);
         let entry = Entry {
             bytes,

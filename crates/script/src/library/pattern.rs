@@ -38,11 +38,11 @@ pub(super) enum Capture {
 pub(super) struct Search {
     /// The start of the current attempt, and of the match in the end.
     pub(super) start: usize,
-    pub(super) captures: SmallVec<[Capture; 4]>,
+    pub(super) captures: SmallVec<Capture, 4>,
     /// The characters examined so far.
     pub(super) steps: usize,
     is_anchored: bool,
-    choices: SmallVec<[Choice; 4]>,
+    choices: SmallVec<Choice, 4>,
     action: Action,
 }
 

@@ -120,7 +120,7 @@ fn convert_arguments(vm: &mut Vm, arguments: Arguments) -> Result<Option<Value>,
 
 /// The bytes of the arguments, after [`convert_arguments`].
 #[inline(always)]
-fn texts(vm: &Vm, arguments: Arguments) -> SmallVec<[&[u8]; 8]> {
+fn texts(vm: &Vm, arguments: Arguments) -> SmallVec<&[u8], 8> {
     let mut texts = SmallVec::new();
     for index in 1..=arguments.count {
         if let Value::String(text) = vm.argument(arguments, index) {

@@ -274,7 +274,7 @@ impl<'a> Hybrid<'a> {
 
     /// Adds KNN or a range to the filter's query. Returns the number of its rows that count.
     fn add_vector(&self, query: &mut Query, field: usize, shape: Shape) -> Result<usize, Error> {
-        let mut pairs = self.parameters.chunks_exact(2);
+        let mut pairs = self.parameters.as_chunks::<2>().0.iter();
         let missing = || Error::invalid(format!("No such parameter `{}`", quoted(self.parameter)));
         let vector = pairs
             .find(|it| it[0] == self.parameter)

@@ -58,7 +58,8 @@ pub(super) fn ranges(circle: Circle) -> Vec<RangeInclusive<u64>> {
     // Near a pole, the circle reaches every longitude.
     if latitude.abs() + angle >= FRAC_PI_2 || sine > 0.99 || last.saturating_sub(first) > BANDS_MAX
     {
-        return vec![key(first, 0, 0)..=key(last, CELL_MAX, LOW_MAX)];
+        let bands = key(first, 0, 0)..=key(last, CELL_MAX, LOW_MAX);
+        return vec![bands];
     }
     let width = libm::asin(sine).to_degrees() + MARGIN_DEGREES;
     let (west, east) = (circle.longitude - width, circle.longitude + width);

@@ -45,7 +45,7 @@ pub(super) enum Kind<'a> {
 pub(super) struct Term<'a> {
     /// A stem begins with [`STEM_MARK`].
     pub(super) text: Cow<'a, [u8]>,
-    pub(super) lists: SmallVec<[List<'a>; 1]>,
+    pub(super) lists: SmallVec<List<'a>, 1>,
     /// The inverse frequency, once a scorer has needed it.
     pub(super) idf: OnceCell<Option<f64>>,
 }
@@ -288,7 +288,7 @@ fn find_tags<'a>(
 
 impl<'a> Source<'a> {
     /// Returns the lists of a term.
-    fn find(self, text: &[u8], budget: &mut Budget) -> Result<SmallVec<[List<'a>; 4]>, Error> {
+    fn find(self, text: &[u8], budget: &mut Budget) -> Result<SmallVec<List<'a>, 4>, Error> {
         budget.charge(1 + self.terms.parts().len() * (LOOKUP_STEPS + text.len() / 16))?;
         let lists = SmallVec::from_iter(self.terms.find(text).map(|it| self.list(it)));
         budget.charge_bytes(2 * size_of_val(&lists[..]))?;

@@ -172,7 +172,13 @@ impl<'a> QueryOptions<'a> {
     fn sorted_parameters(&self, budget: &mut Budget) -> Result<Vec<Pair<'a>>, Error> {
         budget.charge(self.parameters.len() * SORT_STEPS)?;
         budget.charge_bytes(size_of_val(self.parameters))?;
-        let mut pairs = Vec::from_iter(self.parameters.chunks_exact(2).map(|it| (it[0], it[1])));
+        let mut pairs = Vec::from_iter(
+            self.parameters
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .map(|it| (it[0], it[1])),
+        );
         pairs.sort_unstable_by_key(|it| it.0);
         match pairs.windows(2).find(|it| it[0].0 == it[1].0) {
             Some(twins) => Err(Error::invalid(format!(

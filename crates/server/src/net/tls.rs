@@ -27,7 +27,12 @@ pub(crate) fn client(
     }
 }
 
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+/// Returns the cryptography of all TLS connections and certificates.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but the alternative is a much larger C library to build"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

@@ -185,7 +185,7 @@ impl Crew {
     fn change_seat(self: &Arc<Crew>, seat: Seat) -> Seat {
         if seat == Seat::Ordinary {
             let (order, less) = (Ordering::Relaxed, |count: usize| count.checked_sub(1));
-            match self.spare_count.fetch_update(order, order, less) {
+            match self.spare_count.try_update(order, order, less) {
                 Ok(_) => self.seats.free(),
                 Err(_) if self.add_thread() => {}
                 Err(_) => return Seat::Ordinary,

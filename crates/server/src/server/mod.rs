@@ -770,7 +770,7 @@ fn node_info(config: &Config, identity: &Identity, drawn: &Drawn, tcp_port: u16)
 
 /// The file that settings came from, if any did.
 fn config_file(config: &Config) -> String {
-    let origins = Config::settings()
+    let origins = Config::rows()
         .iter()
         .map(|setting| config.origin(setting.key));
     let mut files = origins.filter_map(|origin| match origin {

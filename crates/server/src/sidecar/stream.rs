@@ -243,7 +243,7 @@ impl Stream {
     pub(super) fn set_held(&mut self, is_held: bool) {
         // A node stops reading while its replies are unread. That link is not dead.
         if std::mem::replace(&mut self.is_held, is_held) != is_held && self.route.is_some() {
-            let limit = Some(UNACKNOWLEDGED_MAX).filter(|_| !is_held);
+            let limit = (!is_held).then_some(UNACKNOWLEDGED_MAX);
             // A broken socket fails its next read too.
             let _ = platform::limit_unacknowledged(self.transport.socket().as_fd(), limit);
         }

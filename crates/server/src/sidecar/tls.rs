@@ -217,7 +217,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, own.cert.pem()).expect("written");
         let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::net::tls::provider();
         let builder = ServerConfig::builder_with_provider(provider);
         let builder = (builder.with_safe_default_protocol_versions()).expect("versions");
         let config = (builder.with_no_client_auth()).with_single_cert(vec![own.cert.into()], key);

@@ -157,9 +157,11 @@ impl Peers {
         let is_about_this_life = addressee.partner.life == turn.state.life();
         let times = [report.figures.time_ms, turn.local.figures.time_ms];
         let heard = Heard {
-            partner: Some(addressee.partner)
-                .filter(|_| is_about_this_life)
-                .unwrap_or_default(),
+            partner: if is_about_this_life {
+                addressee.partner
+            } else {
+                Default::default()
+            },
             last_partner: addressee.partner,
             leads_since_us,
             at_us: turn.now_us,

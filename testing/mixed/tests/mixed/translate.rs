@@ -76,7 +76,7 @@ impl Translator {
         // A raft-rs follower forwards a read in the asker's name, and the asker may have become the
         // leader.
         let comes_back = envelope.from == envelope.to;
-        Ok(Some(envelope).filter(|_| !comes_back))
+        Ok((!comes_back).then_some(envelope))
     }
 
     /// Translates a message for a raft-rs node.

@@ -148,7 +148,7 @@ pub(crate) fn check_config(node: &Node, pairs: &[&[u8]]) -> Result<ConfigChange,
     }
     // Names come before values: Redis looks at all of them first.
     let mut changes = Vec::new();
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let (name, value) = (pair[0], pair[1]);
         let Some((known, parameter)) = parameters::find(name) else {
             let before = &b"ERR Unknown option or number of arguments for CONFIG SET - '"[..];

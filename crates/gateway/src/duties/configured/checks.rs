@@ -66,7 +66,7 @@ impl Refusal {
 impl Review<'_> {
     /// Returns the error for the arguments of a client's QUORATE SET. Apply judges their syntax.
     pub(crate) fn check_requested_settings(&self, args: &[&[u8]]) -> Option<String> {
-        args.get(2..)?.chunks_exact(2).find_map(|pair| {
+        args.get(2..)?.as_chunks::<2>().0.iter().find_map(|pair| {
             let name = pair[0].strip_prefix(CONFIGURED_PREFIX.as_bytes());
             let setting = Setting::named(name.unwrap_or(pair[0]))?;
             let (_, fault, remedy) = self.check_setting(setting, setting.parse(pair[1]).ok()?)?.parts();

@@ -80,7 +80,7 @@ pub(super) fn flush(context: &mut WriteContext<'_>) {
 
 /// Removes a digest. Returns true if it existed.
 fn take(digests: &mut Vec<u8>, digest: &Digest) -> bool {
-    let mut each = digests.chunks_exact(DIGEST_LENGTH);
+    let mut each = digests.as_chunks::<DIGEST_LENGTH>().0.iter();
     let place = each.position(|other| other == digest);
     if let Some(place) = place {
         digests.drain(place * DIGEST_LENGTH..(place + 1) * DIGEST_LENGTH);

@@ -64,7 +64,7 @@ pub(crate) fn prefetch(probes: &mut [Probe<'_>]) {
         probe.rank = (probe.segment).interpolate(probe.position, probe.range, Some(probe.rank));
         probe.segment.prefetch_places(probe.rank, REACH_MIN);
     }
-    let mut found = SmallVec::<[_; GROUP_KEYS]>::new();
+    let mut found = SmallVec::<_, GROUP_KEYS>::new();
     for probe in &*probes {
         let rank = probe.segment.lower_bound_near(probe.position, probe.rank);
         // A key at the right position is almost certainly the right key.

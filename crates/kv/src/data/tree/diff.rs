@@ -230,7 +230,7 @@ fn search(
 /// A tree from some index on.
 struct Rest<'a, L: Layout> {
     /// Each subtree that begins at the index, with its later siblings. The highest is first.
-    runs: SmallVec<[&'a [Child<L>]; 8]>,
+    runs: SmallVec<&'a [Child<L>], 8>,
     /// The leaf or the bale of the index. `None` at the end of the tree.
     leaf: Option<&'a Child<L>>,
     tree: &'a Tree<L>,

@@ -8,7 +8,7 @@
 //! can leave a fifth of its block unused. A list or a stream fills each leaf once, at an end. Its
 //! leaves may therefore be *wide*: they take further records until they fill a block.
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::layout::Layout;
 use super::node::Child;
@@ -73,7 +73,7 @@ pub(super) fn full_bytes<L: Layout>(size: usize) -> usize {
 pub(super) fn divide<'a, L: Layout>(leaves: impl Iterator<Item = &'a Strip<L>>) -> Vec<Strip<L>> {
     let mut records = Vec::with_capacity(LEAF_BYTES_MAX * 3);
     // The sums of the records before each old boundary between leaves, and of all.
-    let mut boundaries: SmallVec<[Sum; 3]> = smallvec![Sum::default()];
+    let mut boundaries: SmallVec<Sum, 3> = SmallVec::from([Sum::default()]);
     let mut total = Sum::default();
     for leaf in leaves {
         records.extend_from_slice(leaf.records());

@@ -44,7 +44,7 @@ pub(super) enum Node<L: Layout> {
 #[derive(Clone, Default, Debug)]
 pub(super) struct Path {
     /// The index of the child to take in each inner node, from the root on.
-    pub(super) children: SmallVec<[u8; 8]>,
+    pub(super) children: SmallVec<u8, 8>,
     /// The place in the leaf.
     pub(super) spot: Spot,
     /// An end of the whole tree at which the place is.

@@ -22,7 +22,7 @@ use crate::work::meter;
 const HEAD_BYTES: usize = 10;
 
 /// Room on the stack for one packed value.
-pub(crate) type Buffer = SmallVec<[u8; 512]>;
+pub(crate) type Buffer = SmallVec<u8, 512>;
 
 const _: () = assert!(SMALL_BYTES_MAX < 512 && HEAD_BYTES <= COLLECTION_BYTES);
 
@@ -165,14 +165,14 @@ fn reply_cold(string: &ColdValue, out: &mut Encoder<'_>) {
 
 fn pack_strip<L: Layout>(packing: Packing, strip: &Strip<L>, buffer: &mut Buffer) -> Packing {
     pack_head(strip.len(), strip.hash(), buffer);
-    buffer.extend_from_slice(strip.records());
+    buffer.extend_from_slice_copy(strip.records());
     packing
 }
 
 fn pack_head(count: usize, hash: u64, buffer: &mut Buffer) {
     // Each element takes at least one of the few bytes.
-    buffer.extend_from_slice(&(count as u16).to_le_bytes());
-    buffer.extend_from_slice(&hash.to_le_bytes());
+    buffer.extend_from_slice_copy(&(count as u16).to_le_bytes());
+    buffer.extend_from_slice_copy(&hash.to_le_bytes());
 }
 
 impl Value {

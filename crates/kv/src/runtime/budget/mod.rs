@@ -127,7 +127,7 @@ pub(crate) enum Limit {
 struct Credit {
     bytes: u64,
     /// Hashes of the first keys, which need no allocation, and of the others.
-    first: SmallVec<[u64; 4]>,
+    first: SmallVec<u64, 4>,
     others: BTreeSet<u64>,
 }
 
@@ -290,7 +290,7 @@ impl Budget {
         let mut credit = self.credit.borrow_mut();
         if credit.first.contains(&hash) {
             return;
-        } else if credit.first.len() < credit.first.inline_size() {
+        } else if credit.first.len() < credit.first.capacity() {
             credit.first.push(hash);
         } else if !credit.others.insert(hash) {
             return;

@@ -138,7 +138,7 @@ fn append_change(state: &mut State, feed: &Feed, change: &Staged, displaces: boo
     let database = database.format(change.database.map_or(-1, i16::from));
     let end: &[u8] = if feed.staged_count == 0 { b"1" } else { b"0" };
     let slots;
-    let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&[
+    let mut fields = SmallVec::<&[u8], 18>::inline([
         b"key",
         &change.key,
         b"db",
@@ -153,21 +153,21 @@ fn append_change(state: &mut State, feed: &Feed, change: &Staged, displaces: boo
     let value_bytes_max = feed.definition.value_bytes_max;
     match &change.after {
         After::Swapped(other) => {
-            fields.extend_from_slice(&[b"with", number.format(*other).as_bytes()]);
+            fields.extend_from_slice_copy(&[b"with", number.format(*other).as_bytes()]);
         }
         After::Arrived(arrival) => {
             slots = arrival.0.to_string();
-            fields.extend_from_slice(&[b"slots", slots.as_bytes()]);
+            fields.extend_from_slice_copy(&[b"slots", slots.as_bytes()]);
             if let Some(source) = &arrival.1 {
                 let (stream, id) = (&source.stream[..], &source.last_id[..]);
-                fields.extend_from_slice(&[b"from", stream, b"from-id", id]);
+                fields.extend_from_slice_copy(&[b"from", stream, b"from-id", id]);
             }
         }
-        After::Absent if value_bytes_max > 0 => fields.extend_from_slice(&[b"type", b"none"]),
+        After::Absent if value_bytes_max > 0 => fields.extend_from_slice_copy(&[b"type", b"none"]),
         After::Present(content) | After::Removed(content) if value_bytes_max > 0 => {
             let mut names = &NEW;
             if matches!(change.after, After::Removed(_)) {
-                fields.extend_from_slice(&[b"type", b"none"]);
+                fields.extend_from_slice_copy(&[b"type", b"none"]);
                 names = &OLD;
             }
             let (type_name, expiry) = (content.type_name, number.format(content.expiry_ms));
@@ -178,12 +178,12 @@ fn append_change(state: &mut State, feed: &Feed, change: &Staged, displaces: boo
                 expiry.as_bytes(),
             ]);
             match content.value(value_bytes_max) {
-                None => fields.extend_from_slice(&[names.omitted, b"1"]),
+                None => fields.extend_from_slice_copy(&[names.omitted, b"1"]),
                 Some(Copied::Payload(payload)) => fields.extend([names.value, payload]),
                 Some(Copied::String(string)) => {
                     return string.with_bytes(|bytes| {
-                        let mut fields = SmallVec::<[&[u8]; 18]>::from_slice(&fields);
-                        fields.extend_from_slice(&[names.value, bytes]);
+                        let mut fields = fields.clone();
+                        fields.extend_from_slice_copy(&[names.value, bytes]);
                         append_entry(state, feed, &fields, displaces);
                     });
                 }

@@ -33,7 +33,7 @@ pub(super) const GAP: &[u8] = b"lost";
 /// The bytes that one [`Entry::Drain`] moves.
 const DRAINED_BYTES_MAX: usize = 1 << 20;
 
-type Fields<'a> = SmallVec<[&'a [u8]; 20]>;
+type Fields<'a> = SmallVec<&'a [u8], 20>;
 
 /// Appends one of this shard's own changes to a merged feed.
 pub(super) fn append_merged(state: &mut State, feed: &Feed, fields: &[&[u8]], displaces: bool) {
@@ -42,7 +42,7 @@ pub(super) fn append_merged(state: &mut State, feed: &Feed, fields: &[&[u8]], di
     };
     let part;
     let slots = state.shards().slots();
-    let mut fields = Fields::from_slice(fields);
+    let mut fields = Fields::from(fields);
     let flushes_slots = matches!(
         (fields[EVENT], fields[DATABASE]),
         (b"flushall", _) | (b"flushdb", b"0")
@@ -112,7 +112,7 @@ fn append_of_shard(
 ) {
     // A reader that ignores `slots` would delete the keys of other shards. After a jump it scans instead.
     let jumps = fields[EVENT] == GAP || fields.get(FIELD_COUNT_MIN) == Some(&&b"slots"[..]);
-    let (mut number, mut fields) = (itoa::Buffer::new(), Fields::from_slice(fields));
+    let (mut number, mut fields) = (itoa::Buffer::new(), Fields::from(fields));
     fields.extend([&b"shard"[..], number.format(shard.0).as_bytes()]);
     append_to_stream(state, feed, &fields, displaces, jumps);
 }
@@ -154,7 +154,7 @@ impl WriteContext<'_> {
         let receipt = collector.receipt_for(shipment);
         store_progress(state, progress);
         let position = state.applied().to_string();
-        let gap = || Fields::from_slice(&gap_fields(position.as_bytes(), b"1"));
+        let gap = || Fields::from(gap_fields(position.as_bytes(), b"1"));
         let items = taken.items.iter().map(|item| {
             let is_whole = item.fields.len() >= FIELD_COUNT_MIN && item.fields.len() % 2 == 0;
             match is_whole {
@@ -225,7 +225,7 @@ fn item_of(mut fields: Fields<'_>, bytes_max: usize) -> Item {
         (*name, *value) = (names.omitted, b"1");
     }
     if is_large(&fields) {
-        fields = Fields::from_slice(&gap_fields(fields[POSITION], fields[END]));
+        fields = Fields::from(gap_fields(fields[POSITION], fields[END]));
     }
     Item {
         ends_unit: fields[END] == b"1",

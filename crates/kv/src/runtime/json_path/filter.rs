@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::Segment;
 use super::pattern::Pattern;
@@ -137,7 +137,7 @@ impl Test<'_> {
         let search =
             |start, path| Search::in_filter(start, path, self.root, self.rules, self.limit);
         let values = match term {
-            Term::Literal(value) => smallvec![value.clone()],
+            Term::Literal(value) => SmallVec::from([value.clone()]),
             Term::Current(path) => search(self.current, path)?,
             Term::Root(path) => search(self.root, path)?,
         };

@@ -31,9 +31,9 @@ pub(crate) struct Path {
 #[derive(Debug)]
 pub(crate) enum Segment {
     /// `.a` or `['a','b']`
-    Names(SmallVec<[Text; 1]>),
+    Names(SmallVec<Text, 1>),
     /// `[0,-1]`
-    Indexes(SmallVec<[i64; 1]>),
+    Indexes(SmallVec<i64, 1>),
     /// `[start:end:step]`
     Slice { start: i64, end: i64, step: usize },
     /// `.*` or `[*]`

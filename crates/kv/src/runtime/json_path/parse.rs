@@ -1,6 +1,6 @@
 //! Parses paths.
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::filter::{Filter, Operator, Term};
 use super::pattern::Pattern;
@@ -108,7 +108,7 @@ impl<'a> Input<'a> {
                 )
                 || !it.is_ascii()
         });
-        (!name.is_empty()).then(|| Segment::Names(smallvec![Text::new(name)]))
+        (!name.is_empty()).then(|| Segment::Names(SmallVec::from([Text::new(name)])))
     }
 
     /// Parses the contents of square brackets.
@@ -118,7 +118,7 @@ impl<'a> Input<'a> {
         } else if self.accept("?") {
             return Ok(Segment::Filter(self.filter()?, self.rules));
         } else if let Some(first) = self.string(false)? {
-            let mut names = smallvec![first];
+            let mut names = SmallVec::from([first]);
             while self.accept(",") {
                 names.push(
                     self.string(false)?
@@ -138,7 +138,7 @@ impl<'a> Input<'a> {
         }
         let any = "'<number>[,<number>,...]', '<string>[,<string>,...]', ['start:end:steps'], '*', \
             '[?(filter_expression)]'";
-        let mut indexes = smallvec![first.ok_or_else(|| self.expected(any))?];
+        let mut indexes = SmallVec::from([first.ok_or_else(|| self.expected(any))?]);
         while self.accept(",") {
             indexes.push(self.integer().ok_or_else(|| self.expected("'<number>'"))?);
         }

@@ -16,7 +16,7 @@ const STEP_BYTES: usize = 16;
 /// The matches of a filter's operand that cost no bytes. They are dropped after each test.
 const FREE_OPERAND_COUNT: usize = 4_096;
 
-pub(crate) type Found = SmallVec<[Json; 1]>;
+pub(crate) type Found = SmallVec<Json, 1>;
 
 /// One search. Each call must get the same document and path.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(crate) struct Search {
     /// The matches. A value that the path selects twice is there twice.
     pub(crate) found: Found,
     /// The place of each match, after [`Search::run_with_places`].
-    pub(crate) places: SmallVec<[Place; 1]>,
+    pub(crate) places: SmallVec<Place, 1>,
     has_begun: bool,
     keeps_places: bool,
     is_in_filter: bool,

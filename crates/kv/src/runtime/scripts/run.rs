@@ -121,7 +121,7 @@ impl Runner {
 pub(crate) struct Run {
     runner: Runner,
     /// The name in errors: a script's digest, or a function's name.
-    name: SmallVec<Digest>,
+    name: SmallVec<u8, { size_of::<Digest>() }>,
     /// The script may not write, although it is applied.
     is_read_only: bool,
     /// Random choices so far.
@@ -172,7 +172,7 @@ impl Run {
     ) -> Run {
         Run {
             runner,
-            name: SmallVec::from_slice(name),
+            name: SmallVec::from(name),
             is_read_only,
             draws: 0,
             limits,

@@ -41,11 +41,11 @@ impl Caller {
     };
 
     /// `u64 user | u8 0` if confirmed, else `u64 user | u8 1 | digest of the password, if any`; little-endian.
-    pub fn encode(&self) -> SmallVec<[u8; 64]> {
-        let mut bytes = SmallVec::from_slice(&self.user.0.to_le_bytes());
+    pub fn encode(&self) -> SmallVec<u8, 64> {
+        let mut bytes = SmallVec::from(&self.user.0.to_le_bytes());
         bytes.push(u8::from(self.proof != Proof::Confirmed));
         if let Proof::Password(Some(password)) = &self.proof {
-            bytes.extend_from_slice(password.as_bytes());
+            bytes.extend_from_slice_copy(password.as_bytes());
         }
         bytes
     }

@@ -356,7 +356,7 @@ impl Editor<'_, '_> {
                 self.delete(name);
             }
         }
-        for pair in users.chunks_exact(2) {
+        for pair in users.as_chunks::<2>().0 {
             self.save(User::decode(self.0.state().commands(), pair[0], pair[1]));
         }
         self.note_file(digest, &names.join(&b' '));
@@ -366,7 +366,7 @@ impl Editor<'_, '_> {
     fn merge(&mut self, digest: &[u8], lines: &[&[u8]]) {
         let table = self.0.state().commands();
         let mut names = BTreeSet::from_iter(self.users().file_names.iter().cloned());
-        for line in lines.chunks_exact(3) {
+        for line in lines.as_chunks::<3>().0 {
             let name = line[0];
             let [before, after] = [line[1], line[2]]
                 .map(|it| (!it.is_empty()).then(|| User::decode(table, name, it)));

@@ -104,9 +104,9 @@ impl UsersFile {
             bytes = rest;
         }
         let (digest, users) = args.split_first().filter(|it| it.1.len() % 2 == 0)?;
-        let user = |pair: &[&[u8]]| (pair[0].to_vec(), User::decode(table, pair[0], pair[1]));
+        let user = |&[name, rules]: &[&[u8]; 2]| (name.to_vec(), User::decode(table, name, rules));
         Some(UsersFile {
-            users: users.chunks_exact(2).map(user).collect(),
+            users: users.as_chunks::<2>().0.iter().map(user).collect(),
             digest: Sha256::from_bytes(digest)?,
         })
     }

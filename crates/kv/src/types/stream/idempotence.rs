@@ -43,7 +43,7 @@ impl<'a> Origin<'a> {
 /// Hashes fields and their values, in any order of the pairs. Streams store the result, so it must
 /// never change.
 fn hash(fields: &[&[u8]]) -> [u8; 16] {
-    let pairs = fields.chunks_exact(2).map(|pair| {
+    let pairs = fields.as_chunks::<2>().0.iter().map(|pair| {
         meter::charge(steps::VISIT as usize);
         meter::charge_read(pair[0].len() + pair[1].len());
         let key = SipHasher13::new().hash(pair[0]);

@@ -47,7 +47,7 @@ pub(crate) fn add<const WIDTH: usize, E: AsRef<[u8]>>(
     parse: impl Fn(&[&[u8]; WIDTH]) -> Result<f64, E>,
     out: &mut Encoder<'_>,
 ) {
-    let (mut task, (mut scores, mut tally)) = context.task::<(SmallVec<[f64; 4]>, Tally)>();
+    let (mut task, (mut scores, mut tally)) = context.task::<(SmallVec<f64, 4>, Tally)>();
     let parsed = task.try_each(items, steps::VISIT, |item| {
         parse(item).map(|score| scores.push(score))
     });

@@ -224,7 +224,7 @@ impl Manifest {
                 return Err(wrong("does not describe one file"));
             }
             let value = |name: &[u8]| {
-                let mut pairs = words.chunks_exact(2);
+                let mut pairs = words.as_chunks::<2>().0.iter();
                 let pair = pairs.find(|pair| pair[0].eq_ignore_ascii_case(name))?;
                 std::str::from_utf8(&pair[1]).ok()
             };

@@ -185,7 +185,7 @@ impl Comparison {
         });
         let replies = sides.masters[place.master].ask(place.database, &Vec::from_iter(requests))?;
         let (mut portion, mut portion_bytes) = (Vec::new(), 0);
-        for (name, replies) in names.into_iter().zip(replies.chunks_exact(2)) {
+        for (name, replies) in names.into_iter().zip(replies.as_chunks::<2>().0) {
             let bytes = match replies[0] {
                 Value::Integer(bytes) => bytes.unsigned_abs(),
                 Value::Null => 0,
@@ -338,7 +338,11 @@ impl Comparison {
             await_writes(sides, place.master)?;
         }
         let in_cluster = sides.quorate.ask(place.database, &requests)?;
-        let pairs = at_source.chunks_exact(2).zip(in_cluster.chunks_exact(2));
+        let pairs = at_source
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .zip(in_cluster.as_chunks::<2>().0);
         let seen = |key: &Key, replies| self.seen(&key.name, replies, horizon_ms);
         (keys.iter().zip(pairs))
             .map(|(key, (source, cluster))| Ok((seen(key, source)?, seen(key, cluster)?)))

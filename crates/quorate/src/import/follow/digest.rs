@@ -93,7 +93,7 @@ fn registers(string: &[u8]) -> Option<Vec<u8>> {
     let mut registers = Vec::new();
     match header.strip_prefix(b"HYLL")?[0] {
         0 if body.len() == REGISTER_COUNT * 6 / 8 => {
-            for bytes in body.chunks_exact(3) {
+            for bytes in body.as_chunks::<3>().0 {
                 let four = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
                 registers.extend([0, 6, 12, 18].map(|shift| (four >> shift) as u8 & 0x3f));
             }

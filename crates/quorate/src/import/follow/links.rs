@@ -57,7 +57,12 @@ struct Breaks {
 pub(super) fn list(quorate: &mut Quorate) -> Result<Vec<Link>, Failure> {
     let reply = quorate.call(&["QUORATE", "SOURCES"])?;
     let links = reply.as_slice().unwrap_or_default().iter().map(|source| {
-        let pairs = source.as_slice().unwrap_or_default().chunks_exact(2);
+        let pairs = source
+            .as_slice()
+            .unwrap_or_default()
+            .as_chunks::<2>()
+            .0
+            .iter();
         let fields: BTreeMap<String, &Value> = pairs.map(|it| (text(&it[0]), &it[1])).collect();
         let word = |name: &str| fields.get(name).map(|it| text(it)).unwrap_or_default();
         let number = |name: &str| {

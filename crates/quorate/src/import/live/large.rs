@@ -156,7 +156,7 @@ impl Source {
             Kind::Hash if self.knows_field_times => self.field_times(database, key, elements)?,
             _ => Vec::new(),
         };
-        for (place, pair) in elements.chunks_exact(2).enumerate() {
+        for (place, pair) in elements.as_chunks::<2>().0.iter().enumerate() {
             let (name, value) = (&pair[0], &pair[1]);
             upload.push(match kind {
                 Kind::Hash => Element::Field {
@@ -187,7 +187,7 @@ impl Source {
     ) -> Result<Vec<Option<u64>>, Stopped> {
         let count = (elements.len() / 2).to_string();
         let mut words: Vec<&[u8]> = vec![b"HPEXPIRETIME", key, b"FIELDS", count.as_bytes()];
-        words.extend(elements.chunks_exact(2).map(|pair| &pair[0][..]));
+        words.extend(elements.as_chunks::<2>().0.iter().map(|pair| &pair[0][..]));
         if words.len() == 4 {
             return Ok(Vec::new());
         }

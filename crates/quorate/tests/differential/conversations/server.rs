@@ -141,7 +141,7 @@ fn restart_with_tls(cluster: &mut Cluster) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_file(&pki.ca).expect("a certificate");
     roots.add(authority).expect("an authority");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = server::crypto_provider();
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     Arc::new(

@@ -177,7 +177,7 @@ impl Fresh {
                 count: tokens.len() as u32,
                 positions: &positions[std::mem::replace(&mut start, *end)..*end],
             });
-            let postings = &mut smallvec::SmallVec::<[_; 8]>::from_iter(postings);
+            let postings = &mut smallvec::SmallVec::<_, 8>::from_iter(postings);
             builder.push(self.term(&of_term[0]), postings);
         }
     }

@@ -44,7 +44,7 @@ pub(crate) enum Json {
 }
 
 /// The way from the root to a value.
-pub(crate) type Place = SmallVec<[ChildKey; 3]>;
+pub(crate) type Place = SmallVec<ChildKey, 3>;
 
 /// The index or name of a child. The descending order of places is RedisJSON's order of changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -109,7 +109,7 @@ impl StringValue {
 
     /// Appends the text to `buffer`, and returns the packing that keeps the representation.
     pub(in crate::data::values) fn pack(&self, buffer: &mut Buffer) -> Packing {
-        self.with_flat(|bytes| buffer.extend_from_slice(bytes));
+        self.with_flat(|bytes| buffer.extend_from_slice_copy(bytes));
         match self.form() {
             encoding::FORM_INTEGER => Packing::Integer,
             encoding::FORM_GROWING => Packing::Growing,

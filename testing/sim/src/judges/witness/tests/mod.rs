@@ -523,7 +523,7 @@ fn listeners_hear_the_log() {
     wrong.history.deliveries.swap(0, 1);
     wrong.breaks("published order", "behind a later one");
     let mut wrong = story.clone();
-    wrong.history.deliveries.truncate(0);
+    wrong.history.deliveries.clear();
     wrong.hear(2, "p a");
     wrong.hear(2, "p d");
     wrong.breaks("published order", "missed");
