@@ -8,7 +8,7 @@ import struct
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from nodes import Failure, Process, fields, in_namespaces, request, wait_until
@@ -34,16 +34,17 @@ def pip(python: Path, *arguments: object, folder: Path) -> None:
     quiet(python, "-m", "pip", "--disable-pip-version-check", *arguments, folder=folder)
 
 
-def install_python(folder: Path, *requirements: Path) -> Path:
+def install_python(folder: Path, *requirements: Path, flags: Sequence[str] = ()) -> Path:
     """Returns a Python that has the packages which the files pin."""
     python = folder / "python/bin/python"
-    if not python.exists():
-        quiet(sys.executable, "-m", "venv", "python", folder=folder)
+    # This also replaces an environment that another release of Python has made.
+    if not (folder / f"python/lib/python{sys.version_info.major}.{sys.version_info.minor}").exists():
+        quiet(sys.executable, "-m", "venv", "--clear", "python", folder=folder)
     for file in requirements:
-        stamp = folder / f"installed-{file.parent.name}-{file.name}"
+        stamp = folder / f"python/installed-{file.parent.name}-{file.name}"
         if not stamp.exists() or stamp.read_text() != file.read_text():
             print(f"installing {file.relative_to(HERE.parent)}", file=sys.stderr)
-            pip(python, "install", "--no-compile", "--no-deps", "-r", file, folder=folder)
+            pip(python, "install", "--no-compile", "--no-deps", *flags, "-r", file, folder=folder)
             shutil.copy(file, stamp)
     return python
 

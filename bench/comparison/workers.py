@@ -66,8 +66,8 @@ def run(what: str, *command: object) -> None:
 
 def install() -> None:
     FOLDER.mkdir(parents=True, exist_ok=True)
-    if not PYTHON.exists():
-        run("make a virtual environment", sys.executable, "-m", "venv", FOLDER / "venv")
+    if not (FOLDER / f"venv/lib/python{sys.version_info.major}.{sys.version_info.minor}").exists():
+        run("make a virtual environment", sys.executable, "-m", "venv", "--clear", FOLDER / "venv")
     run("install the peers", PYTHON, "-m", "pip", "install", "-q", "--disable-pip-version-check", "-r", REQUIREMENTS)
 
 

@@ -30,15 +30,18 @@ def install_once(manifest: Path, *commands: list[str]) -> None:
     """Runs the commands in the language's package folder, unless it holds this manifest's versions already."""
     folder = PACKAGES / manifest.parent.name
     stamp = folder / "installed"
-    if stamp.exists() and stamp.read_text() == manifest.read_text():
+    # Python's packages work only with the release of Python that installed them.
+    versions = f"{sys.implementation.cache_tag}\n{manifest.read_text()}"
+    if stamp.exists() and stamp.read_text() == versions:
         return
     print(f"installing {manifest.relative_to(HERE)}", file=sys.stderr)
-    folder.mkdir(parents=True, exist_ok=True)
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
     shutil.copy(manifest, folder)
     for command in commands:
         if subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL).returncode != 0:
             raise Failure(f"{' '.join(command)} failed in {folder}")
-    shutil.copy(manifest, stamp)
+    stamp.write_text(versions)
 
 
 def run(*command: object, folder: Path) -> None:
@@ -53,7 +56,7 @@ def build_path(project: Path) -> Path:
 
 def build_go(project: Path) -> Path:
     """Vets a module, and returns its program. Go's own caches hold the libraries."""
-    require("go", "Go 1.26")
+    require("go", "Go 1.27")
     run("go", "vet", *GO_FLAGS, folder=project)
     run("go", "build", *GO_FLAGS, "-buildvcs=false", "-o", build_path(project), folder=project)
     return build_path(project)
@@ -66,7 +69,7 @@ def build_java(project: Path) -> None:
     stamp = build_path(project) / "installed"
     if stamp.exists() and stamp.read_text() == digest:
         return
-    require("mvn", "maven and default-jdk-headless")
+    require("mvn", "Maven 3.10 and Java 25")
     print(f"building {project.relative_to(HERE.parents[1])}", file=sys.stderr)
     # Maven would keep the older versions of libraries.
     shutil.rmtree(build_path(project), ignore_errors=True)
@@ -87,10 +90,10 @@ def install(languages: Collection[str]) -> None:
         pip = "bin/python -m pip install --disable-pip-version-check --no-compile --no-deps -r requirements.txt"
         install_once(HERE / "python/requirements.txt", [sys.executable, "-m", "venv", "."], pip.split())
     if "rq2" in languages:
-        pip = "../python/bin/python -m pip install --disable-pip-version-check --no-compile --no-deps -r requirements.txt"
-        install_once(HERE / "rq2/requirements.txt", ["rm", "-rf", "packages"], [*pip.split(), "--target", "packages"])
+        pip = "-m pip install --disable-pip-version-check --no-compile --no-deps -r requirements.txt --target packages"
+        install_once(HERE / "rq2/requirements.txt", [str(PACKAGES / "python/bin/python"), *pip.split()])
     if "node" in languages:
-        require("npm", "nodejs and npm")
+        require("npm", "Node.js 26")
         npm = "npm install --ignore-scripts --omit=optional --no-audit --no-fund --no-package-lock"
         install_once(HERE / "node/package.json", npm.split())
     if "go" in languages:
