@@ -15,7 +15,8 @@
   <version>0</version>
 
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
+    <lettuce.version>7.9.0.RELEASE</lettuce.version>
     <!-- -Dbuild=DIR puts the classes into DIR/classes, and the libraries into DIR/lib. -->
     <build>${project.basedir}/../../../target/java-apps</build>
   </properties>
@@ -53,13 +54,30 @@
     <dependency>
       <groupId>org.redisson</groupId>
       <artifactId>redisson</artifactId>
-      <version>4.8.0</version>
+      <version>4.9.0</version>
     </dependency>
   </dependencies>
 
   <build>
     <directory>${build}</directory>
     <plugins>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
         <configuration>
