@@ -23,7 +23,7 @@ function describe(title, body) {
 }
 
 function resolve(name) {
-  if (name === '../test-utils') return { default: helper, GLOBAL: { SERVERS: {} } };
+  if (name === '../test-utils') return { __esModule: true, default: helper, GLOBAL: { SERVERS: {} } };
   return require(name.replace(/^\.\//, '@redis/json/dist/lib/commands/').replace('@redis/client/lib/', '@redis/client/dist/lib/'));
 }
 
