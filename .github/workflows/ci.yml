@@ -25,6 +25,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
       - run: .ci/install-rust
+      - run: .ci/install-languages
       # The checks install packages and make network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 
@@ -36,4 +37,5 @@ jobs:
         with: {persist-credentials: false}
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
       - run: .ci/install-rust
+      - run: .ci/install-languages
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" tests/long platforms

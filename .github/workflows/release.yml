@@ -49,6 +49,7 @@ jobs:
           name: ${{ matrix.runner }}
           path: ${{ runner.temp }}/files
       - run: .ci/install-rust
+      - run: .ci/install-languages
       - run: |
           program=$(packaging/release/unpack "$RUNNER_TEMP"/files/quorate[_-][0-9]*"$PACKAGE" target/shipped)
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run --program="$program"
