@@ -32,6 +32,8 @@ async function main(role) {
     return runClient((job) => check(server).then(() => perform(job)));
   }
   // Before and after the kills, the same with cluster clients, which add up the counts of all nodes.
+  // The default mode refuses the CLUSTER commands that they need.
+  await connect().config("SET", "redis-mode", "standalone");
   const connectCluster = () => new Cluster([process.env.REDIS_URL]);
   const servers = await Promise.all([1, 2].map(() => serve(connectCluster, `cluster-${process.pid}`)));
   await Promise.all(servers.map(check));
