@@ -55,10 +55,15 @@ pub fn program() -> PathBuf {
 ///
 /// Cargo names it in a variable too, but the compiler's wrapper drops variables with a hyphen.
 pub fn built(name: &str) -> PathBuf {
-    // Tests are in PROFILE/deps.
+    profile_directory().join(name)
+}
+
+/// Returns Cargo's directory for the profile of the running test, such as `target/debug`.
+pub(crate) fn profile_directory() -> PathBuf {
+    // A test's program is PROFILE/build/PACKAGE/HASH/out/NAME.
     let test = env::current_exe().expect("the path of the test");
-    let profile = test.ancestors().nth(2).expect("a target directory");
-    profile.join(name)
+    let profile = test.ancestors().nth(5).expect("a target directory");
+    profile.to_owned()
 }
 
 /// Runs a test that needs process-wide state in a new process. `name` must select only that test.

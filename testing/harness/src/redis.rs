@@ -127,12 +127,7 @@ impl Drop for Redis {
 /// Finds a reference server below `$QUORATE_TEST_REFERENCES`, or else below `target/references`.
 fn reference(name: &str, release: &str) -> Option<PathBuf> {
     let references = env::var_os("QUORATE_TEST_REFERENCES").map_or_else(
-        || {
-            // The test's program is target/PROFILE/deps/NAME.
-            let test = env::current_exe().expect("the test's program");
-            let target = test.ancestors().nth(3).expect("the target directory");
-            target.join("references")
-        },
+        || crate::process::profile_directory().with_file_name("references"),
         PathBuf::from,
     );
     let program = references.join(format!("{name}/bin/{name}-server"));
