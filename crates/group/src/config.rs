@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use raft::{ClusterId, GroupId, NodeId};
 
+use crate::ClusterSetting;
 use crate::entry::features::FeatureLevels;
-use crate::{ClusterSetting, Placement};
 
 /// The time of an input, read by the shell and passed in: this crate sees no clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -317,4 +317,28 @@ pub enum Disconnect {
     Reset,
     /// The peer was silent for too long. It may be alive but partitioned.
     Lost,
+}
+
+/// The settings that say where a node runs, and whether it should lead.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Placement {
+    /// The node's availability zone, or empty.
+    pub zone: String,
+    /// A leader hands over to a voter with a higher number.
+    pub leader_priority: u32,
+}
+
+impl Placement {
+    /// Returns `None` if the zone is not valid: see [`Placement::ZONE_RULE`].
+    pub fn new(zone: &str, leader_priority: u32) -> Option<Placement> {
+        let is_allowed = |it: char| it.is_alphanumeric() || "-_./".contains(it);
+        (zone.len() <= 128 && zone.chars().all(is_allowed)).then(|| Placement {
+            zone: zone.to_owned(),
+            leader_priority,
+        })
+    }
+
+    /// Describes the valid zones. They are safe in INFO, the log and the status.
+    pub const ZONE_RULE: &str = "at most 128 letters, digits and the signs - _ . /";
 }

@@ -56,7 +56,8 @@ pub use apply::{
 pub use cluster_setting::ClusterSetting;
 pub use compaction::{Compaction, LastSnapshot};
 pub use config::{
-    Config, Disconnect, DrainTimes, Held, Membership, NodeInfo, Now, PeerInfo, SentinelConfig,
+    Config, Disconnect, DrainTimes, Held, Membership, NodeInfo, Now, PeerInfo, Placement,
+    SentinelConfig,
 };
 pub use consistency::{Consistency, StateHash};
 pub use entry::fork::Fork;
@@ -73,7 +74,7 @@ pub use message::{
     AskCopies, AskSubscribers, Copies, DiskState, Forward, ForwardRefused, PeerMessage, Refusal,
     Stopping, Subscribers,
 };
-pub use notice::{Capacity, Demand, Lineage, Notice, Placement, SourcePassword};
+pub use notice::{Capacity, Demand, Lineage, Notice, SourcePassword};
 pub use peer_clock::PeerClock;
 pub use replay::{CheckCounts, Replay, ReplayError, ReplayStep};
 pub use state::restore::{HeadSummary, adopt, summary};

@@ -47,6 +47,12 @@ pub enum PeerMessage {
     Notice(Notice),
 }
 
+impl From<Notice> for PeerMessage {
+    fn from(notice: Notice) -> PeerMessage {
+        PeerMessage::Notice(notice)
+    }
+}
+
 /// A follower subscribes to the members' durable indexes, up to `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AskCopies {

@@ -6,8 +6,8 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use raft::{LogIndex, NodeId, Signal};
 
+use crate::config::Placement;
 use crate::entry::fork::Fork;
-use crate::message::PeerMessage;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
@@ -97,35 +97,5 @@ impl Demand {
             growth_bytes: growth_bytes.clamp(-most, most) as i64,
             holds_producers,
         }
-    }
-}
-
-/// The settings that say where a node runs, and whether it should lead.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Placement {
-    /// The node's availability zone, or empty.
-    pub zone: String,
-    /// A leader hands over to a voter with a higher number.
-    pub leader_priority: u32,
-}
-
-impl Placement {
-    /// Returns `None` if the zone is not valid: see [`Placement::ZONE_RULE`].
-    pub fn new(zone: &str, leader_priority: u32) -> Option<Placement> {
-        let is_allowed = |it: char| it.is_alphanumeric() || "-_./".contains(it);
-        (zone.len() <= 128 && zone.chars().all(is_allowed)).then(|| Placement {
-            zone: zone.to_owned(),
-            leader_priority,
-        })
-    }
-
-    /// Describes the valid zones. They are safe in INFO, the log and the status.
-    pub const ZONE_RULE: &str = "at most 128 letters, digits and the signs - _ . /";
-}
-
-impl From<Notice> for PeerMessage {
-    fn from(notice: Notice) -> PeerMessage {
-        PeerMessage::Notice(notice)
     }
 }

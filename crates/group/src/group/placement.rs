@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use raft::NodeId;
 
-use crate::notice::{Notice, Placement};
+use crate::config::Placement;
+use crate::notice::Notice;
 
 use super::Group;
 
