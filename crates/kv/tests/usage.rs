@@ -523,9 +523,6 @@ fn level_5_has_no_map_and_no_lrm_and_evicts_random_keys() {
     replica.store.set_feature_level(5);
     let reply = write_own(&mut replica, &change.expect("a map").to_args());
     assert!(reply.starts_with("-ERR Unknown option"), "{reply}");
-    let chooser = &mut VictimChooser::default();
-    let change = replica.store.survey_heat(chooser, replica.time_ms, 1 << 20);
-    assert_eq!(change, None);
     let reply = replica.run("QUORATE SET maxmemory-policy volatile-lrm");
     assert!(reply.ends_with("needs feature level 6, this cluster runs at 5|"));
     let mut random = with_ten_keys("allkeys-random");

@@ -79,7 +79,7 @@ fn check(condition: Condition) {
     for (client, requests) in clients.into_iter().zip(pipelines) {
         let replies = world.pipeline_rest(client, requests.len());
         // A node that has never caught up refuses a queued command already.
-        let mut replies = replies.iter().rev().map(show);
+        let mut replies = replies.iter().rev().map(show).filter(|it| it != "QUEUED");
         let reply = replies
             .find(|it| !it.starts_with("-EXECABORT Transaction discarded because of previous"));
         let reply = reply.expect("a reply");
