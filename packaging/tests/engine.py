@@ -6,7 +6,7 @@ The tests have no registry to pull from, so the program's libraries stand in for
 import os
 import shutil
 
-from support import OUTPUT, PACKAGING, QUORATE, Case, attempt, libraries, run
+from support import OUTPUT, PACKAGING, QUORATE, Case, attempt, copy_libraries, run
 
 DOCKER = """#!/bin/sh
 [ "$1" != compose ] || {{ shift; exec {compose} "$@"; }}
@@ -48,8 +48,7 @@ class EngineCase(Case):
         self.addCleanup(attempt, "podman", "rm", "--all", "--force", "--volumes", "--time=0")
 
         run("install", "-d", "-m1777", base / "tmp")
-        for library in libraries(QUORATE):
-            run("cp", "--parents", library, base)
+        copy_libraries(QUORATE, base)
         self.base_archive = shutil.make_archive(str(base), "tar", base)
         run("podman", "import", self.base_archive, os.environ["BASE"])
         run(PACKAGING / "container/build", QUORATE)

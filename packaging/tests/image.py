@@ -9,7 +9,7 @@ import re
 import shlex
 import shutil
 
-from support import PACKAGING, QUORATE, Host, libraries, run
+from support import PACKAGING, QUORATE, Host, copy_libraries, run
 
 
 class Image:
@@ -23,8 +23,7 @@ class Image:
             for flag in flags:
                 run("chown", "-R", flag.removeprefix("--chown="), context / source)
             run("cp", "-al", *(context / source).iterdir(), f"{self.root}{target}")
-        for library in libraries(program):
-            run("cp", "--parents", library, self.root)
+        copy_libraries(program, self.root)
         for name in ("etc", "proc", "auth", "dev"):
             (self.root / name).mkdir()
         # Every engine supplies these devices, and a static program may draw its random numbers from them.

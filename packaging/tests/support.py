@@ -62,6 +62,15 @@ def libraries(program: str | Path) -> list[str]:
     return re.findall(r"/\S+", attempt("ldd", program).stdout)
 
 
+def copy_libraries(program: str | Path, root: Path) -> None:
+    """Copies the files that a program loads into an image, where the loader finds them without a cache."""
+    for library in libraries(program):
+        # A newer GCC has its libgcc outside the system's folders.
+        target = root / (library[1:] if library.startswith(("/lib", "/usr/lib")) else f"usr/lib/{Path(library).name}")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        run("cp", library, target)
+
+
 def guide(heading, page="operating/production.md"):
     """Returns the shell commands under a heading of the manual."""
     section = (DOCS / page).read_text().split(f"# {heading}\n")[1].split("\n##")[0]
