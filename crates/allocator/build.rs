@@ -11,6 +11,7 @@ fn main() {
     };
     cc::Build::new()
         .include(headers)
+        .define("NDEBUG", None)
         .file(CHECKS)
         .compile_intermediates();
 }

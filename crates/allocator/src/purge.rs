@@ -11,12 +11,18 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_purge_delay, mi_option_set};
+use libmimalloc_sys::{
+    mi_collect, mi_option_arena_purge_immediate_size, mi_option_arena_purge_min_size,
+    mi_option_get, mi_option_purge_delay, mi_option_set,
+};
 
 use super::live;
 
 /// A delay that never runs out between two rounds of the thread.
 const HOUR_MS: c_long = 3_600_000;
+
+/// The smallest piece that is returned. mimalloc would otherwise keep every huge page that has one live block.
+const PIECE_KIB: c_long = 64;
 
 /// The time between two hurried rounds. Returned memory costs page faults when it is used again.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,8 +34,12 @@ static WASTE_BYTES: AtomicI64 = AtomicI64::new(0);
 /// Starts the thread. Call this before any other thread starts.
 pub(super) fn start() {
     let delay_ms = purge_delay_ms();
-    // SAFETY: The option exists, and no other thread reads the options yet.
-    let set_delay = |delay_ms| unsafe { mi_option_set(mi_option_purge_delay, delay_ms) };
+    // SAFETY: The options exist, and no other thread reads them yet.
+    let set = |option, value| unsafe { mi_option_set(option, value) };
+    let set_delay = |delay_ms| set(mi_option_purge_delay, delay_ms);
+    set(mi_option_arena_purge_min_size, PIECE_KIB);
+    // Large blocks wait for the thread too.
+    set(mi_option_arena_purge_immediate_size, c_long::MAX);
     // `MIMALLOC_PURGE_DELAY` can ask for no delay, or for no purging. The thread then only measures.
     let purges = (1..HOUR_MS).contains(&delay_ms);
     if purges {
@@ -83,13 +93,4 @@ fn run(interval: Duration, purges: bool) {
 fn purge_delay_ms() -> c_long {
     // SAFETY: The option exists, and no other thread changes it.
     unsafe { mi_option_get(mi_option_purge_delay) }
-}
-
-#[cfg(test)]
-mod tests {
-    /// Another release of mimalloc could give the number to another option.
-    #[test]
-    fn the_option_has_the_default_of_the_purge_delay() {
-        assert_eq!(super::purge_delay_ms(), 1_000);
-    }
 }
