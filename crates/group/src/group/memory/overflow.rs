@@ -8,8 +8,9 @@ use kv::SPILL;
 use super::MemorySample;
 use crate::group::Group;
 
-/// With less free memory, a load that goes on gets its process killed.
-const USED_UP_BYTES_MAX: u64 = 4 << 20;
+/// With less free memory, a load that goes on gets its process killed. Between two measurements, it copies
+/// some MiB into bales.
+const USED_UP_BYTES_MAX: u64 = 8 << 20;
 
 impl MemorySample {
     /// Returns true if a load must spill. A node that refuses growth has over twice this memory free, so it can
@@ -21,7 +22,7 @@ impl MemorySample {
 
     /// Returns true if a load cannot go on.
     pub fn is_used_up(self) -> bool {
-        self.is_in_force() && self.free_bytes <= (self.reserve_bytes() / 8).min(USED_UP_BYTES_MAX)
+        self.is_in_force() && self.free_bytes <= (self.reserve_bytes() / 3).min(USED_UP_BYTES_MAX)
     }
 }
 

@@ -149,15 +149,21 @@ impl<L: Layout> Builder<L> {
     /// Adds the leaves of a subtree that was built before the load began to spill. They go to the disk in the order
     /// of their allocation, so their pages become free before the bales need more.
     fn add_again(&mut self, child: Child<L>, spill: &Arc<Spill>) {
-        let Node::Inner(inner) = child.node else {
-            return self.add_child(0, child);
-        };
-        for child in Arc::unwrap_or_clone(inner).into_children() {
-            self.add_again(child, spill);
+        if let Node::Inner(inner) = child.node {
+            for child in Arc::unwrap_or_clone(inner).into_children() {
+                self.add_again(child, spill);
+            }
+            return;
         }
+        // One node of long elements can exceed the free memory, so each leaf is a step.
+        self.add_child(0, child);
         bale_levels(&mut self.levels, spill);
         if spill.figures().memory_bytes > 4 * spill.end_bytes as u64 {
             spill.write_all();
+            // Bales that stay in memory can take more of it than their leaves did.
+            if !spill.health().state.takes_writes() {
+                spill.stop_if_out_of_memory();
+            }
         }
     }
 
