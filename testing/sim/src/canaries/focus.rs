@@ -605,7 +605,10 @@ impl Focus {
 
     fn of_sidecars(canary: Canary) -> Focus {
         let conditions: &[Condition] = match canary {
-            Canary::MissingReplyRepeatsWrite | Canary::SentWriteCalledRefused => &[Has(Held)],
+            // A cluster with shards opens no sessions.
+            Canary::MissingReplyRepeatsWrite | Canary::SentWriteCalledRefused => {
+                &[Has(Shards), Lacks(Held)]
+            }
             Canary::ExpiredSessionReopens => &[With(F::Pause), Lacks(Held), Lacks(Shards)],
             Canary::SnapshotOmitsSessions => &[ShortLogs, Lacks(Held), Lacks(Shards)],
             Canary::AnotherUserResumes | Canary::SubscriberResumesEarly => {
