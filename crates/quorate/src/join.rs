@@ -122,7 +122,12 @@ fn enter(
                 Some(ask_for_id(invitation, &stage.config, seeds)?)
             }
             _ => {
-                checks::founders(&stage.config)?;
+                let checked = checks::founders(&stage.config);
+                // A waiting founder may get its data during that check, and the others then know it as a member.
+                if is_installed && past::has_data(&data_dir)? {
+                    return enter(arguments, invitation, machine);
+                }
+                checked?;
                 machine.prepare(&data_dir)?;
                 None
             }

@@ -75,7 +75,7 @@ impl Past {
     }
 }
 
-fn has_data(dir: &Path) -> Result<bool, Failure> {
+pub(super) fn has_data(dir: &Path) -> Result<bool, Failure> {
     let mut config = Config::default();
     config.data_dir = dir.to_owned();
     // A directory with a damaged identity holds data too.
