@@ -65,6 +65,7 @@ const ERRORS: &[(&str, Explanations)] = &[
     ("LOADING ", NOT_SERVING),
     ("did not take the request", TIMEOUT),
     ("did not confirm", TIMEOUT),
+    ("this node gave up after", TIMEOUT),
     ("not confirmed the change", TIMEOUT),
     ("did not arrive within", TIMEOUT),
     ("the first shard does not answer", &[&[Outsider], &[Outage]]),
@@ -138,6 +139,7 @@ mod tests {
             UNSENT,
             STARVED,
             "UNCERTAIN no running node of shard 2 has the reply",
+            "UNCERTAIN this node gave up after 729 ms (the disk hangs or is very slow)",
         ] {
             assert!(check(error, &[Outage, Snapshot]).is_err(), "{error}");
             assert!(check(error, &[Outage, LongWait]).is_ok(), "{error}");
