@@ -119,6 +119,12 @@ impl Node<'_> {
         }
     }
 
+    /// Returns true while this process applies the entries that were committed before it was first up to date.
+    pub(crate) fn is_replaying_users(&self) -> bool {
+        let consensus = self.group.consensus();
+        !self.gateway.access.rounds.has_caught_up() && consensus.applied < consensus.commit
+    }
+
     fn judge(&self, connection: &Connection, default: &Arc<User>) -> Verdict {
         let login = &connection.login;
         let user = match self.group.store().users().by_id(login.user()) {
@@ -130,7 +136,9 @@ impl Node<'_> {
             user => user.unwrap_or(default),
         };
         if !self.gateway.access.rounds.is_confirmed(login.round()) && !login.is_accepted_by(user) {
-            return match connection.has_lasting_request() {
+            // The rest of a replay may bring the password back, so the client must offer it again.
+            let may_return = login.has_password() && !self.gateway.access.rounds.has_caught_up();
+            return match may_return || connection.has_lasting_request() {
                 true => Verdict::Closes,
                 false => Verdict::StartsOver,
             };

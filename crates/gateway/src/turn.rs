@@ -203,7 +203,10 @@ impl Node<'_> {
     /// Disconnects the clients that are idle or unauthenticated for too long. Call it once a second.
     pub fn check_clients(&mut self) {
         commands::close_idle(self);
-        self.gateway.close_unauthenticated();
+        // The rest of the log may show that a client needs no login.
+        if !self.is_replaying_users() {
+            self.gateway.close_unauthenticated();
+        }
         let gateway = &mut *self.gateway;
         dismiss_listeners(self.group, &mut gateway.connections, &gateway.blocked);
         self.check_relays();

@@ -156,6 +156,44 @@ fn a_gateway_that_lags_refuses_nothing_that_was_just_allowed() {
 }
 
 #[test]
+fn a_node_that_lags_or_starts_asks_for_no_password_that_was_removed() {
+    for restarts in [false, true] {
+        let (mut world, admin, ann) = with_ann("+ping");
+        expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);
+        world.run_ms(50);
+        world.isolate(ann.node);
+        let removal = [("ACL SETUSER default nopass", "OK"), ("SET k v", "OK")];
+        expect(&mut world, admin, &removal);
+        if restarts {
+            world.kill(ann.node);
+            world.start(ann.node);
+            world.run_ms(50);
+        }
+        let (reader, greeter) = (world.client(ann.node), world.client(ann.node));
+        world.send(reader, &[&["GET", "k"]]);
+        world.send(greeter, &[&["HELLO", "2"]]);
+        assert_eq!(healed(&mut world, reader, 1), ["v"]);
+        let greeting = healed(&mut world, greeter, 1);
+        assert!(greeting[0].starts_with("[server"), "{greeting:?}");
+    }
+}
+
+#[test]
+fn a_replay_leaves_no_client_logged_out_whose_password_came_back() {
+    let (mut world, admin, ann) = with_ann("+ping");
+    world.kill(ann.node);
+    let changes = [("ACL SETUSER ann off", "OK"), ("ACL SETUSER ann on", "OK")];
+    expect(&mut world, admin, &changes);
+    world.isolate(ann.node);
+    world.start(ann.node);
+    world.run_ms(50);
+    let early = visit(&mut world, ann.node, &[("AUTH ann hunter2", "OK")]);
+    world.heal();
+    world.await_ready();
+    assert!(is_closed(&mut world, early));
+}
+
+#[test]
 fn scripts_and_functions_have_their_callers_rights_on_every_replica() {
     let (mut world, admin, ann) = with_ann("~a +@all");
     let library =

@@ -148,6 +148,11 @@ impl Login {
         self.round
     }
 
+    /// Returns true if the client gave a password or a certificate.
+    pub(crate) fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
     /// Returns true if `user` accepts the password that the client gave.
     pub(crate) fn is_accepted_by(&self, user: &User) -> bool {
         user.accepts_proof(self.password)

@@ -3,7 +3,8 @@
 //! Reads and writes are checked again when they run, so they never wait here. Two kinds of requests
 //! wait for a read index, for a limited time:
 //!
-//! - those that would be refused, or that list users: another node may just have acknowledged a change;
+//! - those that would be refused, also for lack of a login, or that list users: another node may just have
+//!   acknowledged a change, and a node that replays its log passes through all earlier users;
 //! - administrative commands of a provisional login, since nothing checks them again.
 //!
 //! A backup hands out every key. Like a read, it is refused if it gets no read index.
@@ -88,8 +89,13 @@ impl Node<'_> {
         let store = self.group.store();
         let connection = self.connection(client);
         let logs_in = spec.flags.contains(CommandFlags::NO_AUTH);
-        if (!connection.is_authenticated() && !logs_in) || commands::excludes_users(connection) {
-            // The caller refuses the request, unless a Sentinel client may make it.
+        // The caller refuses these requests, unless a Sentinel client may make them.
+        if commands::excludes_users(connection) {
+            return Continue(None);
+        }
+        let is_stranger = !connection.is_authenticated();
+        if is_stranger && !logs_in {
+            self.await_users(client, run, spec, args)?;
             return Continue(None);
         }
         let denial = (store.users().by_id(connection.login.user())).and_then(|user| {
@@ -110,7 +116,9 @@ impl Node<'_> {
         let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
         let needs_current = denial.is_some()
             || (is_admin && (is_exposed || spec.container == "acl" || begins_backup(spec, args)))
-            || (logs_in && (commands::is_wrong_login(self, args) || self.offers_new_password()))
+            || (logs_in
+                && (commands::is_wrong_login(self, is_stranger, args)
+                    || self.offers_new_password()))
             || self.awaits_acl_file();
         if needs_current {
             self.await_users(client, run, spec, args)?;

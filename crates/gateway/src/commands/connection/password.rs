@@ -80,14 +80,14 @@ pub(crate) fn log_certificate(gateway: &mut Gateway, client: ClientId) {
     );
 }
 
-/// Returns true if AUTH or HELLO would fail because of the users that are applied.
-pub(crate) fn is_wrong_login(node: &Node, args: &[&[u8]]) -> bool {
+/// Returns true if AUTH or HELLO would fail because of the users that are applied. A stranger is not logged in.
+pub(crate) fn is_wrong_login(node: &Node, is_stranger: bool, args: &[&[u8]]) -> bool {
     let (name, password) = match *args {
         [auth, _] if is(auth, "auth") && node.default_user().takes_any_password() => return true,
         [auth, password] if is(auth, "auth") => (DEFAULT_NAME, password),
         _ => match args.windows(3).find(|words| is(words[0], "auth")) {
             Some(words) => (words[1], words[2]),
-            None => return false,
+            None => return is_stranger && is(args[0], "hello"),
         },
     };
     let password = Some(Sha256::of(password));
