@@ -50,6 +50,7 @@ mod stream_producers;
 mod streams;
 mod strings;
 mod tree_memory;
+mod turns;
 mod usage;
 mod versions;
 mod waits;

@@ -302,3 +302,6 @@ pub const LONG_ELEMENTS: u32 = 11;
 
 /// Replicas keep the reply to a sidecar's transaction that also has commands on its connection, such as `SELECT`.
 pub const MIXED_REPLIES: u32 = 11;
+
+/// The log gives one node at a time the turn to restart.
+pub const RESTART_TURNS: u32 = 11;

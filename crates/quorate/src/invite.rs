@@ -223,7 +223,7 @@ fn describe(arguments: &InviteArguments, outcome: &Outcome) -> String {
     let mut steps = Vec::new();
     if !outcome.updates.is_empty() {
         steps.push(format!(
-            "These members first need a new setting, and this release's package. `join` adds the setting and restarts the node, so take one after the other:\n{}",
+            "These members first need a new setting, and a finished upgrade to this release. `join` adds the setting and restarts the node, so take one after the other:\n{}",
             commands(&outcome.updates, "")
         ));
     }

@@ -65,6 +65,11 @@ impl Site {
 
     /// Returns a running cluster of one, with the files that `init` of 0.7.0 wrote.
     fn older() -> Site {
+        Site::older_with("")
+    }
+
+    /// Like [`Site::older`], with further lines of settings.
+    fn older_with(lines: &str) -> Site {
         let mut site = Site::new("@1=z1");
         let (dir, host) = (site.path("1"), site.host(1));
         fs::create_dir(&dir).expect("a folder");
@@ -86,7 +91,7 @@ impl Site {
         let text = text.replace("/var/lib/quorate/cluster", "/etc/quorate/data");
         fs::write(
             dir.join("quorate.toml"),
-            text.replace("/etc/quorate", shown),
+            lines.to_owned() + &text.replace("/etc/quorate", shown),
         )
         .expect("written");
         site.start(1);

@@ -19,6 +19,8 @@ pub fn commands() -> impl Iterator<Item = &'static CommandSpec> {
         .filter(|spec| !matches!(spec.handler, Handler::Session) && spec.refusal.is_none())
         // These choose the sources of the cluster, and touch no key.
         .filter(|spec| !matches!(spec.name, "replicaof" | "slaveof" | "follow" | "sources"))
+        // This one locks restarts, and touches no key.
+        .filter(|spec| spec.name != "turn")
         // This one has no budget. The tests of feeds pin what a feed adds to other commands.
         .filter(|spec| spec.name != "feed")
         // A thread answers a query, with a budget that the tests of crate `search` check.
@@ -310,7 +312,7 @@ fn argument(spec: &CommandSpec, name: &str) -> &'static str {
         (_, _, "seconds" | "milliseconds") => "0 1000 1000",
         (_, _, "unix-time-seconds" | "unix-time-milliseconds") => "1 2000000000",
         (_, _, "ttl" | "timeout" | "min-idle-time" | "ms" | "cursor" | "index1" | "slot") => "0",
-        (_, _, "db" | "destination-db" | "index2") => "1",
+        (_, _, "db" | "destination-db" | "index2" | "node") => "1",
         (_, _, "type") => "string list",
         (_, _, "digest") => "0123456789abcdef",
         (_, _, "encoding") => "u8 i64",

@@ -56,6 +56,7 @@ mod settings;
 mod slots;
 mod sort;
 mod sources;
+mod turn;
 
 #[cfg(test)]
 mod tests;

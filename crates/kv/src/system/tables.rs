@@ -162,6 +162,8 @@ pub(crate) const SUBSCRIBERS: Table<Gateway, [u8], u64> = Table::new("subscriber
 pub(crate) const SESSIONS: Table<Gateway, u64, [u8]> = Table::new("session:");
 /// The parts of each node's unfinished bulk write.
 pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
+/// The node that has the turn to restart, and the log time at which that turn ends.
+pub(crate) const RESTART_TURN: Table<Gateway, (), [u8]> = Table::new("restart-turn");
 
 /// The bytes of any record, by its whole name.
 pub(crate) const ANY: Table<Cluster, [u8], [u8]> = Table::new("");

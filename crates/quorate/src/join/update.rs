@@ -1,14 +1,13 @@
 //! Gives a member the settings that a shard or a standby region needs, and restarts it.
 
 use procedures::{
-    admin::{Admin, Member},
+    admin::{Admin, Member, Members},
     survey,
 };
 use server::{config::Config, status::Status};
 
 use super::{ASK_TIMEOUT, Done, machine::Machine, refusal, service::Service, waiting};
 use crate::{
-    client::{Connection, text},
     failure::Failure,
     invitation::{
         Invitation,
@@ -19,8 +18,8 @@ use crate::{
     login::Login,
 };
 
-/// The name of the connection by which a `join` claims the turn to restart its node.
-const TURN: &str = "quorate-join-restarts-a-node";
+/// The time for which a `join` that does not end keeps the other nodes from restarting.
+const TURN_MINUTES: u64 = 5;
 
 pub(super) fn install(invitation: &Invitation, machine: &Machine) -> Result<Done, Failure> {
     let before = machine.member(invitation)?;
@@ -40,10 +39,10 @@ pub(super) fn install(invitation: &Invitation, machine: &Machine) -> Result<Done
     added.retain(|key, _| !present.contains_key(key));
     let host = &invitation.host;
     let needs_restart = !added.is_empty() || !is_in_force(&before, &login);
-    let _turn = match needs_restart && server::is_running(&before) {
-        true => Some(take_turn(&before, &login)?),
-        false => None,
-    };
+    let mut admin = Admin::new(vec![before.client_address()], &login);
+    if needs_restart && server::is_running(&before) {
+        take_turn(&mut admin, &before, &login)?;
+    }
     if !added.is_empty() {
         for (key, value) in added {
             settings.set(&key, value);
@@ -64,7 +63,10 @@ pub(super) fn install(invitation: &Invitation, machine: &Machine) -> Result<Done
         machine.service.stop()?;
     }
     machine.service.start()?;
-    waiting::watch(machine.service, &before, &login, |_| false)?;
+    if let Some(node) = waiting::watch(machine.service, &before, &login, |_| false)? {
+        // An earlier run may have taken the turn. If this fails, the turn ends by itself.
+        _ = set_turn(&mut admin, node.id, 0);
+    }
     let text = format!("{host} runs with the setting {keys}, and has caught up.");
     Ok(Done {
         state: "ready",
@@ -83,37 +85,50 @@ fn is_in_force(config: &Config, login: &Login) -> bool {
         && direct.is_none_or(|it| has_direct_port(&address.host, it.port, login))
 }
 
-/// Refuses a restart while another voter cannot serve, or is about to restart too. The turn lasts
-/// as long as the returned connection.
-fn take_turn(config: &Config, login: &Login) -> Result<Connection, Failure> {
-    let own = config.client_address();
-    let members = Admin::new(vec![own.clone()], login).members()?.members;
-    let voters = Vec::from_iter(members.iter().filter(|it| it.is_voter));
-    // All machines choose the same voter. Its own restart ends a turn, but then it is not ready.
-    let first = voters.iter().min_by_key(|it| it.id);
-    let arbiter = first.and_then(|it| it.client_addr.as_ref()).unwrap_or(&own);
-    let turn = Connection::open(arbiter, login, ASK_TIMEOUT).and_then(|mut turn| {
-        turn.call(&["CLIENT", "SETNAME", TURN], ASK_TIMEOUT)?;
-        let clients = text(&turn.call(&["CLIENT", "LIST"], ASK_TIMEOUT)?);
-        Ok((turn, clients.matches(&format!(" name={TURN} ")).count()))
-    });
+/// Refuses a restart while another node has the turn, or another voter cannot serve.
+///
+/// The turn covers the time until the node stops. After that, the node is not ready, which the others check.
+fn take_turn(admin: &mut Admin<'_>, config: &Config, login: &Login) -> Result<(), Failure> {
+    let members = admin.members()?;
+    let node = survey::ask(&config.client_address(), login, ASK_TIMEOUT).map_err(refusal)?;
+    if node.raft.level < levels::RESTART_TURNS.into() {
+        return Err(refusal(
+            "this node must restart, but the cluster's upgrade is unfinished: first run `quorate finish-upgrade`",
+        ));
+    }
+    let mut claim = || match set_turn(admin, node.id, TURN_MINUTES)? {
+        holder if holder == node.id => Ok(()),
+        holder => Err(refusal(format!(
+            "this node must restart, but `quorate join` is restarting node {holder}: let it end there, or wait {TURN_MINUTES} minutes if that machine is lost"
+        ))),
+    };
+    // The second claim finds out if the turn has passed to another node during the checks.
+    let taken = claim()
+        .and_then(|()| check_others(&members, config, login))
+        .and_then(|()| claim());
+    taken.inspect_err(|_| _ = set_turn(admin, node.id, 0))
+}
+
+/// Gives a node the turn unless another has it, or ends its turn with 0 minutes. Returns the holder, or 0.
+fn set_turn(admin: &mut Admin<'_>, node: u64, minutes: u64) -> Result<u64, Failure> {
+    let (node, seconds) = (node.to_string(), (60 * minutes).to_string());
+    let holder = admin.ask(&["QUORATE", "TURN", &node, &seconds], true)?;
+    Ok(holder.as_integer().map_or(0, i64::cast_unsigned))
+}
+
+fn check_others(members: &Members, config: &Config, login: &Login) -> Result<(), Failure> {
     let own_peer = config.reached_at().to_string();
-    for voter in voters.iter().filter(|it| it.peer_addr != own_peer) {
+    for voter in (members.members.iter()).filter(|it| it.is_voter && it.peer_addr != own_peer) {
         let ask = |address| survey::ask(address, login, ASK_TIMEOUT).ok();
         let node = voter.client_addr.as_ref().and_then(ask);
         check_voter(voter, node.as_ref().and_then(|it| it.state()))?;
     }
-    if Status::new(survey::survey(std::slice::from_ref(&own), login)).voters_cut_off() > 0 {
+    if Status::new(survey::survey(&[config.client_address()], login)).voters_cut_off() > 0 {
         return Err(refusal(
             "this node must restart, but a link between two voters is down: `quorate status` names it",
         ));
     }
-    match turn.map_err(refusal)? {
-        (turn, 1) => Ok(turn),
-        _ => Err(refusal(
-            "this node must restart, but `quorate join` is restarting another one: take one machine after the other",
-        )),
-    }
+    Ok(())
 }
 
 /// `state` is the voter's own word, or `None` if it does not answer.

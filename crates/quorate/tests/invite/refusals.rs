@@ -1,8 +1,6 @@
 //! Mistakes that are refused before they change anything.
 
-use std::{fs, net::TcpListener, process::Stdio};
-
-use harness::wait_until;
+use std::{fs, net::TcpListener, thread};
 
 use super::{Site, at, join};
 
@@ -111,30 +109,44 @@ fn an_invitation_with_a_retired_password_is_outdated() {
 
 #[test]
 fn only_one_join_at_a_time_restarts_its_node() {
-    let site = Site::older();
+    let mut site = Site::older();
+    site.at(1, "invite @2=z2 @3=z3");
+    site.join_all(&[2, 3]);
+    site.at(1, "invite @4=w --region west");
+    site.at(1, "status --wait caught-up");
+    let mut winners = thread::scope(|scope| {
+        let site = &site;
+        let joins = [1, 2, 3].map(|it| (it, scope.spawn(move || site.run(&join(it)))));
+        let results = joins.map(|(it, join)| (it, join.join().expect("a result")));
+        Vec::from_iter(results.into_iter().filter(|it| it.1.code == 0))
+    });
+    assert_eq!(winners.len(), 1, "{winners:?}");
+    let (first, _) = winners.remove(0);
+    let (second, third) = (first % 3 + 1, (first + 1) % 3 + 1);
+
+    // The turn outlasts the command that has taken it, and the restart of each node.
+    for machine in [third, first] {
+        site.start(machine);
+        site.at(second, "status --wait caught-up");
+        site.refuses(&join(second), "is restarting node", &second.to_string());
+    }
+    assert_eq!(site.at(1, "cli keys *"), site.at(1, "cli keys k"));
+    site.await_state(first, "ready");
+
+    // A refused `join` leaves no turn behind.
+    site.nodes.remove(&third);
+    let refused = site.run(&join(second));
+    assert!(refused.stderr.contains("is down"), "{refused:?}");
+    site.start(third);
+    site.at(1, "status --wait caught-up");
+    assert!(site.ok(&join(third)).contains("now has the setting region"));
+}
+
+#[test]
+fn join_restarts_no_node_during_an_upgrade() {
+    let site = Site::older_with("feature-level-max = 10\n");
     site.at(1, "invite @2=w --region west");
-    // This client holds the name as a `join` on another machine would.
-    let script = site.path("script");
-    fs::write(
-        &script,
-        "client setname quorate-join-restarts-a-node\nblpop absent 0\n",
-    )
-    .expect("written");
-    let mut command = site.command(&at(1, "cli"));
-    command
-        .stdin(fs::File::open(&script).expect("a file"))
-        .stdout(Stdio::null());
-    let mut other = command.spawn().expect("a client");
-    let is_held = || {
-        site.at(1, "cli client list")
-            .contains("quorate-join-restarts")
-    };
-    wait_until("the other's turn", is_held);
-    site.refuses(&join(1), "is restarting another one", "1");
-    other.kill().expect("killed");
-    other.wait().expect("ended");
-    wait_until("the end of that turn", || !is_held());
-    assert!(site.ok(&join(1)).contains("now has the setting region"));
+    site.refuses(&join(1), "first run `quorate finish-upgrade`", "1");
 }
 
 #[test]

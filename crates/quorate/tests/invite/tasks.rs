@@ -204,6 +204,9 @@ fn an_older_cluster_gets_a_shard_and_both_shards_are_restored() {
     );
     site.at(1, "add-shard @2 --force");
     assert_eq!(site.at(2, "cli get k"), "v\n");
+    // Each shard has its own turn to restart.
+    assert_eq!(site.at(1, "cli quorate turn 1 60"), "1\n");
+    assert_eq!(site.at(2, "cli quorate turn 2 60"), "2\n");
     assert_eq!(servers(&site.read("setup/haproxy-spread.cfg")).len(), 2);
     site.refuses(
         &at(1, "invite @2=z2"),

@@ -119,6 +119,7 @@ pub(crate) static ROWS: &[CommandSpec] = &[data_row("", "quorate").subcommands(&
         )
         .facts(&audited(AuditKind::Members))
         .session(&deferred(change_members)),
+    data_row("quorate", "turn"),
     data_row("quorate", "upload"),
 ])];
 

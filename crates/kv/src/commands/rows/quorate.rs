@@ -1,6 +1,6 @@
 //! The subcommands of QUORATE that go through the log.
 
-use crate::commands::{dump, feeds, settings};
+use crate::commands::{dump, feeds, settings, turn};
 use crate::runtime::facts::{AuditKind, AuditedWords, audited, audited_by};
 use crate::runtime::row::flag::{
     ADMIN, DENYOOM, NO_MANDATORY_KEYS, NO_MULTI, NOSCRIPT, SKIP_MONITOR, STALE, WRITE,
@@ -71,6 +71,20 @@ pub(crate) static ROWS: &[CommandSpec] = &[container(750, "quorate", SUMMARY)
             .shards(ShardRule::Feeds)
             .facts(&audited_by(feeds::audit_kind).showing(AuditedWords::First(usize::MAX)))
             .writes(feeds::feed),
+        subcommand(762, "quorate", "turn", 4)
+            .level(levels::RESTART_TURNS)
+            .in_group(Group::Cluster, "7.0.0")
+            .flags(&[WRITE, ADMIN, NOSCRIPT, NO_MULTI])
+            .docs(
+                "Gives a node the turn to restart, unless another has it; sent by \"quorate join\".",
+                "O(1)",
+                "node seconds",
+            )
+            .bound(Bound::Exempt)
+            .like(Equivalent::Failover)
+            .shards(ShardRule::Local)
+            .facts(&audited(AuditKind::Members))
+            .writes(turn::turn),
         super::sources::FOLLOW,
         super::sources::SOURCES,
     ])];
