@@ -600,6 +600,18 @@ impl State {
         self.applied << VERSION_OPERATION_BITS | self.operation.min(operation_max)
     }
 
+    /// See [`Store::version`](crate::Store::version).
+    pub(crate) fn version(&self, database: u8, key: &[u8]) -> u64 {
+        let database = self.databases.get(usize::from(database));
+        let entry = database.and_then(|database| database.live(key, self.time_ms));
+        entry.map_or(0, |entry| {
+            let next_expiry = entry.value.next_expiry(0);
+            let has_expired = next_expiry.is_some_and(|expiry| expiry <= self.time_ms);
+            // An expired field counts as a change even before it is removed.
+            entry.version | u64::from(has_expired) << (u64::BITS - 1)
+        })
+    }
+
     /// Returns all databases, with the system database and the transit database last.
     pub(crate) fn databases(&self) -> &[Database] {
         &self.databases

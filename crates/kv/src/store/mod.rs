@@ -257,14 +257,7 @@ impl Store {
     /// Returns the log position of the key's last change, or 0 if it is absent. WATCH compares
     /// versions. A key that is deleted and created again gets a new one.
     pub fn version(&self, database: u8, key: &[u8]) -> u64 {
-        let database = self.state.databases().get(usize::from(database));
-        let entry = database.and_then(|database| database.live(key, self.time_ms()));
-        entry.map_or(0, |entry| {
-            let next_expiry = entry.value.next_expiry(0);
-            let has_expired = next_expiry.is_some_and(|expiry| expiry <= self.time_ms());
-            // An expired field counts as a change even before it is removed.
-            entry.version | u64::from(has_expired) << (u64::BITS - 1)
-        })
+        self.state.version(database, key)
     }
 
     /// Returns the earliest expiry of any key or field. When the leader's clock reaches it, an

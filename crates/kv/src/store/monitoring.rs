@@ -2,7 +2,7 @@
 
 use crate::data::Stream;
 use crate::data::values::stream::{Progress, StreamId};
-use crate::runtime::{Feed, Flush, StoppedScript};
+use crate::runtime::{Feed, Flush, State, StoppedScript};
 use crate::store::Store;
 use crate::work::meter;
 
@@ -103,26 +103,28 @@ impl Store {
         let feeds = (1..).zip(self.state.feeds.all());
         let feeds = feeds.filter(|(_, feed)| feed.has_stream());
         // A paused command must not pay for this.
-        meter::free(|| Vec::from_iter(feeds.map(|(number, feed)| self.measure_feed(number, feed))))
+        meter::free(|| {
+            Vec::from_iter(feeds.map(|(number, feed)| measure_feed(&self.state, number, feed)))
+        })
     }
+}
 
-    fn measure_feed(&self, number: u64, feed: &Feed) -> FeedFigures {
-        let (database, empty) = (feed.definition().database, Stream::default());
-        let entry = self.state.database(database).raw(feed.name());
-        let stream = entry.and_then(|it| it.value.stream()).unwrap_or(&empty);
-        let (groups, progress) = (stream.groups(), Progress::of(stream, self.feature_level()));
-        let measured = || groups.iter_from(0).take(GROUPS_MAX).map(|(_, group)| group);
-        let lags = measured().filter_map(|group| progress.lag(&group));
-        let pending =
-            measured().map(|it| groups.pending_places(it.number, StreamId::MIN, StreamId::MAX));
-        FeedFigures {
-            number,
-            database,
-            entry_count: stream.len() as u64,
-            group_count: groups.len() as u64,
-            lag: lags.max().map(|lag| lag.max(0).cast_unsigned()),
-            pending_count: pending.map(|places| places.len() as u64).sum(),
-        }
+fn measure_feed(state: &State, number: u64, feed: &Feed) -> FeedFigures {
+    let (database, empty) = (feed.definition().database, Stream::default());
+    let entry = state.database(database).raw(feed.name());
+    let stream = entry.and_then(|it| it.value.stream()).unwrap_or(&empty);
+    let (groups, progress) = (stream.groups(), Progress::of(stream, state.feature_level()));
+    let measured = || groups.iter_from(0).take(GROUPS_MAX).map(|(_, group)| group);
+    let lags = measured().filter_map(|group| progress.lag(&group));
+    let pending =
+        measured().map(|it| groups.pending_places(it.number, StreamId::MIN, StreamId::MAX));
+    FeedFigures {
+        number,
+        database,
+        entry_count: stream.len() as u64,
+        group_count: groups.len() as u64,
+        lag: lags.max().map(|lag| lag.max(0).cast_unsigned()),
+        pending_count: pending.map(|places| places.len() as u64).sum(),
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::Store;
 use crate::data::StringValue;
-use crate::runtime::{Effects, WriteContext};
+use crate::runtime::{Effects, State, WriteContext};
 use crate::system::tables;
 
 /// The log time after a write's latest part at which its parts are dropped.
@@ -24,7 +24,8 @@ impl Store {
     /// Stores a part of a node's write. Offset 0 begins a new write. Returns false, and changes
     /// nothing, if the stored parts do not end at `offset`.
     pub fn append_part(&mut self, gateway: u64, offset: usize, bytes: &[u8]) -> bool {
-        if offset > 0 && self.stored_parts(gateway).map(StringValue::length) != Some(offset) {
+        if offset > 0 && stored_parts(&self.state, gateway).map(StringValue::length) != Some(offset)
+        {
             return false;
         }
         let expiry_ms = self.time_ms().saturating_add(PARTS_KEPT_MS);
@@ -40,21 +41,17 @@ impl Store {
 
     /// Appends a node's stored parts to `out`, from `offset` on.
     pub fn copy_parts(&self, gateway: u64, offset: usize, out: &mut Vec<u8>) {
-        if let Some(parts) = self.stored_parts(gateway) {
+        if let Some(parts) = stored_parts(&self.state, gateway) {
             let range = offset..StringValue::length(parts);
             parts.for_each_slice(range, |_, slice| out.extend_from_slice(slice));
         }
     }
+}
 
-    pub fn has_parts(&self, gateway: u64) -> bool {
-        self.stored_parts(gateway).is_some()
-    }
-
-    fn stored_parts(&self, gateway: u64) -> Option<&StringValue> {
-        let entry = tables::PARTS.entry(self.state.system(), &gateway)?;
-        entry
-            .value
-            .system_record()
-            .filter(|_| !entry.is_expired(self.time_ms()))
-    }
+fn stored_parts(state: &State, gateway: u64) -> Option<&StringValue> {
+    let entry = tables::PARTS.entry(state.system(), &gateway)?;
+    entry
+        .value
+        .system_record()
+        .filter(|_| !entry.is_expired(state.time_ms()))
 }

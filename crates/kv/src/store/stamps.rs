@@ -4,6 +4,7 @@ use shards::Standing;
 
 use super::Store;
 use crate::data::Bookmark;
+use crate::runtime::State;
 
 /// The moment of a read of database 0, in one store.
 #[derive(Debug)]
@@ -19,7 +20,7 @@ impl Store {
         ReadStamp {
             bookmark: self.state.database(0).recent().bookmark(),
             time_ms: self.time_ms(),
-            slots: self.slots_stamp(),
+            slots: slots_stamp(&self.state),
         }
     }
 
@@ -30,15 +31,15 @@ impl Store {
         // An expiry is noted when its key is removed, and one entry may not remove all.
         let may_have_expired = time_ms > since.time_ms && database.first_expired(time_ms).is_some();
         !may_have_expired
-            && self.slots_stamp() == since.slots
+            && slots_stamp(&self.state) == since.slots
             && database.recent().lacks(hashes, &since.bookmark)
     }
+}
 
-    /// Returns a value that changes whenever the served slots do. Each arrival raises the epoch.
-    fn slots_stamp(&self) -> (Standing, u64, u16) {
-        let shards = self.shards();
-        (shards.standing(), shards.epoch(), shards.slots().count())
-    }
+/// Returns a value that changes whenever the served slots do. Each arrival raises the epoch.
+fn slots_stamp(state: &State) -> (Standing, u64, u16) {
+    let shards = state.shards();
+    (shards.standing(), shards.epoch(), shards.slots().count())
 }
 
 #[cfg(test)]

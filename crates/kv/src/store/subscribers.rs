@@ -2,28 +2,25 @@
 //!
 //! A node's counts end together with its waits: when it restarts, seems dead or is removed.
 
-use super::Store;
+use crate::runtime::State;
 use crate::system::{SubscriberCount, Subscribers, tables};
 
-impl Store {
-    /// Stores counts of the node that sent the current batch.
-    pub(super) fn set_subscribers(&mut self, replaces: bool, counts: Vec<SubscriberCount>) {
-        let gateway = self.state.waits.gateway;
-        if replaces {
-            self.forget_subscribers(gateway);
-        }
-        for SubscriberCount { topic, name, count } in counts {
-            let key = Subscribers::key(gateway, topic, &name);
-            let record = (count > 0).then_some(u64::from(count));
-            self.state
-                .set_record(&tables::SUBSCRIBERS, &key[..], record.as_ref());
-            self.state.subscribers.set(gateway, topic, &name, count);
-        }
+/// Stores counts of the node that sent the current batch.
+pub(super) fn set_subscribers(state: &mut State, replaces: bool, counts: Vec<SubscriberCount>) {
+    let gateway = state.waits.gateway;
+    if replaces {
+        forget_subscribers(state, gateway);
     }
+    for SubscriberCount { topic, name, count } in counts {
+        let key = Subscribers::key(gateway, topic, &name);
+        let record = (count > 0).then_some(u64::from(count));
+        state.set_record(&tables::SUBSCRIBERS, &key[..], record.as_ref());
+        state.subscribers.set(gateway, topic, &name, count);
+    }
+}
 
-    pub(super) fn forget_subscribers(&mut self, gateway: u64) {
-        for key in self.state.subscribers.remove(gateway) {
-            self.state.set_record(&tables::SUBSCRIBERS, &key[..], None);
-        }
+pub(super) fn forget_subscribers(state: &mut State, gateway: u64) {
+    for key in state.subscribers.remove(gateway) {
+        state.set_record(&tables::SUBSCRIBERS, &key[..], None);
     }
 }

@@ -1,10 +1,11 @@
 //! The number that WATCH takes for a key, and the rule by which EXEC judges it.
 //!
 //! A present key has its version. An absent key has the position of the log, and its watch holds if the key has been
-//! [absent since](crate::runtime::State::absent_since). A transaction may run far from its WATCH, so each shard shifts
+//! [absent since](State::absent_since). A transaction may run far from its WATCH, so each shard shifts
 //! its numbers away from those of all others.
 
 use super::Store;
+use crate::runtime::State;
 use crate::runtime::loans::Loan;
 use crate::system::DATABASE_COUNT;
 
@@ -14,25 +15,25 @@ const ABSENT: u64 = 1 << 62;
 impl Store {
     /// Returns the number that WATCH takes for a key. A borrowed key keeps the number of its home until it changes.
     pub fn watched_version(&self, database: u8, key: &[u8]) -> u64 {
-        if !self.is_judged_by_deletions(database, key) {
-            return self.compared_version(database, key);
+        if !is_judged_by_deletions(&self.state, database, key) {
+            return compared_version(&self.state, database, key);
         }
-        match self.loan_of(database, key) {
-            Some(loan) if self.has_stayed_absent(key, loan) => loan.absent,
-            _ => self.absent_at(database, self.state.current_version()),
+        match loan_of(&self.state, database, key) {
+            Some(loan) if has_stayed_absent(&self.state, key, loan) => loan.absent,
+            _ => absent_at(&self.state, database, self.state.current_version()),
         }
     }
 
     /// Returns true if a key has not changed since WATCH has seen this number.
     pub fn holds_watch(&self, database: u8, key: &[u8], seen: u64) -> bool {
-        if self.is_judged_by_deletions(database, key) {
+        if is_judged_by_deletions(&self.state, database, key) {
             let own = |from: u64| {
                 let since = self.state.absent_since(database, key).max(from);
                 let ends = [since, self.state.current_version()];
-                is_between(seen, ends.map(|it| self.absent_at(database, it)))
+                is_between(seen, ends.map(|it| absent_at(&self.state, database, it)))
             };
-            match self.loan_of(database, key) {
-                Some(loan) if self.has_stayed_absent(key, loan) => {
+            match loan_of(&self.state, database, key) {
+                Some(loan) if has_stayed_absent(&self.state, key, loan) => {
                     return is_between(seen, [loan.watched, loan.absent]);
                 }
                 Some(loan) => return own(loan.absent_arrival().unwrap_or(0)),
@@ -41,74 +42,77 @@ impl Store {
                 None => {}
             }
         }
-        let watched = self.compared_version(database, key);
+        let watched = compared_version(&self.state, database, key);
         // A session's watch may be older than the feature level of loans.
-        watched == seen || (self.shards().is_sharded() && watched == self.qualified(seen))
+        watched == seen || (self.shards().is_sharded() && watched == qualified(&self.state, seen))
     }
+}
 
-    /// Returns [`Loan::watched`] and [`Loan::absent`] for a key that this shard is about to lend.
-    pub(super) fn lent_versions(&self, key: &[u8]) -> (u64, u64) {
-        if self.feature_level() < levels::DELETIONS {
-            return (self.compared_version(0, key), self.epoch_version());
-        }
-        let watched = match self.version(0, key) {
-            0 => self.absent_at(0, self.state.absent_since(0, key)),
-            _ => self.compared_version(0, key),
-        };
-        (watched, self.absent_at(0, self.state.current_version()))
+/// Returns [`Loan::watched`] and [`Loan::absent`] for a key that this shard is about to lend.
+pub(super) fn lent_versions(state: &State, key: &[u8]) -> (u64, u64) {
+    if state.feature_level() < levels::DELETIONS {
+        return (compared_version(state, 0, key), epoch_version(state));
     }
+    let watched = match state.version(0, key) {
+        0 => absent_at(state, 0, state.absent_since(0, key)),
+        _ => compared_version(state, 0, key),
+    };
+    (watched, absent_at(state, 0, state.current_version()))
+}
 
-    /// Returns true if an absent key was borrowed as such, and has not existed since.
-    pub(super) fn has_stayed_absent(&self, key: &[u8], loan: &Loan) -> bool {
-        (loan.absent_arrival()).is_some_and(|it| self.state.absent_since(0, key) <= it)
-    }
+/// Returns true if an absent key was borrowed as such, and has not existed since.
+pub(super) fn has_stayed_absent(state: &State, key: &[u8], loan: &Loan) -> bool {
+    (loan.absent_arrival()).is_some_and(|it| state.absent_since(0, key) <= it)
+}
 
-    /// Returns the number that must stay equal, for a present key and below [`levels::DELETIONS`].
-    ///
-    /// A key that arrives with its slot gets a new version. An absent key has none, so it takes the shard's
-    /// epoch, which rises with each arrival. A watch therefore fails if its slot has left and returned.
-    fn compared_version(&self, database: u8, key: &[u8]) -> u64 {
-        let version = self.version(database, key);
-        if !self.shards().is_sharded() {
-            return version;
-        }
-        match (self.loan_of(database, key), version) {
-            (Some(loan), 0) => loan.absent,
-            (Some(loan), _) if version == loan.version => loan.watched,
-            (None, 0) if database == 0 => self.epoch_version(),
-            _ => self.qualified(version),
-        }
+/// Returns the number that must stay equal, for a present key and below [`levels::DELETIONS`].
+///
+/// A key that arrives with its slot gets a new version. An absent key has none, so it takes the shard's
+/// epoch, which rises with each arrival. A watch therefore fails if its slot has left and returned.
+fn compared_version(state: &State, database: u8, key: &[u8]) -> u64 {
+    let version = state.version(database, key);
+    if !state.shards().is_sharded() {
+        return version;
     }
+    match (loan_of(state, database, key), version) {
+        (Some(loan), 0) => loan.absent,
+        (Some(loan), _) if version == loan.version => loan.watched,
+        (None, 0) if database == 0 => epoch_version(state),
+        _ => qualified(state, version),
+    }
+}
 
-    fn is_judged_by_deletions(&self, database: u8, key: &[u8]) -> bool {
-        self.feature_level() >= levels::DELETIONS
-            && database < DATABASE_COUNT
-            && self.version(database, key) == 0
-    }
+fn is_judged_by_deletions(state: &State, database: u8, key: &[u8]) -> bool {
+    state.feature_level() >= levels::DELETIONS
+        && database < DATABASE_COUNT
+        && state.version(database, key) == 0
+}
 
-    fn loan_of(&self, database: u8, key: &[u8]) -> Option<&Loan> {
-        self.state.loans.borrowed.get(key).filter(|_| database == 0)
-    }
+fn loan_of<'a>(state: &'a State, database: u8, key: &[u8]) -> Option<&'a Loan> {
+    state.loans.borrowed.get(key).filter(|_| database == 0)
+}
 
-    /// Returns the number of an absent key at a position of the log. Later positions have the next numbers, so a
-    /// borrower can judge the watches of a home by two of them.
-    fn absent_at(&self, database: u8, position: u64) -> u64 {
-        let has_slots = database == 0 && self.shards().is_sharded();
-        (ABSENT | position).wrapping_add(self.scattered_identity() * u64::from(has_slots))
-    }
+/// Returns the number of an absent key at a position of the log. Later positions have the next numbers, so a
+/// borrower can judge the watches of a home by two of them.
+fn absent_at(state: &State, database: u8, position: u64) -> u64 {
+    let has_slots = database == 0 && state.shards().is_sharded();
+    (ABSENT | position).wrapping_add(scattered_identity(state) * u64::from(has_slots))
+}
 
-    fn epoch_version(&self) -> u64 {
-        self.qualified(ABSENT | self.shards().epoch())
-    }
+fn epoch_version(state: &State) -> u64 {
+    qualified(state, ABSENT | state.shards().epoch())
+}
 
-    /// Makes a version differ from those of all other logs.
-    fn qualified(&self, version: u64) -> u64 {
-        version ^ (self.scattered_identity() * u64::from(self.allows_crossing()))
-    }
+/// Makes a version differ from those of all other logs.
+fn qualified(state: &State, version: u64) -> u64 {
+    version ^ (scattered_identity(state) * u64::from(state.feature_level() >= levels::LOANS))
+}
 
-    fn scattered_identity(&self) -> u64 {
-        self.shards().identity().wrapping_mul(0x9e37_79b9_7f4a_7c15)
-    }
+fn scattered_identity(state: &State) -> u64 {
+    state
+        .shards()
+        .identity()
+        .wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Returns true if a number is one of the ends, or between them. The numbers may wrap around.

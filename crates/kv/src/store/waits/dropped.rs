@@ -4,10 +4,11 @@
 //! wait that was dropped from a wait whose elements it has claimed. So a dropped wait stays in the
 //! state, outside of all queues, until its node renews or discards it, restarts, or is removed.
 
-use super::unlist;
+use super::{unlist, with_record};
 use crate::commands::by_id;
 use crate::runtime::{CommandId, Effects, WaitEvent, WaitingClient};
 use crate::store::Store;
+use crate::store::subscribers::forget_subscribers;
 use crate::system::{DATABASE_COUNT, Record, WaitId, tables};
 
 impl Store {
@@ -36,7 +37,7 @@ impl Store {
 
     /// Drops all waits and subscribers of a node.
     pub(super) fn drop_gateway(&mut self, gateway: u64, effects: &mut dyn Effects) {
-        self.forget_subscribers(gateway);
+        forget_subscribers(&mut self.state, gateway);
         let Some(waits) = self.waits.gateways.remove(&gateway) else {
             return;
         };
@@ -80,7 +81,7 @@ impl Store {
         let Some(record) = Record::decode(record) else {
             return;
         };
-        let is_new = self.with_record(wait, |_| ()).is_none();
+        let is_new = with_record(&self.state, wait, |_| ()).is_none();
         let is_valid = record.gateway == self.state.waits.gateway
             && record.database < DATABASE_COUNT
             && record.parcel.is_none();
@@ -101,7 +102,9 @@ impl Store {
 
     /// Returns true if this shard would refuse the command of a wait now.
     pub(in crate::store) fn is_wait_refused(&self, wait: WaitId) -> bool {
-        self.with_record(wait, |record| self.wait_refusal(record).is_some()) == Some(true)
+        with_record(&self.state, wait, |record| {
+            self.wait_refusal(record).is_some()
+        }) == Some(true)
     }
 
     fn wait_refusal(&self, record: &Record<'_>) -> Option<String> {

@@ -32,7 +32,7 @@ use super::Store;
 use crate::commands::by_id;
 use crate::data::Key;
 use crate::runtime::routing::Reach;
-use crate::runtime::{CommandId, Group, Lane};
+use crate::runtime::{CommandId, Group, Lane, State};
 use crate::syntax::member_of;
 use crate::system::{Record, System, Table, WaitId, tables};
 
@@ -96,22 +96,9 @@ impl Store {
     }
 
     fn index_keys(&mut self, wait: WaitId, record: &Record<'_>) {
-        for key in self.reach_of(record).keys() {
+        for key in reach_of(&self.state, record).keys() {
             (self.waits.users.entry(Key::new(key)).or_default()).insert(wait);
         }
-    }
-
-    /// Returns the keys of a wait, or none in an unsharded cluster.
-    fn reach_of<'a>(&self, record: &Record<'a>) -> Reach<'a> {
-        let (mut reach, spec) = (Reach::default(), by_id(CommandId(record.command_id)));
-        let spec = spec.filter(|it| it.accepts_argument_count(record.args.len()));
-        if let Some(spec) = spec
-            && self.shards().is_sharded()
-        {
-            // No blocking command is refused.
-            _ = reach.add(spec, record.database, &record.args);
-        }
-        reach
     }
 
     fn put_record(&mut self, wait: WaitId, record: &Record<'_>) {
@@ -140,7 +127,7 @@ impl Store {
 
     /// Removes a wait and returns its record.
     fn take_record(&mut self, wait: WaitId) -> Option<Vec<u8>> {
-        let bytes = self.record_bytes(wait)?;
+        let bytes = record_bytes(&self.state, wait)?;
         self.remove_record(wait, &Record::decode(&bytes)?);
         Some(bytes)
     }
@@ -148,7 +135,7 @@ impl Store {
     fn remove_record(&mut self, wait: WaitId, record: &Record<'_>) {
         self.state.set_record(&tables::WAITS, &wait, None);
         unlist(&mut self.waits.gateways, &record.gateway, wait);
-        for key in self.reach_of(record).keys() {
+        for key in reach_of(&self.state, record).keys() {
             unlist(&mut self.waits.users, *key, wait);
         }
         self.dequeue(wait, record);
@@ -162,18 +149,31 @@ impl Store {
         }
         self.state.waits.dequeue(wait, record, &lane_of(record));
     }
+}
 
-    fn record_bytes(&self, wait: WaitId) -> Option<Vec<u8>> {
-        tables::WAITS.get(self.state.system(), &wait)
+/// Returns the keys of a wait, or none in an unsharded cluster.
+fn reach_of<'a>(state: &State, record: &Record<'a>) -> Reach<'a> {
+    let (mut reach, spec) = (Reach::default(), by_id(CommandId(record.command_id)));
+    let spec = spec.filter(|it| it.accepts_argument_count(record.args.len()));
+    if let Some(spec) = spec
+        && state.shards().is_sharded()
+    {
+        // No blocking command is refused.
+        _ = reach.add(spec, record.database, &record.args);
     }
+    reach
+}
 
-    fn with_record<R>(&self, wait: WaitId, look: impl FnOnce(&Record<'_>) -> R) -> Option<R> {
-        let entry = tables::WAITS.entry(self.state.system(), &wait)?;
-        entry
-            .value
-            .system_record()?
-            .with_bytes(|bytes| Record::decode(bytes).as_ref().map(look))
-    }
+fn record_bytes(state: &State, wait: WaitId) -> Option<Vec<u8>> {
+    tables::WAITS.get(state.system(), &wait)
+}
+
+fn with_record<R>(state: &State, wait: WaitId, look: impl FnOnce(&Record<'_>) -> R) -> Option<R> {
+    let entry = tables::WAITS.entry(state.system(), &wait)?;
+    entry
+        .value
+        .system_record()?
+        .with_bytes(|bytes| Record::decode(bytes).as_ref().map(look))
 }
 
 fn records<S>(table: &Table<S, WaitId, [u8]>, system: System<'_>) -> Vec<(WaitId, Vec<u8>)> {

@@ -2,15 +2,16 @@
 
 use resp::{Encoder, Protocol};
 
-use super::lane_of;
 use super::note::{UnblockReply, WaitNote};
+use super::{lane_of, record_bytes, with_record};
 use crate::commands::by_id;
 use crate::data::Key;
 use crate::runtime::{
-    CommandId, CommandSpec, Cursor, Effects, Estimate, Handler, PopId, Propagation, WaitEvent,
-    WaitingClient, WriteContext, feeds, gate,
+    CommandId, CommandSpec, Cursor, Effects, Estimate, Handler, PopId, Propagation, State,
+    WaitEvent, WaitingClient, WriteContext, feeds, gate,
 };
 use crate::store::Store;
+use crate::store::subscribers::set_subscribers;
 use crate::system::{CONFIRM_BLOCKING_POPS, DATABASE_COUNT, Parcel, Record, WaitId, tables};
 use crate::types::{list, zset};
 
@@ -89,7 +90,7 @@ impl Store {
             .retries
             .range(..=(self.time_ms(), WaitId(u64::MAX)));
         for (_, wait) in Vec::from_iter(due.take(RETRIED_PER_ENTRY_MAX).copied()) {
-            let bytes = self.record_bytes(wait).unwrap_or_default();
+            let bytes = record_bytes(&self.state, wait).unwrap_or_default();
             if let Some(record) = Record::decode(&bytes) {
                 self.state.waits.retry(wait, &record, &lane_of(&record));
             }
@@ -136,7 +137,7 @@ impl Store {
     pub fn waits_of(&self, gateway: u64) -> impl Iterator<Item = (WaitId, bool)> + '_ {
         let waits = self.waits.gateways.get(&gateway);
         waits.into_iter().flatten().map(|&wait| {
-            let is_set_aside = self.with_record(wait, |record| record.parcel.is_some());
+            let is_set_aside = with_record(&self.state, wait, |record| record.parcel.is_some());
             (wait, is_set_aside == Some(true))
         })
     }
@@ -147,15 +148,15 @@ impl Store {
         match note {
             WaitNote::Take(wait) => self.hand_out(wait, effects),
             WaitNote::Forget(wait) => {
-                if self.is_of_gateway(wait)
+                if is_of_gateway(&self.state, wait)
                     && let Some(record) = self.take_record(wait)
                 {
                     self.return_parcel(&record, effects);
                 }
             }
             WaitNote::Unblock(wait, reply) => {
-                let is_waiting = self.with_record(wait, |record| record.parcel.is_none());
-                let is_ended = is_waiting == Some(true) && self.is_of_gateway(wait);
+                let is_waiting = with_record(&self.state, wait, |record| record.parcel.is_none());
+                let is_ended = is_waiting == Some(true) && is_of_gateway(&self.state, wait);
                 if is_ended {
                     self.end_wait(wait, effects, |out| match reply {
                         UnblockReply::Timeout => out.null_array(),
@@ -173,9 +174,11 @@ impl Store {
             WaitNote::Gone(gateway, _) => self.drop_gateway(gateway, effects),
             WaitNote::Discard(wait) => self.discard(self.state.waits.gateway, wait),
             WaitNote::Removed(gateway) => self.discard_all(gateway),
-            WaitNote::Subscribers { replaces, counts } => self.set_subscribers(replaces, counts),
+            WaitNote::Subscribers { replaces, counts } => {
+                set_subscribers(&mut self.state, replaces, counts)
+            }
             WaitNote::Remind(wait) => {
-                if self.is_of_gateway(wait) && self.is_set_aside(wait) {
+                if is_of_gateway(&self.state, wait) && self.is_set_aside(wait) {
                     effects.wait_event(self.state.waits.gateway, wait, WaitEvent::SetAside);
                 }
             }
@@ -189,7 +192,7 @@ impl Store {
 
     /// Returns the event that a [`WaitNote::Take`] would cause now, or `None` if no elements are set aside.
     pub fn claim_event(&self, wait: WaitId, client: WaitingClient) -> Option<WaitEvent> {
-        self.with_record(wait, |record| delivery(record, client, None))?
+        with_record(&self.state, wait, |record| delivery(record, client, None))?
     }
 
     /// Begins a wait, if the command that was just executed has asked for one.
@@ -222,7 +225,7 @@ impl Store {
         };
         let mut wait = WaitId(self.state.current_version());
         // Ids collide only after a million commands in one entry.
-        while self.with_record(wait, |_| ()).is_some() {
+        while with_record(&self.state, wait, |_| ()).is_some() {
             wait.0 += 1;
         }
         self.put_record(wait, &record);
@@ -281,9 +284,12 @@ impl Store {
         }
         loop {
             let cursor = self.state.waits.next_cursor()?;
-            if cursor.lane.hears_of_loss || self.holds_elements(cursor.database, &cursor.key) {
+            if cursor.lane.hears_of_loss
+                || holds_elements(&self.state, cursor.database, &cursor.key)
+            {
                 let wait = cursor.wait;
-                let client = self.with_record(wait, |record| reader_of(record, wait, effects));
+                let client =
+                    with_record(&self.state, wait, |record| reader_of(record, wait, effects));
                 return Some(Attempt {
                     cursor,
                     client: client.unwrap_or(WaitingClient::Elsewhere),
@@ -306,7 +312,7 @@ impl Store {
             return Tried::FoundNothing;
         }
         let (wait, client) = (attempt.cursor.wait, attempt.client);
-        let bytes = self.record_bytes(wait).unwrap_or_default();
+        let bytes = record_bytes(&self.state, wait).unwrap_or_default();
         // A wait for several keys may have been served through another one.
         let Some(mut record) = Record::decode(&bytes).filter(|record| record.parcel.is_none())
         else {
@@ -379,7 +385,7 @@ impl Store {
         effects: &mut dyn Effects,
         reply_with: impl FnOnce(&mut Encoder<'_>),
     ) {
-        let found = self.with_record(wait, |it| {
+        let found = with_record(&self.state, wait, |it| {
             (it.gateway, it.request_id, reader_of(it, wait, effects))
         });
         self.take_record(wait);
@@ -401,7 +407,7 @@ impl Store {
         event: WaitEvent,
         effects: &mut dyn Effects,
     ) {
-        if let Some(gateway) = self.with_record(wait, |it| it.gateway)
+        if let Some(gateway) = with_record(&self.state, wait, |it| it.gateway)
             && let Some(record) = self.take_record(wait)
         {
             effects.wait_event(gateway, wait, event);
@@ -413,7 +419,7 @@ impl Store {
     /// Hands out the elements that are set aside.
     fn hand_out(&mut self, wait: WaitId, effects: &mut dyn Effects) {
         let gateway = self.state.waits.gateway;
-        let Some(bytes) = self.record_bytes(wait) else {
+        let Some(bytes) = record_bytes(&self.state, wait) else {
             return;
         };
         let is_claimed = |record: &Record<'_>| record.gateway == gateway && record.parcel.is_some();
@@ -459,17 +465,17 @@ impl Store {
             feeds::append(&mut self.state, effects, false);
         }
     }
+}
 
-    /// Returns true if a key has a type that clients wait for.
-    fn holds_elements(&self, database: u8, key: &Key) -> bool {
-        let entry = self.state.database(database).live(key, self.time_ms());
-        let type_name = entry.map(|entry| entry.value.type_name());
-        matches!(type_name, Some("list" | "zset" | "stream"))
-    }
+/// Returns true if a key has a type that clients wait for.
+fn holds_elements(state: &State, database: u8, key: &Key) -> bool {
+    let entry = state.database(database).live(key, state.time_ms());
+    let type_name = entry.map(|entry| entry.value.type_name());
+    matches!(type_name, Some("list" | "zset" | "stream"))
+}
 
-    fn is_of_gateway(&self, wait: WaitId) -> bool {
-        self.with_record(wait, |record| record.gateway) == Some(self.state.waits.gateway)
-    }
+fn is_of_gateway(state: &State, wait: WaitId) -> bool {
+    with_record(state, wait, |record| record.gateway) == Some(state.waits.gateway)
 }
 
 fn client_of(record: &Record<'_>, wait: WaitId, effects: &dyn Effects) -> WaitingClient {

@@ -2,6 +2,7 @@
 
 use resp::ReplyParser;
 
+use super::with_record;
 use crate::data::values::{list, zset};
 use crate::data::{Value, ValueRef};
 use crate::runtime::{CommandSpec, pop_record};
@@ -130,7 +131,7 @@ impl Store {
 
     /// Returns true if a wait has its elements, and only lacks its claim.
     pub fn is_set_aside(&self, wait: WaitId) -> bool {
-        self.with_record(wait, |it| it.parcel.is_some()) == Some(true)
+        with_record(&self.state, wait, |it| it.parcel.is_some()) == Some(true)
     }
 
     /// Returns the record for [`WaitNote::Return`](super::WaitNote) of the plain pop that has just made this reply.

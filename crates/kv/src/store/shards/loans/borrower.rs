@@ -5,13 +5,15 @@
 use shards::loans::{Access, Anchor};
 use shards::{ShardId, SlotRange};
 
+use super::take_away;
 use crate::data::{Entry, EntryRef, Key, entry_bytes};
 use crate::runtime::loans::{
     self, Arrival, CREDIT_BYTES_MIN, Head, Item, Loan, Passage, Role, STUB_VERSION, Terms,
 };
 use crate::runtime::routing::Reach;
-use crate::runtime::{Bound, CommandSpec, Effects};
+use crate::runtime::{Bound, CommandSpec, Effects, State};
 use crate::store::Store;
+use crate::store::watches::has_stayed_absent;
 use crate::system::Record;
 
 /// A key goes home after this time without a use. Each [`BYTES_PER_LEASE`] of its size add as much again.
@@ -57,7 +59,9 @@ impl Store {
     ) {
         match arrival {
             Arrival::Key(head, entry) => match head.passage {
-                Passage::Widened(access) => self.take_widening(home, &head, access, entry),
+                Passage::Widened(access) => {
+                    take_widening(&mut self.state, home, &head, access, entry)
+                }
                 _ => self.borrow(home, head, entry),
             },
             Arrival::Other(Item::Recall(slots)) => {
@@ -73,20 +77,13 @@ impl Store {
         }
     }
 
-    /// Returns true if this shard may keep the keys of a home. One without slots may be about to leave.
-    pub(super) fn may_borrow_from(&self, home: ShardId) -> bool {
-        let shards = self.shards();
-        loans::is_agreed(&self.state, home, Role::Borrower)
-            && (shards.is_first() || !shards.slots().is_empty())
-    }
-
     fn borrow(&mut self, home: ShardId, mut head: Head, mut entry: Option<Entry>) {
         // A shard in doubt may have an old mark of the key.
-        if !self.may_borrow_from(home) || self.state.loans.is_in_doubt() {
+        if !may_borrow_from(&self.state, home) || self.state.loans.is_in_doubt() {
             head.is_unchanged = true;
             if head.passage != Passage::Whole {
                 head.passage = Passage::Kept;
-                self.discard_entry(entry.take());
+                discard_entry(&mut self.state, entry.take());
             }
             return self.packer(home).push_key(head, entry);
         }
@@ -118,43 +115,7 @@ impl Store {
                 hash: 0,
             });
         }
-        self.serve_borrowed(&head.key, loan, entry);
-    }
-
-    fn take_widening(&mut self, home: ShardId, head: &Head, access: Access, entry: Option<Entry>) {
-        let loan = self.state.loans.borrowed.get(&head.key).copied();
-        let Some(mut loan) = loan.filter(|it| (it.home, it.number) == (home, head.number)) else {
-            return self.discard_entry(entry);
-        };
-        if let Some(terms) = &mut loan.terms {
-            terms.access = access;
-        }
-        if entry.is_some() && loans::has_stub(&self.state, &head.key) {
-            return self.serve_borrowed(&head.key, loan, entry);
-        }
-        self.discard_entry(entry);
-        loans::set_loan(&mut self.state, &head.key, Some(loan));
-    }
-
-    /// Serves a key, or its stub, as it has left its home.
-    fn serve_borrowed(&mut self, key: &[u8], mut loan: Loan, entry: Option<Entry>) {
-        let version = match loan.access().needs_value {
-            true => self.state.current_version(),
-            false => STUB_VERSION,
-        };
-        let entry = entry.map(|entry| Entry { version, ..entry });
-        loan.version = entry.as_ref().map_or(0, |it| it.version);
-        let hash = match entry {
-            None if self.feature_level() >= levels::DELETIONS => self.state.current_version(),
-            _ => hash_of(entry.as_ref()),
-        };
-        if let Some(terms) = &mut loan.terms {
-            terms.hash = hash;
-        }
-        self.state.database_mut(0).restore(key, entry);
-        self.state.note_write(0, key, loan.version != 0);
-        self.state.record_loan(key);
-        loans::set_loan(&mut self.state, key, Some(loan));
+        serve_borrowed(&mut self.state, &head.key, loan, entry);
     }
 
     /// Lets the keys of a write go on to the next backlog at once, even if it changes nothing, as a repeated SADD does.
@@ -223,12 +184,12 @@ impl Store {
             if let Some(loan) = loans::set_loan(&mut self.state, key, None) {
                 let has_visited = loan.version == 0
                     && self.feature_level() >= levels::DELETIONS
-                    && !self.has_stayed_absent(key, &loan);
+                    && !has_stayed_absent(&self.state, key, &loan);
                 let is_unchanged = self.version(0, key) == loan.version && !has_visited;
-                let mut entry = self.take_away(key, effects);
-                let passage = self.passage_home(&loan, entry.as_ref());
+                let mut entry = take_away(&mut self.state, key, effects);
+                let passage = passage_home(&self.state, &loan, entry.as_ref());
                 if passage == Passage::Kept {
-                    self.discard_entry(entry.take());
+                    discard_entry(&mut self.state, entry.take());
                 }
                 self.state.forget_use(0, key);
                 let head = Head {
@@ -240,39 +201,6 @@ impl Store {
         }
     }
 
-    fn passage_home(&self, loan: &Loan, entry: Option<&Entry>) -> Passage {
-        let Some(terms) = loan.terms else {
-            return Passage::Whole;
-        };
-        // A restored home may lack the copy, and a copy loses its expired fields without events.
-        let is_copy_current = entry.is_some_and(|it| {
-            it.version == loan.version && it.value.view().next_expiry(0).is_none()
-        }) && hash_of(entry) == terms.hash
-            && loans::is_agreed(&self.state, loan.home, Role::Borrower);
-        // An absent key may have existed during its loan, and a restore may have put that value at its home.
-        match is_copy_current || entry.is_some_and(|it| it.view().is_stub()) {
-            true => Passage::Kept,
-            false => Passage::Returned,
-        }
-    }
-
-    fn is_document(&self, key: &[u8]) -> bool {
-        let mut indexes = self.state.indexes.catalogue.definitions();
-        indexes.any(|(name, definition)| name.database() == 0 && definition.covers(key))
-    }
-
-    fn discard_entry(&mut self, entry: Option<Entry>) {
-        if let Some(entry) = entry {
-            self.state.database_mut(0).discard_value(entry.value);
-        }
-    }
-
-    pub(super) fn is_crowded(&self) -> bool {
-        let loans = &self.state.loans;
-        loans.sum(Role::Borrower, |it| it.key_count) > CROWDED_KEY_COUNT
-            || loans.sum(Role::Borrower, |it| it.small_bytes) > CROWDED_BYTES
-    }
-
     /// See [`shards::loans::Stored::idle_keys`]. A wait keeps its keys.
     pub(super) fn find_idle_keys(
         &self,
@@ -280,7 +208,7 @@ impl Store {
         time_ms: u64,
         name_bytes_max: usize,
     ) -> Vec<Vec<u8>> {
-        let is_crowded = self.is_crowded();
+        let is_crowded = is_crowded(&self.state);
         let (mut keys, mut name_bytes, mut bytes) = (Vec::new(), 0, 0);
         let loans = self.state.loans.borrowed.all();
         for (key, loan, used_ms) in loans.filter(|it| homes.contains(&it.1.home)) {
@@ -300,7 +228,8 @@ impl Store {
             let is_spent = match loan.terms.filter(|_| entry.is_some_and(EntryRef::is_stub)) {
                 // No use renews the stub of a document, because searches wait for it.
                 Some(terms) => {
-                    time_ms >= terms.held_until_ms + DOCUMENT_STUB_MS && self.is_document(key)
+                    time_ms >= terms.held_until_ms + DOCUMENT_STUB_MS
+                        && is_document(&self.state, key)
                 }
                 None => {
                     (loan.bytes >= DRAINED_BYTES_MIN && key_bytes < loan.bytes / DRAINED_FACTOR)
@@ -322,6 +251,88 @@ impl Store {
         }
         keys
     }
+}
+
+/// Returns true if this shard may keep the keys of a home. One without slots may be about to leave.
+pub(super) fn may_borrow_from(state: &State, home: ShardId) -> bool {
+    let shards = state.shards();
+    loans::is_agreed(state, home, Role::Borrower)
+        && (shards.is_first() || !shards.slots().is_empty())
+}
+
+fn take_widening(
+    state: &mut State,
+    home: ShardId,
+    head: &Head,
+    access: Access,
+    entry: Option<Entry>,
+) {
+    let loan = state.loans.borrowed.get(&head.key).copied();
+    let Some(mut loan) = loan.filter(|it| (it.home, it.number) == (home, head.number)) else {
+        return discard_entry(state, entry);
+    };
+    if let Some(terms) = &mut loan.terms {
+        terms.access = access;
+    }
+    if entry.is_some() && loans::has_stub(state, &head.key) {
+        return serve_borrowed(state, &head.key, loan, entry);
+    }
+    discard_entry(state, entry);
+    loans::set_loan(state, &head.key, Some(loan));
+}
+
+/// Serves a key, or its stub, as it has left its home.
+fn serve_borrowed(state: &mut State, key: &[u8], mut loan: Loan, entry: Option<Entry>) {
+    let version = match loan.access().needs_value {
+        true => state.current_version(),
+        false => STUB_VERSION,
+    };
+    let entry = entry.map(|entry| Entry { version, ..entry });
+    loan.version = entry.as_ref().map_or(0, |it| it.version);
+    let hash = match entry {
+        None if state.feature_level() >= levels::DELETIONS => state.current_version(),
+        _ => hash_of(entry.as_ref()),
+    };
+    if let Some(terms) = &mut loan.terms {
+        terms.hash = hash;
+    }
+    state.database_mut(0).restore(key, entry);
+    state.note_write(0, key, loan.version != 0);
+    state.record_loan(key);
+    loans::set_loan(state, key, Some(loan));
+}
+
+fn passage_home(state: &State, loan: &Loan, entry: Option<&Entry>) -> Passage {
+    let Some(terms) = loan.terms else {
+        return Passage::Whole;
+    };
+    // A restored home may lack the copy, and a copy loses its expired fields without events.
+    let is_copy_current = entry
+        .is_some_and(|it| it.version == loan.version && it.value.view().next_expiry(0).is_none())
+        && hash_of(entry) == terms.hash
+        && loans::is_agreed(state, loan.home, Role::Borrower);
+    // An absent key may have existed during its loan, and a restore may have put that value at its home.
+    match is_copy_current || entry.is_some_and(|it| it.view().is_stub()) {
+        true => Passage::Kept,
+        false => Passage::Returned,
+    }
+}
+
+fn is_document(state: &State, key: &[u8]) -> bool {
+    let mut indexes = state.indexes.catalogue.definitions();
+    indexes.any(|(name, definition)| name.database() == 0 && definition.covers(key))
+}
+
+fn discard_entry(state: &mut State, entry: Option<Entry>) {
+    if let Some(entry) = entry {
+        state.database_mut(0).discard_value(entry.value);
+    }
+}
+
+pub(super) fn is_crowded(state: &State) -> bool {
+    let loans = &state.loans;
+    loans.sum(Role::Borrower, |it| it.key_count) > CROWDED_KEY_COUNT
+        || loans.sum(Role::Borrower, |it| it.small_bytes) > CROWDED_BYTES
 }
 
 fn lease_ms(bytes: u64, is_crowded: bool) -> u64 {

@@ -3,10 +3,12 @@
 use shards::loans::{Access, Anchor, Lives, Pair, Stored as _, takes_return};
 use shards::{ShardId, SlotRange, SlotSet, Step};
 
+use super::{doubts, take_away};
 use crate::data::{Entry, EntryRef, key_slot};
-use crate::runtime::Effects;
 use crate::runtime::loans::{self, Head, LONG_GRACE_MS, Loan, Misses, Passage, Role, Terms};
+use crate::runtime::{Effects, State};
 use crate::store::Store;
+use crate::store::watches::lent_versions;
 
 /// A home recalls no younger loan to free its credit.
 const HELD_MS: u64 = 2_000;
@@ -27,7 +29,7 @@ impl Store {
             terms.map_or(ShardId::FIRST, |it| it.0.shard),
             self.time_ms(),
         );
-        let (watched, absent) = self.lent_versions(key);
+        let (watched, absent) = lent_versions(&self.state, key);
         let loan = Loan {
             home: shards.number().unwrap_or(ShardId::FIRST),
             number: (self.pair(borrower).unwrap_or(&Pair::default())).next_number(shards),
@@ -46,7 +48,7 @@ impl Store {
         };
         self.state.note_write(0, key, false);
         loans::set_loan(&mut self.state, key, Some(loan));
-        let (mut entry, mut passage) = (self.take_away(key, effects), Passage::Whole);
+        let (mut entry, mut passage) = (take_away(&mut self.state, key, effects), Passage::Whole);
         if let Some((anchor, access)) = terms {
             let bytes = loan.bytes;
             passage = Passage::Lent {
@@ -80,125 +82,6 @@ impl Store {
         self.packer(loan.borrower()).push_key(head, entry);
     }
 
-    /// Tells the clients that may have read the copy of a lent key, and now track it or wait for it, to ask again.
-    pub(super) fn outdate_copy(&self, key: &[u8], effects: &mut dyn Effects) {
-        if (self.state.loans.lent.get(key)).is_some_and(|it| !it.access().changes) {
-            effects.key_left(key);
-        }
-    }
-
-    /// Takes a key that a borrower has returned at a log time.
-    pub(super) fn take_back(
-        &mut self,
-        (borrower, sent_ms): (ShardId, u64),
-        head: &Head,
-        mut entry: Option<Entry>,
-    ) {
-        let (key, slot, time_ms) = (&head.key[..], key_slot(&head.key), self.time_ms());
-        let mark = self.state.loans.lent.get(key).copied();
-        let loan = mark.filter(|it| (it.borrower(), it.number) == (borrower, head.number));
-        let is_kept = head.passage == Passage::Kept;
-        let is_in_doubt = self.doubts(borrower) && !is_kept;
-        let is_forgotten =
-            is_in_doubt && !loans::remembers_loan(&self.state, borrower, head.number);
-        if !takes_return(self.shards(), slot, is_forgotten, loan.is_some())
-            || mark.is_some_and(|it| it.has_returned_after(sent_ms))
-        {
-            // A restored shard has forgotten a later loan of the key.
-            return;
-        }
-        if is_kept {
-            entry = self.kept_entry(key);
-        }
-        if (self.state.loans.recalled_slots(self.time_ms()))
-            .is_some_and(|slots| slots.contains(slot))
-        {
-            loans::change_pair(&mut self.state, ShardId::FIRST, |pair, _| {
-                pair.recall.since_ms = time_ms
-            });
-        }
-        if entry.is_none() && !head.is_unchanged {
-            (self.state).note_deletion(0, key, self.state.current_version());
-        }
-        let unchanged = loan.filter(|it| head.is_unchanged && it.version != 0);
-        self.serve_again(key, entry, unchanged.map(|it| it.version));
-        if is_in_doubt && self.feature_level() >= levels::DIRECTIVES {
-            let home = self.shards().number().unwrap_or(ShardId::FIRST);
-            let trace = Loan::returned(home, borrower, sent_ms);
-            loans::set_loan(&mut self.state, key, Some(trace));
-        }
-    }
-
-    /// Takes a borrower's word that it has returned all keys.
-    pub(super) fn take_end_of_returns(&mut self, borrower: ShardId, lives: Lives) {
-        let is_current = Lives::of(self.shards(), borrower) == Some(lives);
-        if is_current && !loans::is_agreed(&self.state, borrower, Role::Home) {
-            loans::agree(&mut self.state, borrower, Role::Home, lives);
-            self.end_loans_to(borrower);
-        }
-    }
-
-    /// Ends the loans that a borrower does not have. A home in doubt ends all, once no borrower is left to answer.
-    pub(super) fn end_loans_to(&mut self, borrower: ShardId) {
-        let was_in_doubt = self.state.loans.is_in_doubt();
-        loans::end_doubt(&mut self.state, borrower);
-        if self.state.loans.is_in_doubt() {
-            return;
-        }
-        let loans = self.state.loans.lent.all();
-        let ended = loans.filter(|(_, loan, _)| was_in_doubt || loan.borrower() == borrower);
-        let mut lost_count = 0;
-        for (key, loan) in Vec::from_iter(ended.map(|(key, loan, _)| (key.clone(), *loan))) {
-            // A restore brings the values of lent keys with it.
-            let is_here = self.state.database(0).raw(&key).is_some();
-            lost_count += usize::from(!is_here && loan.access().changes);
-            let is_own = self.shards().slots().contains(key_slot(&key));
-            match self
-                .state
-                .loans
-                .copy_of(self.state.system(), &key)
-                .filter(|_| is_own && !is_here)
-            {
-                Some(copy) => {
-                    let version = (!loan.access().changes).then_some(copy.version);
-                    self.serve_again(&key, Some(copy), version);
-                }
-                None => {
-                    loans::drop_copy(&mut self.state, &key);
-                    loans::set_loan(&mut self.state, &key, None);
-                }
-            }
-        }
-        if lost_count > 0 {
-            tracing::warn!(
-                "the last changes of up to {lost_count} lent keys were lost with shard {borrower}"
-            );
-        }
-    }
-
-    /// Returns the value that this home has of a lent key. A restore may have put a newer one in place of the copy.
-    fn kept_entry(&self, key: &[u8]) -> Option<Entry> {
-        let restored = || self.state.database(0).raw(key).map(EntryRef::to_entry);
-        self.state
-            .loans
-            .copy_of(self.state.system(), key)
-            .or_else(restored)
-    }
-
-    /// Ends the loan of a key, which gets this entry. It gets a new version unless one is given.
-    fn serve_again(&mut self, key: &[u8], entry: Option<Entry>, version: Option<u64>) {
-        let version = version.unwrap_or(self.state.current_version());
-        let entry = entry.map(|entry| Entry { version, ..entry });
-        match entry {
-            Some(_) => self.state.note_return(key),
-            None => self.state.forget_use(0, key),
-        }
-        loans::drop_copy(&mut self.state, key);
-        self.state.database_mut(0).restore(key, entry);
-        self.state.record_loan(key);
-        loans::set_loan(&mut self.state, key, None);
-    }
-
     /// Returns true if a step must wait because it gives lent keys away. It recalls them.
     pub(in crate::store::shards) fn holds_departure(&mut self, step: &Step) -> bool {
         let outgoing = self.shards().outgoing();
@@ -229,4 +112,116 @@ impl Store {
             false => FLUSH_WAITS.to_owned(),
         })
     }
+}
+
+/// Tells the clients that may have read the copy of a lent key, and now track it or wait for it, to ask again.
+pub(super) fn outdate_copy(state: &State, key: &[u8], effects: &mut dyn Effects) {
+    if (state.loans.lent.get(key)).is_some_and(|it| !it.access().changes) {
+        effects.key_left(key);
+    }
+}
+
+/// Takes a key that a borrower has returned at a log time.
+pub(super) fn take_back(
+    state: &mut State,
+    (borrower, sent_ms): (ShardId, u64),
+    head: &Head,
+    mut entry: Option<Entry>,
+) {
+    let (key, slot, time_ms) = (&head.key[..], key_slot(&head.key), state.time_ms());
+    let mark = state.loans.lent.get(key).copied();
+    let loan = mark.filter(|it| (it.borrower(), it.number) == (borrower, head.number));
+    let is_kept = head.passage == Passage::Kept;
+    let is_in_doubt = doubts(state, borrower) && !is_kept;
+    let is_forgotten = is_in_doubt && !loans::remembers_loan(state, borrower, head.number);
+    if !takes_return(state.shards(), slot, is_forgotten, loan.is_some())
+        || mark.is_some_and(|it| it.has_returned_after(sent_ms))
+    {
+        // A restored shard has forgotten a later loan of the key.
+        return;
+    }
+    if is_kept {
+        entry = kept_entry(state, key);
+    }
+    if (state.loans.recalled_slots(state.time_ms())).is_some_and(|slots| slots.contains(slot)) {
+        loans::change_pair(state, ShardId::FIRST, |pair, _| {
+            pair.recall.since_ms = time_ms
+        });
+    }
+    if entry.is_none() && !head.is_unchanged {
+        state.note_deletion(0, key, state.current_version());
+    }
+    let unchanged = loan.filter(|it| head.is_unchanged && it.version != 0);
+    serve_again(state, key, entry, unchanged.map(|it| it.version));
+    if is_in_doubt && state.feature_level() >= levels::DIRECTIVES {
+        let home = state.shards().number().unwrap_or(ShardId::FIRST);
+        let trace = Loan::returned(home, borrower, sent_ms);
+        loans::set_loan(state, key, Some(trace));
+    }
+}
+
+/// Takes a borrower's word that it has returned all keys.
+pub(super) fn take_end_of_returns(state: &mut State, borrower: ShardId, lives: Lives) {
+    let is_current = Lives::of(state.shards(), borrower) == Some(lives);
+    if is_current && !loans::is_agreed(state, borrower, Role::Home) {
+        loans::agree(state, borrower, Role::Home, lives);
+        end_loans_to(state, borrower);
+    }
+}
+
+/// Ends the loans that a borrower does not have. A home in doubt ends all, once no borrower is left to answer.
+pub(super) fn end_loans_to(state: &mut State, borrower: ShardId) {
+    let was_in_doubt = state.loans.is_in_doubt();
+    loans::end_doubt(state, borrower);
+    if state.loans.is_in_doubt() {
+        return;
+    }
+    let loans = state.loans.lent.all();
+    let ended = loans.filter(|(_, loan, _)| was_in_doubt || loan.borrower() == borrower);
+    let mut lost_count = 0;
+    for (key, loan) in Vec::from_iter(ended.map(|(key, loan, _)| (key.clone(), *loan))) {
+        // A restore brings the values of lent keys with it.
+        let is_here = state.database(0).raw(&key).is_some();
+        lost_count += usize::from(!is_here && loan.access().changes);
+        let is_own = state.shards().slots().contains(key_slot(&key));
+        match state
+            .loans
+            .copy_of(state.system(), &key)
+            .filter(|_| is_own && !is_here)
+        {
+            Some(copy) => {
+                let version = (!loan.access().changes).then_some(copy.version);
+                serve_again(state, &key, Some(copy), version);
+            }
+            None => {
+                loans::drop_copy(state, &key);
+                loans::set_loan(state, &key, None);
+            }
+        }
+    }
+    if lost_count > 0 {
+        tracing::warn!(
+            "the last changes of up to {lost_count} lent keys were lost with shard {borrower}"
+        );
+    }
+}
+
+/// Returns the value that this home has of a lent key. A restore may have put a newer one in place of the copy.
+fn kept_entry(state: &State, key: &[u8]) -> Option<Entry> {
+    let restored = || state.database(0).raw(key).map(EntryRef::to_entry);
+    state.loans.copy_of(state.system(), key).or_else(restored)
+}
+
+/// Ends the loan of a key, which gets this entry. It gets a new version unless one is given.
+fn serve_again(state: &mut State, key: &[u8], entry: Option<Entry>, version: Option<u64>) {
+    let version = version.unwrap_or(state.current_version());
+    let entry = entry.map(|entry| Entry { version, ..entry });
+    match entry {
+        Some(_) => state.note_return(key),
+        None => state.forget_use(0, key),
+    }
+    loans::drop_copy(state, key);
+    state.database_mut(0).restore(key, entry);
+    state.record_loan(key);
+    loans::set_loan(state, key, None);
 }

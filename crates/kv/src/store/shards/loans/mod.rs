@@ -25,11 +25,13 @@ use shards::{ShardId, Standing};
 use super::Chore;
 use crate::data::{Entry, Key};
 use crate::runtime::loans::{self, Arrival, Item, Packer, Passage, Role, Unpacker};
-use crate::runtime::{Effects, WriteOutcome, feeds};
+use crate::runtime::{Effects, State, WriteOutcome, feeds};
 use crate::store::Store;
 use crate::work::steps;
 
+use self::borrower::may_borrow_from;
 use self::gather::Mode;
+use self::home::{end_loans_to, outdate_copy, take_back, take_end_of_returns};
 pub use self::view::{LoanFigures, LoanView};
 
 /// The bytes of a value that are encoded or decoded in one step of the budget.
@@ -105,12 +107,12 @@ impl Store {
                 error = self.gather(&it, Mode::Insist, effects)
             }
             AnyEntry::Directive(Directive::Begin) => loans::let_any_borrow(&mut self.state),
-            AnyEntry::Directive(Directive::Trust(peer)) if self.doubts(peer) => {
+            AnyEntry::Directive(Directive::Trust(peer)) if doubts(&self.state, peer) => {
                 // A release that is too old has ignored the question.
                 loans::change_pair(&mut self.state, peer, |pair, _| {
                     pair.asked = Lives::default()
                 });
-                self.end_loans_to(peer);
+                end_loans_to(&mut self.state, peer);
             }
             AnyEntry::Directive(Directive::SetAside(peer)) if self.kept(peer).aside == 0 => {
                 self.send_all_home(peer, &[shards::SlotRange::ALL], effects);
@@ -138,7 +140,8 @@ impl Store {
         entry: LoanEntry,
         effects: &mut dyn Effects,
     ) -> Option<String> {
-        let is_home = self.has_role(Role::Home) && self.shards().standing() == Standing::Open;
+        let is_home =
+            has_role(&self.state, Role::Home) && self.shards().standing() == Standing::Open;
         match entry {
             LoanEntry::Lend { keys, needed_count } => {
                 let request = Request {
@@ -152,7 +155,7 @@ impl Store {
                 return self.gather(&request, Mode::Lend, effects);
             }
             LoanEntry::Recall(slots) if is_home => loans::recall_for_count(&mut self.state, &slots),
-            LoanEntry::Return(keys) if self.has_role(Role::Borrower) => {
+            LoanEntry::Return(keys) if has_role(&self.state, Role::Borrower) => {
                 self.state.loans.counts.return_entries += 1;
                 self.send_home(keys.iter().map(|key| Key::new(key)).collect(), effects);
             }
@@ -162,8 +165,8 @@ impl Store {
             LoanEntry::Confirm(peer, receipt) if self.time_ms() >= receipt.time_ms => {
                 loans::drop_pieces(&mut self.state, peer, receipt.number);
             }
-            LoanEntry::Trust if is_home && self.doubts(ShardId::FIRST) => {
-                self.end_loans_to(ShardId::FIRST);
+            LoanEntry::Trust if is_home && doubts(&self.state, ShardId::FIRST) => {
+                end_loans_to(&mut self.state, ShardId::FIRST);
             }
             LoanEntry::Begin => loans::begin(&mut self.state),
             _ => {}
@@ -196,13 +199,14 @@ impl Store {
         }
         for peer in self.peers() {
             let has_loans = |role| self.state.loans.sums(role, peer).key_count > 0;
-            let must_agree = peer == ShardId::FIRST || self.doubts(peer) || has_loans(Role::Home);
-            if has_loans(Role::Borrower) && !self.may_borrow_from(peer) {
+            let must_agree =
+                peer == ShardId::FIRST || doubts(&self.state, peer) || has_loans(Role::Home);
+            if has_loans(Role::Borrower) && !may_borrow_from(&self.state, peer) {
                 self.send_all_home(peer, &[shards::SlotRange::ALL], effects);
             }
             if peer != ShardId::FIRST && Lives::of(self.shards(), peer).is_none() {
                 // A shard leaves only after all its returns, so the other keys have never reached it.
-                self.end_loans_to(peer);
+                end_loans_to(&mut self.state, peer);
                 self.transit.bundles.leaving.remove(&peer);
                 loans::drop_pair(&mut self.state, peer);
             } else if must_agree && is_open && !loans::is_agreed(&self.state, peer, Role::Home) {
@@ -213,17 +217,6 @@ impl Store {
             let packers = self.transit.bundles.leaving.values_mut();
             packers.for_each(|it| it.time_ms = Some(time_ms));
         }
-    }
-
-    /// Returns true if this shard can have a role at its feature level.
-    fn has_role(&self, role: Role) -> bool {
-        self.feature_level() >= levels::DIRECTIVES
-            || (role == Role::Borrower) == self.shards().is_first()
-    }
-
-    /// Returns true if this shard was restored, and does not know which of its keys another one has.
-    fn doubts(&self, peer: ShardId) -> bool {
-        self.pair(peer).is_some_and(|it| it.is_in_doubt)
     }
 
     /// Unpacks and packs the bundles of this entry until the turn is used up. Returns true if none is left.
@@ -280,12 +273,14 @@ impl Store {
             }
             Ok(Arrival::Key(head, entry)) if head.is_return(peer) => {
                 if head.passage != Passage::Kept {
-                    self.outdate_copy(&head.key, effects);
+                    outdate_copy(&self.state, &head.key, effects);
                 }
-                self.take_back((peer, sent_ms), &head, entry);
+                take_back(&mut self.state, (peer, sent_ms), &head, entry);
             }
-            Ok(Arrival::Other(Item::Done(lives))) => self.take_end_of_returns(peer, lives),
-            Ok(arrival) if self.has_role(Role::Borrower) => {
+            Ok(Arrival::Other(Item::Done(lives))) => {
+                take_end_of_returns(&mut self.state, peer, lives)
+            }
+            Ok(arrival) if has_role(&self.state, Role::Borrower) => {
                 self.take_as_borrower(peer, arrival, effects);
             }
             Ok(_) => {}
@@ -326,11 +321,26 @@ impl Store {
             self.put_back(&record, effects);
         }
     }
+}
 
-    /// Removes a key that another shard serves from now on. An expired one leaves too, and expires there.
-    fn take_away(&mut self, key: &[u8], effects: &mut dyn Effects) -> Option<Entry> {
-        effects.key_left(key);
-        let entry = self.state.database_mut(0).take(key, 0);
-        entry.inspect(|_| self.state.record_loan(key))
-    }
+/// Returns true if this shard can have a role at its feature level.
+fn has_role(state: &State, role: Role) -> bool {
+    state.feature_level() >= levels::DIRECTIVES
+        || (role == Role::Borrower) == state.shards().is_first()
+}
+
+/// Returns true if this shard was restored, and does not know which of its keys another one has.
+fn doubts(state: &State, peer: ShardId) -> bool {
+    state
+        .loans
+        .pairs()
+        .get(&peer)
+        .is_some_and(|it| it.is_in_doubt)
+}
+
+/// Removes a key that another shard serves from now on. An expired one leaves too, and expires there.
+fn take_away(state: &mut State, key: &[u8], effects: &mut dyn Effects) -> Option<Entry> {
+    effects.key_left(key);
+    let entry = state.database_mut(0).take(key, 0);
+    entry.inspect(|_| state.record_loan(key))
 }

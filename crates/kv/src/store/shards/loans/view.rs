@@ -3,6 +3,7 @@
 use shards::loans::{Credit, Kept, Pair, Piece, Stored};
 use shards::{ShardId, SlotRange, SlotSet};
 
+use super::borrower::is_crowded;
 use super::gather::UNCONFIRMED_BYTES_MAX;
 use crate::data::key_slot;
 use crate::runtime::loans;
@@ -45,7 +46,7 @@ impl Store {
             bytes: self.state.loans.lent_bytes() + self.state.loans.borrowed_bytes(),
             unconfirmed_bytes: unconfirmed.sum::<usize>() as u64,
             begun_count: loans.counts.begun,
-            is_crowded: self.is_crowded(),
+            is_crowded: is_crowded(&self.state),
         }
     }
 
