@@ -155,7 +155,7 @@ impl Node<'_> {
             + watchers.pubsub.backlog.bytes()
             + gateway.sidecars.kept.index_bytes()
             + gateway.sharded.agent.broadcast_bytes();
-        bytes as u64 + self.group.store().query_bytes()
+        bytes as u64 + self.group.store().workers().query_bytes()
     }
 }
 

@@ -490,7 +490,7 @@ impl Group {
             | Notice::ViewPace(_)
             | Notice::Fits(_) => self.on_memory_notice(from, notice),
             Notice::AwaitedKeys(keys) => {
-                (keys.iter()).for_each(|key| self.store().renew_loan(key, self.due_ms()));
+                (keys.iter()).for_each(|key| self.store().state().loans.renew(key, self.due_ms()));
             }
         }
     }

@@ -90,7 +90,7 @@ pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 pub use runtime::indexes::{
     Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,
-    SearchJobKind, Share,
+    SearchJobKind, Share, Workers,
 };
 pub use runtime::loans::{ReturnReader, ReturnedKey};
 pub use runtime::spill_room_args;

@@ -101,7 +101,7 @@ fn indexes_are_behind_with_a_long_backlog_and_without_their_partitions() {
     }
     catch_up(replica);
     assert_eq!(replica.store.noted_count(), 0);
-    assert!(replica.store.index_backlog_bytes() <= kv::INDEX_BACKLOG_BYTES);
+    assert!(replica.store.workers().backlog_bytes() <= kv::INDEX_BACKLOG_BYTES);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn many_queries_between_writes_wait_for_views_and_all_see_their_own() {
         queue(replica, "FT.SEARCH i * LIMIT 0 0");
     }
     let mut jobs = work(replica, &[SearchJobKind::Query]);
-    assert!(replica.store.index_backlog_bytes() > 0);
+    assert!(replica.store.workers().backlog_bytes() > 0);
     let mut answers = Vec::new();
     while !jobs.is_empty() {
         answers.extend(jobs.into_iter().flat_map(|it| finish(replica, it)));

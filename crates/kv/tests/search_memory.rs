@@ -14,7 +14,7 @@ fn large(index_count: usize) -> Replica {
     let mut replica = Replica::new();
     // Only database 0 needs slots for its shares.
     replica.database = 1;
-    replica.store.limit_queries(LIMIT_BYTES, 0);
+    replica.store.workers_mut().set_account(LIMIT_BYTES, 0);
     for number in 0..index_count {
         assert_eq!(
             replica.run(&format!("FT.CREATE i{number} SCHEMA n NUMERIC")),
@@ -111,7 +111,7 @@ fn cursors_count_their_real_size_and_large_idle_ones_are_disposable() {
     // A cursor would share a value that it only loads.
     let open = "FT.AGGREGATE i0 @n:[1~17] LOAD 1 body APPLY @body AS body WITHCURSOR COUNT 1";
     let [first, ..] = [(); 2].map(|()| ask(replica, open).1);
-    assert_near(replica.store.query_bytes(), meter.bytes());
+    assert_near(replica.store.workers().query_bytes(), meter.bytes());
     let refusal = ask(replica, &open.replace("17", "25")).0;
     assert!(
         refusal.starts_with("-ERR the cursors of this node would exceed 10 MiB"),
@@ -121,10 +121,16 @@ fn cursors_count_their_real_size_and_large_idle_ones_are_disposable() {
     let read =
         |replica: &mut Replica, id: &str| replica.run(&format!("FT.CURSOR READ i0 {}", &id[1..]));
 
-    replica.store.drop_disposable(replica.time_ms + 999);
+    replica
+        .store
+        .workers_mut()
+        .drop_idle_cursors(replica.time_ms + 999);
     assert!(read(replica, &first).contains(&first));
-    replica.store.drop_disposable(replica.time_ms + 1_000);
-    assert!(meter.bytes() < MIB && replica.store.query_bytes() < MIB);
+    replica
+        .store
+        .workers_mut()
+        .drop_idle_cursors(replica.time_ms + 1_000);
+    assert!(meter.bytes() < MIB && replica.store.workers().query_bytes() < MIB);
     assert!(read(replica, &first).contains("short of memory"));
     assert!(read(replica, &small).contains(&small));
 }
@@ -144,9 +150,12 @@ fn the_queries_of_many_indexes_share_the_account_and_all_end() {
         "{refusal}"
     );
     assert!(meter.peak_bytes() < LIMIT_BYTES, "{}", meter.peak_bytes());
-    assert_eq!(replica.store.query_bytes(), 0);
+    assert_eq!(replica.store.workers().query_bytes(), 0);
 
-    replica.store.limit_queries(LIMIT_BYTES, LIMIT_BYTES);
+    replica
+        .store
+        .workers_mut()
+        .set_account(LIMIT_BYTES, LIMIT_BYTES);
     assert!(
         ask(replica, "FT.SEARCH i0 * LIMIT 0 30")
             .0
@@ -161,7 +170,7 @@ fn waiting_queries_are_bounded_and_leave_with_their_clients() {
     let line = format!("FT.SEARCH i0 * PARAMS 2 p {}", "p".repeat(1 << 20));
     let meter = Meter::start();
     (0..10).for_each(|_| _ = queue(replica, &line).expect("room"));
-    assert_near(replica.store.query_bytes(), meter.bytes());
+    assert_near(replica.store.workers().query_bytes(), meter.bytes());
     let refusal = queue(replica, &line).expect_err("no room");
     assert!(
         refusal.starts_with("-OOM the searches that wait"),
@@ -169,7 +178,7 @@ fn waiting_queries_are_bounded_and_leave_with_their_clients() {
     );
     queue(replica, "FT.SEARCH i0 *").expect("room for an ordinary one");
     (replica.store).take_search_jobs(0, &|_| false, (&mut Vec::new(), &mut Vec::new()));
-    assert_eq!(replica.store.query_bytes(), 0);
+    assert_eq!(replica.store.workers().query_bytes(), 0);
 }
 
 #[test]
@@ -194,14 +203,14 @@ fn shares_count_until_they_are_joined() {
             .store
             .join_shares(args, (1, Protocol::Resp2, 0), share.clone());
     }
-    assert_near(replica.store.query_bytes(), meter.bytes());
+    assert_near(replica.store.workers().query_bytes(), meter.bytes());
     let answers = Vec::from_iter(settle(replica).into_iter().map(|it| it.0));
     assert!(
         answers[0].starts_with("-OOM the searches that wait"),
         "{answers:?}"
     );
     assert_eq!(answers[1..], ["*61"; 3]);
-    assert_eq!(replica.store.query_bytes(), 0);
+    assert_eq!(replica.store.workers().query_bytes(), 0);
 }
 
 #[test]

@@ -65,7 +65,7 @@ impl StreamWaits {
         self.reported_us = now_us;
         let (mut keys, mut bytes) = (Vec::new(), 0);
         for ((_, key), clients) in &self.keys {
-            if store.is_borrowed(key)
+            if store.state().loans.is_borrowed(key)
                 && !clients.is_disjoint(&self.joint)
                 && bytes + key.len() <= REPORT_BYTES_MAX
             {

@@ -24,7 +24,7 @@ impl Node<'_> {
         let store = self.group.store();
         let unapplied_bytes = || self.gateway.outbox.unapplied_bytes() as u64;
         store.index_count() > 0
-            && store.index_backlog_bytes() + unapplied_bytes() > INDEX_BACKLOG_BYTES
+            && store.workers().backlog_bytes() + unapplied_bytes() > INDEX_BACKLOG_BYTES
             && self.holds_loader(client, spec, args)
     }
 
@@ -39,10 +39,11 @@ impl Node<'_> {
         let connection = self.gateway.connection(client);
         let (database, recent_bytes) = (connection.queued_db(), connection.load.bytes(now_us));
         let keys = command_keys(spec, args).unwrap_or_default().into_iter();
-        let named = keys.filter_map(|at| store.index_backlog_bytes_of(database, Some(args[at])));
+        let named =
+            keys.filter_map(|at| store.workers().backlog_bytes_of(database, Some(args[at])));
         // A script need not name its keys. It is taken for a load if the client's last ones were.
         let is_load = is_script && recent_bytes > 0;
-        let unnamed = || is_load.then(|| store.index_backlog_bytes_of(database, None))?;
+        let unnamed = || is_load.then(|| store.workers().backlog_bytes_of(database, None))?;
         let Some(backlog) = named.max().or_else(unnamed) else {
             return false;
         };

@@ -20,7 +20,7 @@ impl Node<'_> {
             // Queries never get more than the free memory allows, whatever `maxmemory-clients` is.
             let (account, room) = (&self.gateway.connections.account, self.gateway.room.free);
             let limit_bytes = account.bytes_max.min(room.account_bytes_max());
-            store.limit_queries(limit_bytes as u64, account.bytes() as u64);
+            (store.workers_mut()).set_account(limit_bytes as u64, account.bytes() as u64);
             let (waits, mut answers) = (&self.gateway.blocked.queries, Vec::new());
             let is_wanted = |ticket| waits.contains_key(&ticket);
             store.take_search_jobs(self.group.due_ms(), &is_wanted, (jobs, &mut answers));
@@ -51,7 +51,7 @@ impl Node<'_> {
             reply,
         );
         for ticket in tickets {
-            let status = self.group.store().index_status_of(ticket);
+            let status = self.group.store().workers().status_of(ticket);
             if let Some(built) = status.and_then(|it| it.built) {
                 let error = format!(
                     "LOADING this node is building the index and has passed {:.0} % of the keys, nothing was read; \

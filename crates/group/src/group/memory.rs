@@ -143,7 +143,7 @@ impl Group {
     /// Returns true if the last sample is outdated. Samples are rare unless writes could fill the
     /// room between two of them.
     pub fn wants_memory_sample(&self) -> bool {
-        let have_indexes_worked = self.store().have_indexes_worked();
+        let have_indexes_worked = self.store().workers().has_worked();
         self.store().state().allowance.is_half_used()
             || (self.memories.control).wants_sample(&self.situation(), have_indexes_worked)
     }
@@ -283,7 +283,7 @@ impl Group {
 
     fn do_chores(&mut self, chores: Chores) {
         if chores.drops_disposable {
-            self.store().drop_disposable(self.due_ms());
+            self.store().workers_mut().drop_idle_cursors(self.due_ms());
         }
         if self.memories.conduct.spares_cache {
             self.raft.release_cache();

@@ -109,10 +109,7 @@ fn qualified(state: &State, version: u64) -> u64 {
 }
 
 fn scattered_identity(state: &State) -> u64 {
-    state
-        .shards()
-        .identity()
-        .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    (state.shards().identity()).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Returns true if a number is one of the ends, or between them. The numbers may wrap around.

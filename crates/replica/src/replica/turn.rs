@@ -89,9 +89,7 @@ impl Replica {
             self.node().take_search_jobs(&mut output.searches);
             self.node().close_answered();
         } else {
-            self.group
-                .store()
-                .take_last_search_jobs(&mut output.searches);
+            (self.group.store().workers_mut()).take_last_jobs(&mut output.searches);
         }
         output.collect(&mut self.gateway, &mut self.group);
     }

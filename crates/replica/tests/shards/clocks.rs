@@ -55,7 +55,12 @@ fn a_failover_serves_all_keys_although_a_shard_is_an_hour_ahead() {
         assert_eq!(plain.ask(&mut shards, &text), "100001;OK");
         let text = format!("MULTI;STRLEN {heavy};APPEND {light} er;EXEC");
         assert!(plain.ask(&mut shards, &text).ends_with("[100001 5]"));
-        assert!(store(&mut shards, borrower).is_borrowed(light.as_bytes()));
+        assert!(
+            store(&mut shards, borrower)
+                .state()
+                .loans
+                .is_borrowed(light.as_bytes())
+        );
         let world = shards.group(ahead);
         world.now.wall_ms += 3_600_000;
         world.now.mono_us += 3_600_000_000;

@@ -27,7 +27,7 @@ fn abandon_loan(shards: &mut Shards, template: &str) -> String {
         .gateway
         .client_disconnected(plain.1.id);
     shards.run_until("the key arrives", |it| {
-        store(it, 3).is_borrowed(key.as_bytes())
+        store(it, 3).state().loans.is_borrowed(key.as_bytes())
     });
     key
 }
@@ -129,7 +129,12 @@ fn combined_keys_stay_with_their_borrower() {
     let ([a, b, _], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 3));
     assert_eq!(plain.ask(&mut shards, &format!("MSET {a} 1 {b} 1")), "OK");
     assert_eq!(plain.ask(&mut shards, &format!("INCR {b}")), "2");
-    assert!(store(&mut shards, 1).is_borrowed(b.as_bytes()));
+    assert!(
+        store(&mut shards, 1)
+            .state()
+            .loans
+            .is_borrowed(b.as_bytes())
+    );
 }
 
 #[test]

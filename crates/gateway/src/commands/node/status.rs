@@ -310,7 +310,8 @@ fn running_script(node: &Node) -> Option<ScriptReport> {
 }
 
 fn busiest_prefixes(node: &Node) -> BTreeMap<u64, PrefixReport> {
-    let prefixes = (node.group.store()).busiest_loan_prefixes(node.gateway.now.wall_ms);
+    let loans = &node.group.store().state().loans;
+    let prefixes = loans.busiest_prefixes(node.gateway.now.wall_ms);
     numbered(
         prefixes
             .iter()

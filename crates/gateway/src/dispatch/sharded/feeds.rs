@@ -25,7 +25,8 @@ impl Node<'_> {
         let Some(name) = name.filter(|_| store.shards().is_sharded()) else {
             return false;
         };
-        let (is_merged, is_own) = (store.has_merged_feed(name), store.has_own_feed(name));
+        let feeds = &store.state().feeds;
+        let (is_merged, is_own) = (feeds.has_merged(name), feeds.has_own(name));
         let connection = self.gateway.connections.find(client);
         match connection.is_some_and(|it| it.info.port == ClientPort::Data) {
             false => is_merged && !is_own,

@@ -61,7 +61,7 @@ impl Node<'_> {
             && own.is_some_and(|it| roster.status(it) == Some(Status::Active))
             && store.room_for_slots() >= ROOM_BYTES_MIN
             // The changes of a lent key would be in another stream, without an order to its earlier ones.
-            && !store.has_own_feeds()
+            && !store.state().feeds.has_any_own()
             && roster.shards().all(|(number, _)| is_well(number));
         self.gateway.relay().let_pipelines_borrow(may_stretch);
         if let Some(relaying) = &mut self.gateway.sharded.relaying {

@@ -440,7 +440,7 @@ impl Sessions for Node<'_> {
     }
 
     fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {
-        self.group.store().first_lent_slot(slots, stamp)
+        (self.group.store().state().loans).first_lent_slot(slots, stamp)
     }
 
     fn recall(&mut self, slots: SlotSet) {

@@ -47,6 +47,20 @@ impl Merged {
 }
 
 impl Feeds {
+    pub fn has_merged(&self, name: &[u8]) -> bool {
+        self.merged_feed(name).is_some()
+    }
+
+    /// Returns true if a feed of this name has only this shard's changes.
+    pub fn has_own(&self, name: &[u8]) -> bool {
+        self.find(name).is_some()
+    }
+
+    /// Returns true if any feed of database 0 has only this shard's changes.
+    pub fn has_any_own(&self) -> bool {
+        self.own().any(|it| it.definition().shows(0))
+    }
+
     pub(crate) fn merged_feed(&self, name: &[u8]) -> Option<&MergedFeed> {
         self.merged_feeds().iter().find(|it| it.place.name == name)
     }

@@ -39,8 +39,7 @@ pub(crate) use self::share::Portion;
 pub use self::share::{Extent, ONE_SHARD_ONLY, Share};
 pub use self::worker::IndexStatus;
 pub(crate) use self::workers::Asked;
-pub(crate) use self::workers::Workers;
-pub use self::workers::{INDEX_BACKLOG_BYTES, IndexTotals};
+pub use self::workers::{INDEX_BACKLOG_BYTES, IndexTotals, Workers};
 
 /// The replicated part of the indexes. Their contents are in [`Local`](super::Local).
 #[derive(Debug, Default)]

@@ -56,8 +56,9 @@ pub(crate) type Asked = (IndexName, Query);
 /// A query with its shares, or its refusal.
 type Gathered = Result<(Query, Join), &'static str>;
 
+/// The contents of this node's indexes, with their queues and queries.
 #[derive(Debug, Default)]
-pub(crate) struct Workers {
+pub struct Workers {
     all: BTreeMap<u64, Worker>,
     /// The worker of each definition, unless it is unloaded.
     current: BTreeMap<IndexName, u64>,
@@ -204,14 +205,14 @@ impl Workers {
         count
     }
 
-    /// Returns the changes in all queues.
+    /// Returns the bytes of the changes in all queues.
     #[inline]
-    pub(crate) fn backlog_bytes(&self) -> u64 {
+    pub fn backlog_bytes(&self) -> u64 {
         self.changed.bytes()
     }
 
     /// Returns the longest backlog of the indexes that answer queries: of those that cover a key, or of all.
-    pub(crate) fn backlog_bytes_of(&self, database: u8, key: Option<&[u8]>) -> Option<u64> {
+    pub fn backlog_bytes_of(&self, database: u8, key: Option<&[u8]>) -> Option<u64> {
         let backlog = |id| {
             let worker: &Worker = self.all.get(&id)?;
             (worker.is_serving() && !worker.is_retired).then(|| worker.backlog.bytes())
@@ -241,7 +242,7 @@ impl Workers {
     }
 
     /// Takes the limit of the node's account, and the output of clients in it.
-    pub(crate) fn set_account(&mut self, limit_bytes: u64, output_bytes: u64) {
+    pub fn set_account(&mut self, limit_bytes: u64, output_bytes: u64) {
         self.grants.set_account(limit_bytes, output_bytes);
         self.cursors.set_room(self.grants.cursor_bytes_max());
     }
@@ -465,8 +466,9 @@ impl Workers {
         }
     }
 
-    /// Like [`Workers::take_jobs`], while a command is paused. It only frees the unloaded indexes.
-    pub(crate) fn take_last_jobs(&mut self, jobs: &mut Vec<SearchJob>) {
+    /// Like [`Store::take_search_jobs`](crate::Store::take_search_jobs), while a command is paused.
+    /// It only frees the unloaded indexes.
+    pub fn take_last_jobs(&mut self, jobs: &mut Vec<SearchJob>) {
         for id in &self.woken {
             let job = self.all.get_mut(id).and_then(|it| it.take_last_job(*id));
             jobs.extend(job.map(|it| SearchJob(Work::Upkeep(it))));
@@ -496,12 +498,19 @@ impl Workers {
         }
     }
 
-    pub(crate) fn has_worked(&self) -> bool {
+    /// Returns true if an index may have grown since [`Store::fit_indexes`](crate::Store::fit_indexes).
+    pub fn has_worked(&self) -> bool {
         self.has_worked
     }
 
-    pub(crate) fn query_bytes(&self) -> u64 {
+    /// Returns the memory of cursors, and of the requests and shares of unanswered queries.
+    pub fn query_bytes(&self) -> u64 {
         self.cursors.bytes() as u64 + self.grants.queued_bytes()
+    }
+
+    /// Drops idle cursors, for a node that is short of memory. `now_ms` is the time of the last jobs.
+    pub fn drop_idle_cursors(&mut self, now_ms: u64) {
+        self.cursors.drop_idle(now_ms);
     }
 
     /// Returns the limits of a query.
@@ -533,7 +542,7 @@ impl Workers {
     }
 
     /// Returns the state of the index that has a query.
-    pub(crate) fn status_of(&self, ticket: QueryTicket) -> Option<IndexStatus> {
+    pub fn status_of(&self, ticket: QueryTicket) -> Option<IndexStatus> {
         self.all.get(&ticket.worker).map(Worker::status)
     }
 }

@@ -187,8 +187,32 @@ impl Loans {
         self.is_in_doubt || self.lent.touches_any(slots)
     }
 
+    pub fn is_borrowed(&self, key: &[u8]) -> bool {
+        self.borrowed.get(key).is_some()
+    }
+
+    /// Counts a borrowed key as used at a log time, so that this node does not send it home as idle.
+    pub fn renew(&self, key: &[u8], time_ms: u64) {
+        self.borrowed.renew(key, time_ms);
+    }
+
+    /// Returns the first of some slots that has lacked a key since the loans' stamp was `stamp`.
+    pub fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {
+        if self.pairs().is_empty() {
+            return None;
+        }
+        (slots.slots()).find(|slot| !self.is_untouched_since(*slot, stamp))
+    }
+
+    /// Returns the [prefixes](crate::routing::key_prefix) whose keys this shard has borrowed and used most in
+    /// the last seconds, each with its share in percent.
+    pub fn busiest_prefixes(&self, wall_ms: u64) -> Vec<(Vec<u8>, u64)> {
+        let prefixes = self.counts.prefixes.borrow().clone();
+        prefixes.into_busiest(wall_ms)
+    }
+
     /// Returns true if a slot has had no loan since [`Loans::stamp`] was `stamp`.
-    pub(crate) fn is_untouched_since(&self, slot: u16, stamp: u64) -> bool {
+    fn is_untouched_since(&self, slot: u16, stamp: u64) -> bool {
         let changed = self.changed.get(usize::from(slot));
         !self.touches(slot) && changed.is_none_or(|it| *it <= stamp)
     }

@@ -34,20 +34,6 @@ impl Store {
         }
     }
 
-    pub fn has_merged_feed(&self, name: &[u8]) -> bool {
-        self.state.feeds.merged_feed(name).is_some()
-    }
-
-    /// Returns true if a feed of this name has only this shard's changes.
-    pub fn has_own_feed(&self, name: &[u8]) -> bool {
-        self.state.feeds.find(name).is_some()
-    }
-
-    /// Returns true if any feed of database 0 has only this shard's changes.
-    pub fn has_own_feeds(&self) -> bool {
-        self.state.feeds.own().any(|it| it.definition().shows(0))
-    }
-
     /// See [`shards::Host::feeds`].
     pub fn encode_feeds(&self) -> Vec<u8> {
         let mut bytes = Vec::new();

@@ -102,9 +102,7 @@ impl Store {
 
     /// Returns true if this shard would refuse the command of a wait now.
     pub(in crate::store) fn is_wait_refused(&self, wait: WaitId) -> bool {
-        with_record(&self.state, wait, |record| {
-            self.wait_refusal(record).is_some()
-        }) == Some(true)
+        with_record(&self.state, wait, |it| self.wait_refusal(it).is_some()) == Some(true)
     }
 
     fn wait_refusal(&self, record: &Record<'_>) -> Option<String> {

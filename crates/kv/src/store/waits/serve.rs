@@ -136,10 +136,7 @@ impl Store {
     /// The waits of a node's clients, and whether elements are set aside for each.
     pub fn waits_of(&self, gateway: u64) -> impl Iterator<Item = (WaitId, bool)> + '_ {
         let waits = self.waits.gateways.get(&gateway);
-        waits.into_iter().flatten().map(|&wait| {
-            let is_set_aside = with_record(&self.state, wait, |record| record.parcel.is_some());
-            (wait, is_set_aside == Some(true))
-        })
+        (waits.into_iter().flatten()).map(|&wait| (wait, self.is_set_aside(wait)))
     }
 
     /// Applies a node's note about a wait.
@@ -288,8 +285,7 @@ impl Store {
                 || holds_elements(&self.state, cursor.database, &cursor.key)
             {
                 let wait = cursor.wait;
-                let client =
-                    with_record(&self.state, wait, |record| reader_of(record, wait, effects));
+                let client = with_record(&self.state, wait, |it| reader_of(it, wait, effects));
                 return Some(Attempt {
                     cursor,
                     client: client.unwrap_or(WaitingClient::Elsewhere),

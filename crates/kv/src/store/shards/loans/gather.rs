@@ -190,18 +190,14 @@ fn may_lend(
         return Ok(false);
     }
     let is_recalled = |slots: &SlotSet| keys.keys().any(|key| slots.contains(key_slot(key)));
-    let like_count = state
-        .loans
-        .sum(Role::Home, |it| match needed_count > LARGE_KEY_COUNT {
-            true => it.large_count,
-            false => it.key_count - it.large_count,
-        });
+    let is_large = needed_count > LARGE_KEY_COUNT;
+    let like_count = state.loans.sum(Role::Home, |it| match is_large {
+        true => it.large_count,
+        false => it.key_count - it.large_count,
+    });
     Ok(loans::seek_agreement(state, borrower)
         && !state.loans.is_in_doubt()
-        && !state
-            .loans
-            .recalled_slots(state.time_ms())
-            .is_some_and(is_recalled)
+        && !(state.loans.recalled_slots(state.time_ms())).is_some_and(is_recalled)
         && like_count < LENT_KEYS_MAX.saturating_add(needed_count)
         && state.loans.kept(borrower).bytes < UNCONFIRMED_BYTES_MAX)
 }

@@ -184,11 +184,7 @@ pub(super) fn end_loans_to(state: &mut State, borrower: ShardId) {
         let is_here = state.database(0).raw(&key).is_some();
         lost_count += usize::from(!is_here && loan.access().changes);
         let is_own = state.shards().slots().contains(key_slot(&key));
-        match state
-            .loans
-            .copy_of(state.system(), &key)
-            .filter(|_| is_own && !is_here)
-        {
+        match (state.loans.copy_of(state.system(), &key)).filter(|_| is_own && !is_here) {
             Some(copy) => {
                 let version = (!loan.access().changes).then_some(copy.version);
                 serve_again(state, &key, Some(copy), version);

@@ -331,11 +331,7 @@ fn has_role(state: &State, role: Role) -> bool {
 
 /// Returns true if this shard was restored, and does not know which of its keys another one has.
 fn doubts(state: &State, peer: ShardId) -> bool {
-    state
-        .loans
-        .pairs()
-        .get(&peer)
-        .is_some_and(|it| it.is_in_doubt)
+    (state.loans.pairs().get(&peer)).is_some_and(|it| it.is_in_doubt)
 }
 
 /// Removes a key that another shard serves from now on. An expired one leaves too, and expires there.

@@ -50,13 +50,6 @@ impl Store {
         }
     }
 
-    /// Returns the [prefixes](crate::routing::key_prefix) whose keys this shard has borrowed and used most in
-    /// the last seconds, each with its share in percent.
-    pub fn busiest_loan_prefixes(&self, wall_ms: u64) -> Vec<(Vec<u8>, u64)> {
-        let prefixes = self.state.loans.counts.prefixes.borrow().clone();
-        prefixes.into_busiest(wall_ms)
-    }
-
     /// Returns the keys of database 0 that this shard has lent or borrowed.
     pub fn loaned_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.loans().map(|it| it.key)
@@ -73,24 +66,6 @@ impl Store {
             may_change: loan.access().changes,
             is_changed: Some(loan.home) != own && self.version(0, key) != loan.version,
         })
-    }
-
-    pub fn is_borrowed(&self, key: &[u8]) -> bool {
-        self.state.loans.borrowed.get(key).is_some()
-    }
-
-    /// Counts a borrowed key as used at a log time, so that this node does not send it home as idle.
-    pub fn renew_loan(&self, key: &[u8], time_ms: u64) {
-        self.state.loans.borrowed.renew(key, time_ms);
-    }
-
-    /// Returns the first of some slots that has lacked a key since the loans' stamp was `stamp`.
-    pub fn first_lent_slot(&self, slots: &SlotSet, stamp: u64) -> Option<u16> {
-        let loans = &self.state.loans;
-        if loans.pairs().is_empty() {
-            return None;
-        }
-        (slots.slots()).find(|slot| !loans.is_untouched_since(*slot, stamp))
     }
 }
 
