@@ -16,6 +16,7 @@ mod streams;
 use std::collections::BTreeSet;
 
 use group::{Config, Group, Now, PeerMessage};
+use kv::Rejection;
 use raft::LogIndex;
 
 use crate::attached::AttachedReplicas;
@@ -23,7 +24,6 @@ use crate::client::{AFTER_ENTRY, ClientId, ClientPort, NOBODY, Witness};
 use crate::connection::account::Message;
 use crate::connection::blocked::{Awaited, Blocked, Deadline};
 use crate::connection::{Connections, ReplyEnd};
-use crate::errors::is_elsewhere;
 use crate::outbox::Outbox;
 use crate::stats::Stats;
 
@@ -172,13 +172,20 @@ pub(crate) struct Blocking<'a> {
 
 impl Blocking<'_> {
     /// Answers a client that waits for keys or streams, which ends its run.
-    fn answer(&mut self, client: ClientId, message: &mut Message, is_silent: bool) {
+    fn answer(
+        &mut self,
+        client: ClientId,
+        message: &mut Message,
+        rejection: Option<&Rejection>,
+        is_silent: bool,
+    ) {
         let reply = message.bytes();
         let blocked = self.blocked.release(self.connections, client);
         let Some(connection) = self.connections.find_mut(client) else {
             return;
         };
-        if reply.starts_with(b"-MOVED") && connection.info.port == ClientPort::Data && !is_silent {
+        let has_moved = matches!(rejection, Some(Rejection::Moved { .. }));
+        if has_moved && connection.info.port == ClientPort::Data && !is_silent {
             // The wait is older than the shards. The relay takes its request now.
             let resolved = match blocked {
                 Some(Blocked::Streams { wait, .. }) => Some(wait.args),
@@ -192,8 +199,8 @@ impl Blocking<'_> {
             (self.blocked).pop_answered(client, ReplyEnd::of(reply, offset + reply.len() as u64));
         }
         let index = LogIndex(self.group.store().applied());
-        if let Some(error) = reply.strip_prefix(b"-")
-            && !(connection.uses_marks() && is_elsewhere(error))
+        if reply.starts_with(b"-")
+            && !(connection.uses_marks() && rejection.is_some_and(Rejection::is_elsewhere))
             && let Some(spec) = connection.last_command
         {
             self.stats.count_late_error(spec.id, reply);

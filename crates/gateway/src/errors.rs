@@ -1,8 +1,6 @@
 //! Errors for commands in flight. Each says either that the command had no effect, or that its
 //! effect is unknown.
 
-use kv::routing::Misses;
-
 /// The reason why a command in flight failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -171,11 +169,6 @@ pub(crate) fn no_disk_for(bytes: usize) -> String {
 
 /// The reply to a wait that CLIENT UNBLOCK … ERROR has ended.
 pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
-
-/// Returns true if an error, without its `-`, makes a relay send its request to another shard. No client sees it.
-pub(crate) fn is_elsewhere(error: &[u8]) -> bool {
-    Misses::is_miss(error) || error.starts_with(b"MOVED ")
-}
 
 /// The reply to an EXEC that is itself refused: the transaction is gone, and the reply says so.
 pub(crate) fn refused_exec(refusal: &[u8]) -> Vec<u8> {

@@ -4,9 +4,8 @@ use group::Start;
 use group::entry::batch::Numbered;
 use group::entry::command::Command;
 use group::entry::relayed::Style;
-use kv::routing::Misses;
 use kv::users::{Context, Denial};
-use kv::{CommandSpec, Read, ReadEnv, ReadOutcome, Sequel, Store};
+use kv::{CommandSpec, Read, ReadEnv, ReadOutcome, Rejection, Sequel, Store};
 use resp::Encoder;
 
 use crate::client::ClientId;
@@ -69,29 +68,30 @@ impl Recorder {
             start,
             count,
         );
-        self.transaction = (*start == Start::Runs).then_some(0);
+        self.transaction = matches!(start, Start::Runs).then_some(0);
         self.end_command()
     }
 
     /// Replaces the reply to a transaction that a limit or a miss has stopped. Returns false if there is no transaction.
-    pub(crate) fn stop_transaction(&mut self, error: &[u8]) -> bool {
+    pub(crate) fn stop_transaction(&mut self, rejection: &Rejection) -> bool {
         if self.transaction.take().is_none() {
             return false;
         }
-        match Misses::is_miss(error) {
-            true => self.fail_record(error),
-            false => self.fail_record(&refused_exec(error)),
+        let error = rejection.to_string();
+        match rejection {
+            Rejection::Missed(_) => self.fail_record(error.as_bytes()),
+            _ => self.fail_record(&refused_exec(error.as_bytes())),
         }
         true
     }
 
-    /// Begins or continues a read. Returns its outcome, and the steps that it has added to its budget.
+    /// Begins or continues a read. Returns its outcome, its rejection, and the steps that it has added to its budget.
     pub(crate) fn read(
         &mut self,
         store: &Store,
         (spec, command): (&CommandSpec, &Command<'_>),
         seed: u64,
-    ) -> (ReadOutcome, u64) {
+    ) -> (ReadOutcome, Option<Box<Rejection>>, u64) {
         let wall_ms = store.time_ms();
         let mut read = Read::new(spec, command.db, &command.args, ReadEnv { wall_ms, seed });
         // Only one replica counts a read as a use of its key.
@@ -102,10 +102,19 @@ impl Recorder {
         let result = store.answer(&read, &mut steps, out);
         self.is_cut |= out.is_cut();
         self.transaction = self.transaction.and(Some(steps));
-        if let Some(Sequel::Error(error)) = result.sequel.as_deref() {
-            self.fail_command(error.as_bytes());
-        }
-        (result.outcome, steps.saturating_sub(steps_before))
+        let rejection = match result.sequel.map(|it| *it) {
+            Some(Sequel::Error(rejection)) => {
+                self.fail_command(rejection.to_string().as_bytes());
+                Some(rejection)
+            }
+            Some(Sequel::Rejected(rejection)) => Some(rejection),
+            _ => None,
+        };
+        (
+            result.outcome,
+            rejection,
+            steps.saturating_sub(steps_before),
+        )
     }
 
     /// Answers a command that its caller may not run.
@@ -197,6 +206,6 @@ pub(crate) fn begin_exec_reply(out: &mut Encoder<'_>, start: &Start, count: u32)
         Start::Runs => out.array(count as usize),
         Start::Overtaken => out.null_array(),
         Start::OutOfMemory(reason) => out.error(refused_exec(reason.as_bytes())),
-        Start::Refused(error) => out.error(error),
+        Start::Refused(rejection) => rejection.write(out),
     }
 }

@@ -18,7 +18,7 @@ mod writes;
 
 use group::Group;
 use group::entry::command::Command;
-use kv::{ReadOutcome, WAIT_NOTE};
+use kv::{ReadOutcome, WAIT_NOTE, WriteOutcome};
 use raft::LogIndex;
 use resp::{Encoder, Protocol};
 
@@ -482,12 +482,14 @@ impl<'a> Runner<'a> {
     }
 
     /// Counts a command in the statistics, if its client is connected here. Returns false if monitors must not see it.
+    /// A read or a session command gives its end as the `outcome` of a write.
     #[inline(always)]
     fn count(
         &mut self,
         group: &Group,
         command: &Command<'_>,
-        (length, is_stopped): (usize, bool),
+        length: usize,
+        outcome: &WriteOutcome,
     ) -> bool {
         let Some(client) = self.client else {
             return false;
@@ -504,8 +506,9 @@ impl<'a> Runner<'a> {
             return false;
         }
         if is_error
-            && (self.hides_error(group.store(), command, length)
-                || self.repeats_overtaken(group.store(), command, (length, is_stopped)))
+            && let Some(rejection) = outcome.rejection()
+            && (self.hides(rejection)
+                || self.repeats_overtaken(group.store(), command, length, outcome))
         {
             return false;
         }
@@ -528,7 +531,7 @@ impl<'a> Runner<'a> {
             (duration_us, execution_us),
         );
         if is_error {
-            self.mark_script_error(group.store(), command, length);
+            self.mark_script_error(group.store(), command, length, outcome.rejection());
         }
         true
     }

@@ -269,7 +269,7 @@ fn apply_records(
         }
         let command = match writes_left {
             Some(0) => {
-                if end_transaction(group, sink.observer()) == WriteOutcome::Paused {
+                if end_transaction(group, sink.observer()).is_paused() {
                     return Ok(Cursor::before(at, writes_left));
                 }
                 sink.end_transaction(group);
@@ -308,7 +308,7 @@ fn apply_records(
                     Record::Transaction { watches, writes } => {
                         let start =
                             begin_transaction(store, &mut batch, &watches, writes, is_fenced)?;
-                        writes_left = (start == Start::Runs).then_some(writes);
+                        writes_left = matches!(start, Start::Runs).then_some(writes);
                         sink.begin_transaction(start, writes);
                         continue;
                     }
@@ -327,8 +327,10 @@ fn apply_records(
                     has_begun,
                 }));
             }
-            WriteOutcome::Done => writes_left = writes_left.map(|left| left - 1),
-            WriteOutcome::Stopped => {
+            WriteOutcome::Done | WriteOutcome::Rejected(_) => {
+                writes_left = writes_left.map(|left| left - 1)
+            }
+            WriteOutcome::Stopped(_) => {
                 let skipped = writes_left.take().map_or(0, |left| left - 1);
                 sink.observer().report(|| Applied::Stopped { skipped });
                 for _ in 0..skipped {
@@ -464,7 +466,7 @@ fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> Writ
     let (observer, mut out) = sink.begin_write(group);
     let outcome = execute(group, observer, spec, command, &mut out);
     let is_cut = out.is_cut();
-    sink.end_write(group, command, outcome, is_cut);
+    sink.end_write(group, command, &outcome, is_cut);
     outcome
 }
 

@@ -400,5 +400,5 @@ impl Sink for Silent {
         (self, Encoder::discard(Protocol::Resp2))
     }
 
-    fn end_write(&mut self, _: &Group, _: &Command<'_>, _: WriteOutcome, _is_cut: bool) {}
+    fn end_write(&mut self, _: &Group, _: &Command<'_>, _: &WriteOutcome, _is_cut: bool) {}
 }

@@ -89,8 +89,8 @@ pub use data::{Allocator, DefragPass};
 pub use data::{Key, KeyEvent, SLOT_COUNT, key_hash, key_slot};
 pub use data::{compression, tree};
 pub use runtime::indexes::{
-    Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, ONE_SHARD_ONLY, QueryTicket, SearchJob,
-    SearchJobKind, Share, Workers,
+    Extent, INDEX_BACKLOG_BYTES, IndexStatus, IndexTotals, QueryTicket, SearchJob, SearchJobKind,
+    Share, Workers,
 };
 pub use runtime::loans::{ReturnReader, ReturnedKey};
 pub use runtime::spill_room_args;
@@ -99,7 +99,7 @@ pub use runtime::{
     CommandSpec, CommandTable, Deprecation, EVICT_PER_ENTRY_MAX, EXPIRE_PER_ENTRY_MAX, Effects,
     Estimate, FEATURE_LEVEL, FEED_REFUSAL, Footprint, Group, Handler, KeysError, Kill,
     KillableScript, OUT_OF_MEMORY, OUT_OF_ROOM, PausedCommand, Pop, PopId, Propagation,
-    ReadContext, ReadEnv, ReadHandler, ReadOutcome, ReadWait, ShardRule, Trace, Verdict,
+    ReadContext, ReadEnv, ReadHandler, ReadOutcome, ReadWait, Rejection, ShardRule, Trace, Verdict,
     VictimChooser, WAIT_NOTE, WaitEvent, WaitingClient, WriteContext, WriteHandler, WriteOutcome,
     command_keys, command_keys_and_flags,
 };

@@ -56,6 +56,9 @@ impl Effects for Node {
                 let reply = String::from_utf8_lossy(&reply).replace("\r\n", "|");
                 self.answers.push(format!("{client} {reply}"));
             }
+            WaitEvent::Rejected(rejection) => {
+                self.wait_event(gateway, wait, WaitEvent::Answered(rejection.reply()));
+            }
             WaitEvent::SetAside => self.set_aside.push(wait),
             WaitEvent::Unclaimed(_, record) => self.unclaimed.push(record),
             WaitEvent::Dropped(record) => self.dropped.push((wait, record)),

@@ -107,6 +107,10 @@ impl Reports {
             },
             WaitEvent::SetAside => Event::SetAside { wait },
             WaitEvent::Answered(reply) => Event::Answered { wait, reply },
+            WaitEvent::Rejected(rejection) => Event::Answered {
+                wait,
+                reply: rejection.reply(),
+            },
             WaitEvent::Dropped(renewal) => Event::Dropped { wait, renewal },
             // Only the relay knows whether a client has left.
             WaitEvent::Unclaimed(..) => return,

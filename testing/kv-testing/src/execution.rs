@@ -1,6 +1,6 @@
 //! Executes a request, and reports its charges.
 
-use kv::{CommandFlags, ReadEnv, ReadOutcome, Verdict, WriteOutcome};
+use kv::{CommandFlags, Read, ReadEnv, ReadOutcome, Sequel, Verdict, WriteOutcome};
 use resp::Encoder;
 
 use crate::requests::Request;
@@ -83,22 +83,28 @@ pub fn execute_with(
             } else if spec.is_write() {
                 store.write(spec, 0, &args, effects, out)
             } else {
-                match store.read_after(steps, spec, 0, &args, &env, out) {
-                    ReadOutcome::Paused => WriteOutcome::Paused,
-                    ReadOutcome::Stopped => WriteOutcome::Stopped,
-                    ReadOutcome::Done | ReadOutcome::DueByClock => WriteOutcome::Done,
+                let result = store.answer(&Read::new(spec, 0, &args, env), steps, out);
+                match (result.outcome, result.sequel.map(|it| *it)) {
+                    (ReadOutcome::Paused, _) => WriteOutcome::Paused,
+                    (_, Some(Sequel::Error(rejection))) => WriteOutcome::Stopped(rejection),
+                    _ => WriteOutcome::Done,
                 }
             };
         });
         if store.state().paused_script.killable().is_some() {
             store.state().paused_script.decide(Verdict::Proceed);
         }
-        if outcome == WriteOutcome::Done && mode == Mode::InTransaction && !is_ending {
+        if !outcome.is_paused()
+            && !outcome.is_stopped()
+            && mode == Mode::InTransaction
+            && !is_ending
+        {
             (outcome, is_ending) = (WriteOutcome::Paused, true);
         }
     }
-    execution.stop =
-        (outcome == WriteOutcome::Stopped).then(|| store.state().work().take_stop_error());
+    if let WriteOutcome::Stopped(rejection) = outcome {
+        execution.stop = Some(rejection.to_string());
+    }
     execution.steps += store.applied_steps() - steps_before;
     execution.bytes = store.state().work().charged_bytes() - bytes_before;
     execution

@@ -216,9 +216,8 @@ impl Replica {
             let (part, outcome) = self.execute_for_a_turn(args);
             reply += &part;
             if outcome == ReadOutcome::Stopped {
-                let error = match self.sequel.take() {
-                    Some(kv::Sequel::Error(error)) => error,
-                    _ => self.store.state().work().take_stop_error(),
+                let Some(kv::Sequel::Error(error)) = self.sequel.take() else {
+                    panic!("{args:?} was stopped without a reason");
                 };
                 return (format!("-{error}|"), ReadOutcome::Done);
             }
@@ -268,9 +267,12 @@ impl Replica {
                     .store
                     .write(spec, self.database, args, effects, &mut out);
                 match outcome {
-                    WriteOutcome::Done => ReadOutcome::Done,
+                    WriteOutcome::Done | WriteOutcome::Rejected(_) => ReadOutcome::Done,
                     WriteOutcome::Paused => ReadOutcome::Paused,
-                    WriteOutcome::Stopped => ReadOutcome::Stopped,
+                    WriteOutcome::Stopped(rejection) => {
+                        self.sequel = Some(kv::Sequel::Error(rejection));
+                        ReadOutcome::Stopped
+                    }
                 }
             }
             Handler::Session => panic!("{full_name} is executed by the session"),

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use group::Config;
 use group::entry::relayed::is_relay;
-use kv::{Pop, PopId, Store, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient};
+use kv::{Pop, PopId, Rejection, Store, UnblockReply, WaitEvent, WaitId, WaitNote, WaitingClient};
 use raft::NodeId;
 use resp::{Encoder, Protocol};
 
@@ -56,7 +56,7 @@ pub(crate) struct KeyWaits {
     pub(crate) pops: Pops,
     pub(crate) unlisted: UnlistedPops,
     /// Replies that are due.
-    answers: Vec<(KeyWait, Vec<u8>)>,
+    answers: Vec<(KeyWait, Result<Vec<u8>, Rejection>)>,
     /// Notes for the next batch.
     pub(super) notes: Vec<WaitNote>,
     /// The time of the last note about a dead node.
@@ -115,12 +115,8 @@ impl KeyWaits {
                     self.notes.push(WaitNote::Take(wait));
                 }
             }
-            WaitEvent::Answered(reply) => {
-                self.claims.remove(&wait);
-                if let Some(local) = self.clients.remove(&wait) {
-                    self.answers.push((local, reply));
-                }
-            }
+            WaitEvent::Answered(reply) => self.end(wait, Ok(reply)),
+            WaitEvent::Rejected(rejection) => self.end(wait, Err(rejection)),
             WaitEvent::Unclaimed(pop, record) => {
                 self.claims.remove(&wait);
                 match pop {
@@ -135,6 +131,13 @@ impl KeyWaits {
                     false => WaitNote::Discard(wait),
                 });
             }
+        }
+    }
+
+    fn end(&mut self, wait: WaitId, answer: Result<Vec<u8>, Rejection>) {
+        self.claims.remove(&wait);
+        if let Some(local) = self.clients.remove(&wait) {
+            self.answers.push((local, answer));
         }
     }
 
@@ -200,7 +203,7 @@ impl KeyWaits {
         if let Some(local) = self.clients.remove(&wait) {
             let mut reply = Vec::new();
             Encoder::new(&mut reply, local.protocol).error(error);
-            self.answers.push((local, reply));
+            self.answers.push((local, Ok(reply)));
             self.notes.push(WaitNote::Forget(wait));
         }
     }
@@ -252,8 +255,13 @@ impl BlockedClients {
 impl Blocking<'_> {
     /// Sends the replies of finished waits. Called between entries.
     pub(crate) fn answer_waits(&mut self) {
-        for (local, reply) in std::mem::take(&mut self.blocked.keys.answers) {
-            self.answer(local.client, &mut Message::new(reply), local.is_silent);
+        for (local, answer) in std::mem::take(&mut self.blocked.keys.answers) {
+            let (reply, rejection) = match answer {
+                Ok(reply) => (reply, None),
+                Err(rejection) => (rejection.reply(), Some(rejection)),
+            };
+            let message = &mut Message::new(reply);
+            self.answer(local.client, message, rejection.as_ref(), local.is_silent);
         }
     }
 

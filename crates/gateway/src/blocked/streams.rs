@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::{ReadWait, Store};
+use kv::{ReadWait, Rejection, Store};
 use resp::{Encoder, Protocol};
 
 use crate::client::{ClientId, ClientPort};
@@ -151,22 +151,27 @@ impl Blocking<'_> {
                 WaitEnd::Timeout => out.null_array(),
                 WaitEnd::Error => out.error(UNBLOCKED),
             }
-            true
+            Ok(true)
         });
     }
 
-    /// Answers a client if `write` returns true.
+    /// Answers a client if `write` returns true, or fails.
     fn try_reply(
         &mut self,
         client: ClientId,
         last: &mut LastReplies,
-        write: impl FnOnce(&ReadWait, &mut Encoder<'_>) -> bool,
+        write: impl FnOnce(&ReadWait, &mut Encoder<'_>) -> Result<bool, Rejection>,
     ) {
         let mut reply = Vec::new();
         if let Some(connection) = self.connections.find(client)
             && let Some(Blocked::Streams { wait, is_silent }) = &connection.wait.blocked
-            && write(wait, &mut Encoder::new(&mut reply, connection.protocol))
         {
+            let written = write(wait, &mut Encoder::new(&mut reply, connection.protocol));
+            match &written {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(rejection) => reply = rejection.reply(),
+            }
             let message = match connection.protocol {
                 Protocol::Resp2 => &mut last.resp2,
                 Protocol::Resp3 => &mut last.resp3,
@@ -174,7 +179,7 @@ impl Blocking<'_> {
             if message.bytes() != reply {
                 *message = Message::new(reply);
             }
-            self.answer(client, message, *is_silent);
+            self.answer(client, message, written.err().as_ref(), *is_silent);
         }
     }
 }

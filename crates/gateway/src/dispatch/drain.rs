@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use kv::CommandSpec;
 use kv::routing::Need;
+use kv::{CommandSpec, Rejection};
 
 use crate::client::{ClientId, ClientPort};
 use crate::commands::{current_master, same_port};
@@ -49,7 +49,8 @@ impl Node<'_> {
             return Break(Taken::Yes);
         }
         if is_first && run.is_last && drain.asks_to_reconnect(connection, spec, now) {
-            return Break(self.turn_away(client, run, spec, RECONNECT));
+            let rejection = Rejection::Unserved(RECONNECT.to_owned());
+            return Break(self.turn_away(client, run, spec, &rejection));
         }
         if let Some(error) = self.redirection(client, spec, args) {
             return Break(self.turn_away(client, run, spec, &error));
@@ -63,7 +64,12 @@ impl Node<'_> {
     }
 
     /// Returns the error that sends a request to the master, if its client understands one.
-    fn redirection(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> Option<String> {
+    fn redirection(
+        &self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> Option<Rejection> {
         // A transaction runs here. Some clients would fail it, or repeat it at the new node without its WATCH.
         let connection = self.gateway.connections.find(client);
         let connection = connection.filter(|it| !it.is_in_transaction())?;
@@ -83,8 +89,11 @@ impl Node<'_> {
         }
         let (host, port) = same_port(self, client, current_master(self)?);
         (!host.is_empty()).then(|| match connection.is_direct() {
-            true => format!("MOVED {slot} {host}:{port}"),
-            false => format!("REDIRECT {host}:{port}"),
+            true => Rejection::Moved {
+                slot,
+                address: format!("{host}:{port}"),
+            },
+            false => Rejection::Unserved(format!("REDIRECT {host}:{port}")),
         })
     }
 }

@@ -114,12 +114,12 @@ impl Sink for Gateway {
     }
 
     #[inline]
-    fn end_write(&mut self, group: &Group, command: &Command<'_>, outcome: WriteOutcome, _: bool) {
+    fn end_write(&mut self, group: &Group, command: &Command<'_>, outcome: &WriteOutcome, _: bool) {
         self.time_write(group, command, outcome, None);
-        if outcome != WriteOutcome::Paused {
+        if !outcome.is_paused() {
             self.blocked.note_began(&mut self.connections, None, false);
         }
-        if self.audit.is_own_batch() && outcome == WriteOutcome::Done {
+        if self.audit.is_own_batch() && !outcome.is_paused() && !outcome.is_stopped() {
             self.auditor()
                 .record_script(None, command.id, group.store());
         }
@@ -133,13 +133,10 @@ impl Gateway {
         &mut self,
         group: &Group,
         command: &Command<'_>,
-        outcome: WriteOutcome,
+        outcome: &WriteOutcome,
         client: Option<ClientId>,
     ) {
-        let (steps, is_paused) = (
-            group.store().applied_steps(),
-            outcome == WriteOutcome::Paused,
-        );
+        let (steps, is_paused) = (group.store().applied_steps(), outcome.is_paused());
         if self.timing.end_write(&self.settings, steps, is_paused) && client.is_none() {
             self.note_foreign_call(command.id, &command.args, self.timing.origin);
         }

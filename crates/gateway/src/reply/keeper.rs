@@ -178,7 +178,7 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
         &mut self,
         group: &Group,
         command: &Command<'_>,
-        outcome: WriteOutcome,
+        outcome: &WriteOutcome,
         mut is_cut: bool,
     ) {
         if self.is_recording() {
@@ -187,12 +187,11 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
                 Some(bytes) => self.recorder.extend(bytes),
                 None => is_cut = false,
             }
-            if outcome == WriteOutcome::Stopped {
-                let error = group.store().state().work().stop_error();
-                self.recorder.fail_command(error.as_bytes());
-                self.recorder.stop_transaction(error.as_bytes());
+            if let WriteOutcome::Stopped(rejection) = outcome {
+                self.recorder.fail_command(rejection.to_string().as_bytes());
+                self.recorder.stop_transaction(rejection);
             }
-            if outcome != WriteOutcome::Paused {
+            if !outcome.is_paused() {
                 self.end_command();
             }
         }

@@ -8,8 +8,8 @@
 //! have run before it. These get `TRYAGAIN`.
 
 use group::entry::command::Command;
-use kv::Store;
 use kv::routing::Refusal;
+use kv::{Bound, Rejection, Store, WriteOutcome};
 use shards::Standing;
 
 use crate::client::ClientPort;
@@ -17,9 +17,8 @@ use crate::commands::COMMANDS;
 use crate::outbox::plan::Step;
 
 use super::Runner;
-use super::relayed::is_script_error;
 
-const OVERTAKEN: &str = "TRYAGAIN the cluster has got its second shard while this request was under way, nothing was \
+pub(super) const OVERTAKEN: &str = "TRYAGAIN the cluster has got its second shard while this request was under way, nothing was \
     read or written; repeat it";
 
 impl Runner<'_> {
@@ -29,22 +28,11 @@ impl Runner<'_> {
         &mut self,
         store: &Store,
         command: &Command<'_>,
-        (start, is_stopped): (usize, bool),
+        start: usize,
+        outcome: &WriteOutcome,
     ) -> bool {
-        let error = self.out[start + 1..].trim_ascii_end();
-        // A script can return any text, but only the store stops it.
-        let is_overtaken = match is_stopped {
-            // The other errors of a query may begin with the name of its index.
-            _ if COMMANDS.by_id(command.id).is_some_and(|it| it.is_query()) => {
-                error == kv::ONE_SHARD_ONLY.as_bytes() && self.is_plain_client()
-            }
-            true => self.is_overtaken(store, error, Some(command)),
-            false => {
-                self.is_overtaken(store, error, None)
-                    && !is_script_error(store, self.is_relayed(), command)
-            }
-        };
-        if !is_overtaken {
+        let stopped = outcome.is_stopped().then_some(command);
+        if !(outcome.rejection()).is_some_and(|it| self.is_overtaken(store, it, stopped)) {
             return false;
         }
         self.out.truncate(start);
@@ -59,55 +47,52 @@ impl Runner<'_> {
         is_repeated
     }
 
-    /// Returns the error for a transaction that the store has refused.
-    #[cold]
-    pub(super) fn exec_refusal<'e>(&self, error: &'e str) -> &'e str {
-        match self.is_plain_client() && error.starts_with("MOVED ") {
-            true => OVERTAKEN,
-            false => error,
-        }
-    }
-
     /// Returns the error for a transaction that the store has stopped at this command.
     #[cold]
-    pub(super) fn exec_error<'e>(
+    pub(super) fn exec_error(
         &self,
         store: &Store,
-        error: &'e str,
+        rejection: &Rejection,
         stopped: &Command<'_>,
-    ) -> &'e str {
-        match self.is_overtaken(store, error.as_bytes(), Some(stopped)) {
-            true => OVERTAKEN,
-            false => error,
+    ) -> String {
+        match self.is_overtaken(store, rejection, Some(stopped)) {
+            true => OVERTAKEN.to_owned(),
+            false => rejection.to_string(),
         }
     }
 
-    /// Returns true if the relay would take the request now, and would not get this error.
-    fn is_overtaken(&self, store: &Store, error: &[u8], stopped: Option<&Command<'_>>) -> bool {
+    /// Returns true if the relay would take the request now, and would not get this rejection.
+    fn is_overtaken(
+        &self,
+        store: &Store,
+        rejection: &Rejection,
+        stopped: Option<&Command<'_>>,
+    ) -> bool {
         let relays = matches!(
             store.shards().standing(),
             Standing::Open | Standing::Retired
-        ) && self.is_plain_client();
-        let may_borrow = |script: &Command<'_>| {
-            let spec = COMMANDS.by_id(script.id);
-            spec.is_some_and(|it| matches!(it.bound, kv::Bound::Script))
+        );
+        let spec = stopped.and_then(|it| COMMANDS.by_id(it.id));
+        let may_borrow = spec.is_some_and(|it| matches!(it.bound, Bound::Script));
+        let is_for_relay = match rejection {
+            Rejection::OneShardOnly => true,
+            Rejection::Moved { .. } => relays,
+            Rejection::Refused(refusal) | Rejection::CallRefused(refusal) => {
+                let has_left_slot = matches!(
+                    refusal,
+                    Refusal::UndeclaredKey
+                        | Refusal::TwoDatabases
+                        | Refusal::SortPattern
+                        | Refusal::WholeKeyspace
+                );
+                relays && may_borrow && has_left_slot
+            }
+            Rejection::Missed(_) | Rejection::Unserved(_) | Rejection::Failed(_) => false,
         };
-        let has_left_slot = || {
-            [
-                Refusal::UndeclaredKey,
-                Refusal::TwoDatabases,
-                Refusal::SortPattern,
-                Refusal::WholeKeyspace,
-            ]
-            .iter()
-            .any(|it| error == it.to_string().as_bytes())
-        };
-        relays
-            && (error.starts_with(b"MOVED ")
-                || (stopped.is_some_and(may_borrow) && has_left_slot()))
+        is_for_relay && self.is_plain_client()
     }
 
-    fn is_plain_client(&self) -> bool {
+    pub(super) fn is_plain_client(&self) -> bool {
         self.connection()
             .is_some_and(|it| it.info.port == ClientPort::Data)
     }

@@ -2,7 +2,10 @@
 
 use group::Group;
 use group::entry::command::{Command, Reader};
-use kv::{Extent, Footprint, Read, ReadEnv, ReadOutcome, ReadResult, ReadWait, Sequel, Store};
+use kv::{
+    Extent, Footprint, Read, ReadEnv, ReadOutcome, ReadResult, ReadWait, Sequel, Store,
+    WriteOutcome,
+};
 use raft::{LogIndex, ReadToken};
 use resp::Encoder;
 
@@ -204,13 +207,12 @@ impl<'a> Runner<'a> {
         if small_bytes_max.is_some() && (self.partial.is_cut || self.out.len() > bytes_max) {
             (outcome, sequel) = (self.give_up_large_read(store, outcome), None);
         }
-        let is_stopped = outcome == ReadOutcome::Stopped;
-        if is_stopped {
+        if outcome == ReadOutcome::Stopped {
             outcome = ReadOutcome::Done;
         }
-        if let Some(sequel) = sequel {
-            self.take_sequel(*sequel, &command, length);
-        }
+        let ended = sequel.map_or(WriteOutcome::Done, |it| {
+            self.take_sequel(*it, &command, length)
+        });
         if let (Some(wanted), ReadOutcome::Done) = (&wanted, outcome) {
             self.note_cover((store, &env), wanted, (spec, &command.args), length);
         }
@@ -225,8 +227,7 @@ impl<'a> Runner<'a> {
         if outcome == ReadOutcome::Done && self.transaction.is_none() {
             self.note_executed();
         }
-        let is_shown =
-            outcome == ReadOutcome::Done && self.count(group, &command, (length, is_stopped));
+        let is_shown = outcome == ReadOutcome::Done && self.count(group, &command, length, &ended);
         let answered = self.client.filter(|_| is_shown);
         self.gateway.watchers.after_command(
             &mut self.gateway.connections,
@@ -256,15 +257,17 @@ impl<'a> Runner<'a> {
         ReadOutcome::DueByClock
     }
 
-    /// Completes the reply at `start`, or prepares its completion.
+    /// Completes the reply at `start`, or prepares its completion. Returns the end of the command.
     #[cold]
-    fn take_sequel(&mut self, sequel: Sequel, command: &Command<'_>, start: usize) {
+    fn take_sequel(&mut self, sequel: Sequel, command: &Command<'_>, start: usize) -> WriteOutcome {
         match sequel {
+            Sequel::Rejected(rejection) => return WriteOutcome::Rejected(rejection),
             // A reply that was cut before has its own error.
             Sequel::Error(_) if self.partial.is_cut => {}
-            Sequel::Error(error) => {
+            Sequel::Error(rejection) => {
                 self.drop_command_reply(start);
-                self.encoder().error(error);
+                rejection.write(&mut self.encoder());
+                return WriteOutcome::Stopped(rejection);
             }
             // Reads in a transaction never block, and neither do those that pass a paused command.
             Sequel::Wait(_) if self.transaction.is_some() || self.is_early() => {}
@@ -276,6 +279,7 @@ impl<'a> Runner<'a> {
                 }
             }
         }
+        WriteOutcome::Done
     }
 
     /// Returns true if the client is a relay.
@@ -372,7 +376,7 @@ impl<'a> Runner<'a> {
         // The slot of WATCH or SSUBSCRIBE may have left since the request arrived.
         if needs_log
             && let Some(spec) = COMMANDS.by_id(command.id)
-            && let Some(error) =
+            && let Some(rejection) =
                 group
                     .store()
                     .route_error_for(self.is_relayed(), spec, command.db, &command.args)
@@ -380,8 +384,9 @@ impl<'a> Runner<'a> {
                 && answers_for_cluster(&Node::new(self.gateway, group), client))
         {
             let start = self.out.len();
-            self.encoder().error(error);
-            self.repeats_overtaken(group.store(), &command, (start, false));
+            rejection.write(&mut self.encoder());
+            let outcome = WriteOutcome::Rejected(Box::new(rejection));
+            self.repeats_overtaken(group.store(), &command, start, &outcome);
             return false;
         }
         let (length, bytes_max) = (self.out.len(), self.out_bytes_max());
@@ -404,7 +409,7 @@ impl<'a> Runner<'a> {
                 )
             }
         }
-        self.count(group, &command, (length, false));
+        self.count(group, &command, length, &WriteOutcome::Done);
         if let Some(connection) = self.gateway.connections.find(client) {
             self.protocol = connection.protocol;
             self.is_silent = connection.reply_mode.is_silent();

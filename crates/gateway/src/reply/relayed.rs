@@ -2,37 +2,30 @@
 
 use group::entry::command::{Command, Reader};
 use kv::users::Context;
-use kv::{Bound, ShardRule, Store};
+use kv::{Bound, Rejection, ShardRule, Store};
 use resp::Encoder;
 
 use crate::client::ClientId;
 use crate::commands::kinds::{Kind, is_push, kind};
 use crate::commands::{COMMANDS, run_session_command};
 use crate::connection::Multi;
-use crate::errors::is_elsewhere;
 use crate::node::Node;
 
 use super::Runner;
 
 impl Runner<'_> {
-    /// Returns true if the error at `start` only sends a relay elsewhere. The command counts when it runs there.
+    /// Returns true if a rejection only sends a relay elsewhere. The command counts when it runs there.
     #[cold]
-    pub(super) fn hides_error(
-        &mut self,
-        store: &Store,
-        command: &Command<'_>,
-        start: usize,
-    ) -> bool {
-        let is_hidden = self.sends_relay_elsewhere(&self.out[start + 1..])
-            && !is_script_error(store, self.is_relayed(), command);
+    pub(super) fn hides(&mut self, rejection: &Rejection) -> bool {
+        let is_hidden = self.sends_relay_elsewhere(rejection);
         if is_hidden {
             self.end_caching();
         }
         is_hidden
     }
 
-    pub(super) fn sends_relay_elsewhere(&self, error: &[u8]) -> bool {
-        is_elsewhere(error) && self.connection().is_some_and(|it| it.uses_marks())
+    pub(super) fn sends_relay_elsewhere(&self, rejection: &Rejection) -> bool {
+        rejection.is_elsewhere() && self.is_relayed()
     }
 
     /// Uses up CLIENT CACHING, as any refused command does.
@@ -44,11 +37,16 @@ impl Runner<'_> {
 
     /// Marks the error at `start` if it is a script's own, and a relay will read it.
     #[cold]
-    pub(super) fn mark_script_error(&mut self, store: &Store, command: &Command<'_>, start: usize) {
+    pub(super) fn mark_script_error(
+        &mut self,
+        store: &Store,
+        command: &Command<'_>,
+        start: usize,
+        rejection: Option<&Rejection>,
+    ) {
         // The relay does not look into the reply to EXEC.
-        let is_read =
-            self.transaction.is_none() && self.connection().is_some_and(|it| it.uses_marks());
-        if is_read && is_script_error(store, self.is_relayed(), command) {
+        let is_read = self.transaction.is_none() && self.is_relayed();
+        if is_read && is_script_error(store, command, rejection) {
             self.out[start] = relay::SCRIPT_ERROR;
         }
     }
@@ -127,9 +125,13 @@ impl Node<'_> {
 }
 
 /// Returns true if a command's error comes from its script, which can return any text, such as that of `MOVED`.
-/// Otherwise this shard lacks the script or a key. A script changes neither, so the state after it tells.
+/// The error needs a mark on its way to a relay, which has only the bytes.
 #[cold]
-pub(super) fn is_script_error(store: &Store, is_relayed: bool, command: &Command<'_>) -> bool {
+pub(super) fn is_script_error(
+    store: &Store,
+    command: &Command<'_>,
+    rejection: Option<&Rejection>,
+) -> bool {
     let spec = COMMANDS.by_id(command.id);
     let Some(spec) = spec.filter(|it| matches!(it.bound, Bound::Script)) else {
         return false;
@@ -138,8 +140,8 @@ pub(super) fn is_script_error(store: &Store, is_relayed: bool, command: &Command
     let lacks_script = spec.shard_rule == ShardRule::ScriptDigest
         && digest.is_none_or(|it| store.script_source(&it).is_none());
     !lacks_script
-        && !store.has_script_missed()
-        && store
-            .route_error_for(is_relayed, spec, command.db, &command.args)
-            .is_none()
+        && matches!(
+            rejection,
+            None | Some(Rejection::CallRefused(_) | Rejection::Failed(_))
+        )
 }

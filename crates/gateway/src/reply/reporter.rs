@@ -7,14 +7,14 @@ use group::{Group, Sink, Start};
 use kv::routing::{self, Need};
 use kv::users::Denial;
 use kv::{
-    CommandFlags, CommandSpec, ReadOutcome, SHARD_LOAN, ShardRule, Store, WAIT_NOTE, WriteOutcome,
+    CommandFlags, CommandSpec, ReadOutcome, Rejection, SHARD_LOAN, ShardRule, Store, WAIT_NOTE,
+    WriteOutcome,
 };
 use resp::Encoder;
 use shards::{SlotSet, Standing};
 
 use crate::client::ClientId;
 use crate::commands::{COMMANDS, log_denial, log_late_denials};
-use crate::errors::is_elsewhere;
 use crate::node::Gateway;
 use crate::outbox::plan::Plan;
 use crate::recorder::{Owner, Recorder};
@@ -87,7 +87,12 @@ impl<'a> Reporter<'a> {
     }
 
     /// Counts a command that has its reply, and ends it.
-    fn after_command(&mut self, store: &Store, command: &Command<'_>) {
+    fn after_command(
+        &mut self,
+        store: &Store,
+        command: &Command<'_>,
+        rejection: Option<&Rejection>,
+    ) {
         let (recorder, gateway) = (&mut self.recorder, &mut *self.gateway);
         let reply = recorder
             .out
@@ -96,10 +101,9 @@ impl<'a> Reporter<'a> {
         // The relay does not look into the reply to EXEC.
         let is_of_script = reply.starts_with(b"-")
             && !recorder.is_in_transaction()
-            && is_script_error(store, true, command);
+            && is_script_error(store, command, rejection);
         // The relay sends a command that has missed again, and it counts then.
-        let has_missed = reply.strip_prefix(b"-").is_some_and(is_elsewhere)
-            && !is_script_error(store, true, command);
+        let has_missed = rejection.is_some_and(Rejection::is_elsewhere);
         if let Some((client, arrived_us)) = recorder.lane() {
             if ![WAIT_NOTE, SHARD_LOAN.id].contains(&command.id)
                 && !has_missed
@@ -228,7 +232,7 @@ impl Sink for Reporter<'_> {
         let store = group.store();
         self.before_command(store);
         let gateway = &mut *self.gateway;
-        let (outcome, steps) =
+        let (outcome, rejection, steps) =
             (self.recorder).read(store, (spec, command), gateway.random.next_u64());
         let is_paused = outcome == ReadOutcome::Paused;
         if (gateway.timing).end_command(&gateway.settings, steps, is_paused)
@@ -239,7 +243,7 @@ impl Sink for Reporter<'_> {
         if is_paused {
             return false;
         }
-        self.after_command(store, command);
+        self.after_command(store, command, rejection.as_deref());
         self.note_listing(store, spec, command);
         self.end_command();
         true
@@ -256,7 +260,7 @@ impl Sink for Reporter<'_> {
         &mut self,
         group: &Group,
         command: &Command<'_>,
-        outcome: WriteOutcome,
+        outcome: &WriteOutcome,
         is_cut: bool,
     ) {
         let client = self.client();
@@ -266,24 +270,25 @@ impl Sink for Reporter<'_> {
         if recorder.is_cut && !recorder.is_in_transaction() {
             recorder.has_write = !goes_back(store, command);
         }
-        let error = match outcome {
+        match outcome {
             WriteOutcome::Paused => return,
-            WriteOutcome::Done => None,
-            WriteOutcome::Stopped => Some(store.state().work().take_stop_error()),
-        };
-        if let Some(error) = &error {
-            recorder.fail_command(error.as_bytes());
+            WriteOutcome::Done | WriteOutcome::Rejected(_) => {}
+            WriteOutcome::Stopped(rejection) => {
+                recorder.fail_command(rejection.to_string().as_bytes())
+            }
         }
-        self.after_command(store, command);
+        self.after_command(store, command, outcome.rejection());
         if !store.state().script_flushes().1.is_empty()
             && self.gateway.audit.is_own_batch()
-            && error.is_none()
+            && !outcome.is_stopped()
         {
             self.gateway
                 .auditor()
                 .record_script(client, command.id, store);
         }
-        if error.is_some_and(|it| self.recorder.stop_transaction(it.as_bytes())) {
+        if let WriteOutcome::Stopped(rejection) = outcome
+            && self.recorder.stop_transaction(rejection)
+        {
             return self.end_transaction(group);
         }
         self.note_cover(store, command);

@@ -3,11 +3,13 @@
 use group::entry::batch::{BatchReader, Record};
 use group::entry::command::{Command, Reader};
 use group::{Group, Start, misrouted_for, watches_hold};
+use kv::Rejection;
 
 use crate::errors::refused_exec;
 use crate::outbox::plan::Step;
 use crate::recorder::begin_exec_reply;
 
+use super::overtaken::OVERTAKEN;
 use super::{PartialReply, Point, Runner};
 
 /// A transaction whose commands are being run.
@@ -73,8 +75,7 @@ impl Runner<'_> {
             step => unreachable!("{step:?} begins no transaction"),
         };
         self.skip(1);
-        let is_shown =
-            !matches!(&start, Start::Refused(it) if self.sends_relay_elsewhere(it.as_bytes()));
+        let is_shown = !matches!(&start, Start::Refused(it) if self.sends_relay_elsewhere(it));
         if let Some(client) = self.client.filter(|_| is_shown) {
             self.gateway.watchers.watch_transaction(
                 &mut self.gateway.connections,
@@ -91,14 +92,13 @@ impl Runner<'_> {
                     false => failure.of_read(cause),
                 });
             }
-            (_, Start::Refused(error)) => {
-                let error = self.exec_refusal(error);
-                self.encoder().error(error);
+            (_, Start::Refused(Rejection::Moved { .. })) if self.is_plain_client() => {
+                self.encoder().error(OVERTAKEN);
             }
             _ => begin_exec_reply(&mut self.encoder(), &start, steps_left),
         }
         self.silence(length);
-        let runs = start == Start::Runs && !matches!(self.point, Point::Failed(_));
+        let runs = matches!(start, Start::Runs) && !matches!(self.point, Point::Failed(_));
         if !runs {
             self.skip(steps_left);
         }

@@ -157,27 +157,25 @@ impl Sink for Runner<'_> {
         &mut self,
         group: &Group,
         command: &Command<'_>,
-        outcome: WriteOutcome,
+        outcome: &WriteOutcome,
         is_cut: bool,
     ) {
         self.gateway
             .time_write(group, command, outcome, self.client);
         let start = self.write_start;
         self.partial.is_cut |= is_cut;
-        let error = (outcome == WriteOutcome::Stopped)
-            .then(|| group.store().state().work().take_stop_error());
-        if let Some(error) = &error {
+        if let WriteOutcome::Stopped(rejection) = outcome {
             self.drop_command_reply(start);
-            self.encoder().error(error);
+            rejection.write(&mut self.encoder());
         }
-        if outcome != WriteOutcome::Paused {
+        if !outcome.is_paused() {
             self.gateway.blocked.note_began(
                 &mut self.gateway.connections,
                 self.client,
                 self.is_silent,
             );
-            self.count(group, command, (start, error.is_some()));
-            if !group.store().state().script_flushes().1.is_empty() && error.is_none() {
+            self.count(group, command, start, outcome);
+            if !group.store().state().script_flushes().1.is_empty() && !outcome.is_stopped() {
                 self.audit_script(group, command);
             }
         }
@@ -196,13 +194,13 @@ impl Sink for Runner<'_> {
             apply_local_config(&mut Node::new(self.gateway, group), client);
         }
         self.silence(start);
-        match (outcome, error.zip(self.transaction)) {
+        match (outcome, self.transaction) {
             (WriteOutcome::Paused, _) => self.partial.command_bytes += self.out.len() - start,
-            (_, Some((error, transaction))) => {
-                let error = self.exec_error(group.store(), &error, command);
-                self.stop_exec(transaction, error, group);
+            (WriteOutcome::Stopped(rejection), Some(transaction)) => {
+                let error = self.exec_error(group.store(), rejection, command);
+                self.stop_exec(transaction, &error, group);
             }
-            (_, None) => {
+            _ => {
                 self.end_logged_command(group);
                 let is_large = self.out.len() > self.begun.length + FREE_BYTES;
                 if (is_large && self.transaction.is_none())

@@ -2,8 +2,8 @@
 
 use std::borrow::Borrow;
 
-use kv::routing::{Misses, Need, Reach, Refusal};
-use kv::{CommandSpec, Store};
+use kv::routing::{Need, Reach, Refusal};
+use kv::{CommandSpec, Rejection, Store};
 
 use super::Start;
 use crate::entry::batch::Watches;
@@ -56,9 +56,9 @@ pub(super) fn in_chain(
 }
 
 /// Returns a refusal that makes a relay send its record again. It is `error` if that does so.
-fn repeated(error: Option<String>) -> Start {
-    let error = error.filter(|it| Misses::is_miss(it.as_bytes()) || it.starts_with("MOVED "));
-    Start::Refused(error.unwrap_or_else(|| Misses::default().encode()))
+fn repeated(error: Option<Rejection>) -> Start {
+    let error = error.filter(Rejection::is_elsewhere);
+    Start::Refused(error.unwrap_or_else(Rejection::empty_miss))
 }
 
 fn judge<'a>(
@@ -78,7 +78,7 @@ fn judge<'a>(
         }
         Ok(need) => store.need_error(need),
         Err(_) if store.allows_crossing() => reach_error(store, keys(), &commands, is_relayed),
-        Err(refusal) => return Some(Start::Refused(refusal.to_string())),
+        Err(refusal) => return Some(Start::Refused(Rejection::Refused(refusal))),
     }?;
     Some(match watches.is_empty() || keeps_watches {
         true => Start::Refused(error),
@@ -91,14 +91,14 @@ fn reach_error<'a>(
     watched: impl Iterator<Item = (u8, &'a [u8])>,
     commands: &'a [Command<'_>],
     is_relayed: bool,
-) -> Option<String> {
+) -> Option<Rejection> {
     let mut reach = Reach::default();
     watched.for_each(|(database, key)| reach.add_key(database, key));
     for command in commands {
         if let Some(spec) = spec_of(store, command)
             && let Err(refusal) = reach.add(spec, command.db, &command.args)
         {
-            return Some(refusal.to_string());
+            return Some(Rejection::Refused(refusal));
         }
     }
     store.reach_error(&reach, is_relayed)

@@ -1,7 +1,9 @@
 //! The receivers of an entry's effects and replies. A gateway implements both traits.
 
 use kv::users::Denial;
-use kv::{ClientSession, CommandSpec, Effects, KeyEvent, Notifications, PopId, WriteOutcome};
+use kv::{
+    ClientSession, CommandSpec, Effects, KeyEvent, Notifications, PopId, Rejection, WriteOutcome,
+};
 use raft::LogIndex;
 use resp::Encoder;
 
@@ -80,7 +82,7 @@ pub trait Sink {
         &mut self,
         group: &Group,
         command: &Command<'_>,
-        outcome: WriteOutcome,
+        outcome: &WriteOutcome,
         is_cut: bool,
     );
 }
@@ -93,8 +95,8 @@ pub enum Start {
     Overtaken,
     /// The transaction can add data, and the store is full. Holds the reason.
     OutOfMemory(&'static str),
-    /// This shard does not serve the transaction. Holds the reply.
-    Refused(String),
+    /// This shard does not serve the transaction.
+    Refused(Rejection),
 }
 
 /// A step of applying the log. Every replica reports the same steps, so a checker learns the outcome

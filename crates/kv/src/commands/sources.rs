@@ -259,7 +259,7 @@ pub(crate) fn step(context: &mut WriteContext<'_>, args: &[&[u8]], out: &mut Enc
         (None, _) if !context.state().is_in_transaction() => return out.error(errors::SYNTAX),
         (None, _) => match advance(context, args) {
             Some((index, token)) => context.state_mut().begin_step(index, token),
-            None => context.work().stop("ERR the step is outdated".to_owned()),
+            None => context.state().fail("ERR the step is outdated".to_owned()),
         },
     }
     out.ok();

@@ -18,6 +18,7 @@ use super::gate::charge_opening;
 use super::indexes::{Asked, Extent};
 use super::loans;
 use super::local::Local;
+use super::rejection::Rejection;
 use super::state::State;
 use super::unpacked::{StateMut, Unpacked};
 use super::waits::{Pop, ReadWait, Request, WaitEvent, WaitingClient};
@@ -101,16 +102,38 @@ pub enum ReadOutcome {
 }
 
 /// The result of a write.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteOutcome {
     /// The write took effect, and the reply is valid.
     Done,
     /// The write needs more turns. Keep the partial reply and execute the same command again in the
     /// next turn. Execute nothing else until it is done.
     Paused,
-    /// The write has exceeded its budget and is undone, with its whole transaction. Skip the rest of
-    /// that transaction. The error of `Work::take_stop_error` replaces the reply.
-    Stopped,
+    /// This shard does not serve the write, and the reply says so. Its transaction goes on.
+    Rejected(Box<Rejection>),
+    /// The write is undone, with its whole transaction. Skip the rest of that transaction. The rejection
+    /// replaces the reply.
+    Stopped(Box<Rejection>),
+}
+
+impl WriteOutcome {
+    #[inline]
+    pub fn is_paused(&self) -> bool {
+        matches!(self, WriteOutcome::Paused)
+    }
+
+    #[inline]
+    pub fn is_stopped(&self) -> bool {
+        matches!(self, WriteOutcome::Stopped(_))
+    }
+
+    #[inline]
+    pub fn rejection(&self) -> Option<&Rejection> {
+        match self {
+            WriteOutcome::Done | WriteOutcome::Paused => None,
+            WriteOutcome::Rejected(rejection) | WriteOutcome::Stopped(rejection) => Some(rejection),
+        }
+    }
 }
 
 /// The node-local inputs of a read.
@@ -151,6 +174,7 @@ pub(crate) enum Remainder {
     Query(Asked),
     /// A value that is too large to encode within the read.
     Value(Value),
+    Rejected(Rejection),
 }
 
 impl<'a> ReadContext<'a> {

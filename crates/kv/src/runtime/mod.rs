@@ -18,6 +18,7 @@
 //! | `common` | the records that all shards share |
 //! | `upgrade` | the records that a rise of the feature level changes |
 //! | `routing` | the slot or the keys that an operation needs in a sharded cluster |
+//! | `rejection` | the reasons why a command has had no effect, such as a move or a miss |
 //! | `scripts`, `users` | running scripts and access rules, which can name any row |
 //! | `changes` | each write as commands for replicas that run Redis |
 //! | `feeds` | each change as an entry of the streams that are change feeds |
@@ -45,6 +46,7 @@ pub(crate) mod json_path;
 pub(crate) mod loans;
 mod local;
 mod memory;
+mod rejection;
 pub mod routing;
 mod scripts;
 mod shard;
@@ -80,6 +82,7 @@ pub(crate) use self::memory::StatedUse;
 pub use self::memory::{
     EVICT_PER_ENTRY_MAX, OUT_OF_MEMORY, OUT_OF_ROOM, VictimChooser, spill_room_args,
 };
+pub use self::rejection::Rejection;
 pub use self::scripts::{Kill, KillableScript, PausedCommand, StoppedScript, Verdict};
 pub(crate) use self::scripts::{Limits, Run, Runner};
 pub use self::state::{EXPIRE_PER_ENTRY_MAX, FEATURE_LEVEL, Flush, State};

@@ -3,6 +3,7 @@
 
 use shards::{ShardId, Standing};
 
+use super::rejection::Rejection;
 use super::state::State;
 use crate::system::{System, tables};
 
@@ -65,15 +66,18 @@ impl State {
     }
 
     /// Returns the redirect to the direct port of a shard.
-    pub(crate) fn moved(&self, slot: u16, owner: ShardId) -> String {
+    pub(crate) fn moved(&self, slot: u16, owner: ShardId) -> Rejection {
         let shard = self.shards().roster().get(owner);
         match shard.and_then(|shard| shard.contact.direct_leader()) {
             // Redis writes an IPv6 address without brackets.
-            Some(it) => format!("MOVED {slot} {}", it.direct_address.replace(['[', ']'], "")),
-            None => format!(
+            Some(it) => Rejection::Moved {
+                slot,
+                address: it.direct_address.replace(['[', ']'], ""),
+            },
+            None => Rejection::Unserved(format!(
                 "CLUSTERDOWN slot {slot} is on shard {owner}, whose direct address is unknown here, \
                  nothing was read or written; see \"quorate status\""
-            ),
+            )),
         }
     }
 }

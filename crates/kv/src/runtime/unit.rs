@@ -1,5 +1,7 @@
 //! The *unit* that is being applied: a command, a transaction or a script. It is kept or undone whole.
 
+use std::cell::RefCell;
+
 use super::budget::{Budget, Estimate, Limit, only_removes};
 use super::command::CommandSpec;
 use super::context::Effects;
@@ -7,6 +9,7 @@ use super::feeds;
 use super::journal::Journal;
 use super::loans;
 use super::memory::{Guard, Guards, Step};
+use super::rejection::Rejection;
 use super::state::State;
 use crate::work::steps;
 
@@ -26,6 +29,8 @@ pub(crate) struct Unit {
     is_transaction: bool,
     /// True if the running command only removes data. It is set only while there is a journal.
     only_removes: bool,
+    /// The reason of a stop, until the store reports it.
+    rejection: RefCell<Option<Rejection>>,
 }
 
 impl Unit {
@@ -47,6 +52,24 @@ impl Unit {
 }
 
 impl State {
+    /// Ends the current command or read, which is then undone.
+    pub(crate) fn stop(&self, rejection: Rejection) {
+        self.work().stop();
+        self.unit.rejection.replace(Some(rejection));
+    }
+
+    /// Does the same for a command that has exceeded a limit, or has failed by itself.
+    pub(crate) fn fail(&self, error: String) {
+        self.stop(Rejection::Failed(error));
+    }
+
+    /// Takes the reason of the command that was just stopped.
+    #[cold]
+    pub(crate) fn take_rejection(&self) -> Box<Rejection> {
+        let rejection = self.unit.rejection.take();
+        Box::new(rejection.unwrap_or(Rejection::Failed(String::new())))
+    }
+
     /// Gives a write its budget and its journal, unless no limit can stop it.
     #[inline(always)]
     pub(crate) fn begin_unit(&mut self, estimate: &Estimate, first_version: u64) {

@@ -8,8 +8,8 @@ use super::unit::Ending;
 use crate::commands::{SHARD_LOAN, SHARD_STEP};
 use crate::runtime::routing::{Need, need};
 use crate::runtime::{
-    CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint, Handler, Trace, WriteOutcome,
-    error_text, gate, loans,
+    CommandSpec, Effects, Estimate, FEATURE_LEVEL, Feed, Footprint, Handler, Rejection, Trace,
+    WriteOutcome, error_text, gate, loans,
 };
 use crate::syntax::errors;
 use crate::system::{DATABASE_COUNT, MAXMEMORY_POLICY};
@@ -124,15 +124,19 @@ impl Store {
             && let Some(error) = loans::growth_cap_error(&self.state, (spec, database, args))
         {
             loans::fence(&mut self.state);
-            self.state.loans.has_script_missed.set(true);
             return self.stop_with(error);
         }
         self.end_write(spec, database, args, effects)
     }
 
-    /// Returns the reply to a write that this shard cannot run now.
+    /// Returns the rejection of a write that this shard cannot run now.
     #[inline]
-    fn write_error(&mut self, spec: &CommandSpec, database: u8, args: &[&[u8]]) -> Option<String> {
+    fn write_error(
+        &mut self,
+        spec: &CommandSpec,
+        database: u8,
+        args: &[&[u8]],
+    ) -> Option<Rejection> {
         let is_relayed = self.is_batch_relayed();
         let error = self.route_error_for(is_relayed, spec, database, args);
         if error.is_none() && self.time_ms() < self.state.loans.weighted_until_ms {
@@ -144,21 +148,21 @@ impl Store {
     }
 
     #[cold]
-    fn refuse_write(&mut self, error: String, out: &mut Encoder<'_>) -> WriteOutcome {
+    fn refuse_write(&mut self, rejection: Rejection, out: &mut Encoder<'_>) -> WriteOutcome {
         loans::fence(&mut self.state);
         // A transaction is checked before it begins, except for the keys that the patterns of SORT name.
         if self.state.is_in_transaction() && self.state.budget().is_some() && self.allows_crossing()
         {
-            return self.stop_with(error);
+            return self.stop_with(rejection);
         }
-        out.error(error);
-        WriteOutcome::Done
+        rejection.write(out);
+        WriteOutcome::Rejected(Box::new(rejection))
     }
 
     /// Undoes the current unit, which must have a journal.
     #[cold]
-    pub(super) fn stop_with(&mut self, error: String) -> WriteOutcome {
-        self.state.work().stop(error);
+    pub(super) fn stop_with(&mut self, rejection: Rejection) -> WriteOutcome {
+        self.state.stop(rejection);
         self.state.work().take_stop();
         self.end_stopped()
     }

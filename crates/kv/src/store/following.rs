@@ -5,7 +5,7 @@ use resp::{Encoder, Protocol};
 use super::Store;
 use crate::data::key_slot;
 use crate::runtime::{
-    Bound, CommandSpec, Effects, Group, LOADING, READ_ONLY, WriteOutcome, command_keys,
+    Bound, CommandSpec, Effects, Group, LOADING, READ_ONLY, Rejection, WriteOutcome, command_keys,
 };
 use crate::system::{Source, tables};
 
@@ -50,12 +50,8 @@ impl Store {
     ) -> WriteOutcome {
         if self.state.following.open_step().is_some() {
             let outcome = self.write_of_source(spec, database, args, effects);
-            if outcome == WriteOutcome::Stopped {
-                let failure = format!(
-                    "{}: {}",
-                    describe(spec, args),
-                    self.state.work().take_stop_error()
-                );
+            if let WriteOutcome::Stopped(rejection) = &outcome {
+                let failure = format!("{}: {rejection}", describe(spec, args));
                 self.state.end_step(Some(failure));
             }
             return outcome;
@@ -88,7 +84,8 @@ impl Store {
             let keys = command_keys(spec, args).unwrap_or_default();
             let mut used = keys.into_iter().map(|place| key_slot(args[place]));
             if let Some(slot) = used.find(|slot| !slots.0.contains(*slot)) {
-                return self.stop_with(format!("slot {slot} has moved to this master"));
+                let error = format!("slot {slot} has moved to this master");
+                return self.stop_with(Rejection::Failed(error));
             }
         }
         let out = &mut Encoder::limited(&mut reply, Protocol::Resp2, REPLY_BYTES_MAX);
@@ -96,11 +93,12 @@ impl Store {
         // All masters of a cluster delete the same library, and only the first finds it.
         let may_fail =
             is_master_of_cluster && (spec.container, spec.name) == ("function", "delete");
-        if outcome == WriteOutcome::Done {
+        if matches!(outcome, WriteOutcome::Done | WriteOutcome::Rejected(_)) {
             if let Some(error) = reply.strip_prefix(b"-")
                 && !may_fail
             {
-                return self.stop_with(String::from_utf8_lossy(error.trim_ascii_end()).into());
+                let error = String::from_utf8_lossy(error.trim_ascii_end());
+                return self.stop_with(Rejection::Failed(error.into()));
             }
             reply.clear();
         }

@@ -9,7 +9,7 @@ use super::export::Payload;
 use crate::runtime::indexes::{Extent, QueryTicket};
 use crate::runtime::{
     Bound, Budget, CommandFlags, CommandSpec, Handler, LOADING, ReadContext, ReadEnv, ReadHandler,
-    ReadOutcome, ReadWait, Remainder, argument_steps, gate,
+    ReadOutcome, ReadWait, Rejection, Remainder, argument_steps, gate,
 };
 use crate::syntax::errors;
 use crate::system::DATABASE_COUNT;
@@ -40,11 +40,13 @@ pub struct ReadResult {
     pub sequel: Option<Box<Sequel>>,
 }
 
-/// The part of a reply that a read could not write.
+/// The part of a reply that a read could not write, or the reason why it has not run.
 #[derive(Debug)]
 pub enum Sequel {
     /// This error replaces the reply of a read that was [stopped](ReadOutcome::Stopped).
-    Error(String),
+    Error(Box<Rejection>),
+    /// This shard does not serve the read, and the reply says so.
+    Rejected(Box<Rejection>),
     /// The read asks to wait. It has replied as if it had timed out.
     Wait(ReadWait),
     /// The answer to this query replaces the reply. An index drops a query that no client waits for.
@@ -92,9 +94,7 @@ impl Store {
     pub fn answer(&self, read: &Read<'_>, steps: &mut u64, out: &mut Encoder<'_>) -> ReadResult {
         let (outcome, remainder) = self.execute_read(read, steps, out);
         let sequel = match (outcome, remainder) {
-            (ReadOutcome::Stopped, _) => {
-                Some(Box::new(Sequel::Error(self.state.work().take_stop_error())))
-            }
+            (ReadOutcome::Stopped, _) => Some(Box::new(Sequel::Error(self.state.take_rejection()))),
             (ReadOutcome::Done, Some(remainder)) => self.sequel_of(*remainder).map(Box::new),
             _ => None,
         };
@@ -110,26 +110,14 @@ impl Store {
         env: &ReadEnv,
         out: &mut Encoder<'_>,
     ) -> ReadOutcome {
-        self.read_after(&mut 0, spec, database, args, env, out)
-    }
-
-    /// Does the same in a transaction. `steps` holds the steps of its earlier reads.
-    pub fn read_after(
-        &self,
-        steps: &mut u64,
-        spec: &CommandSpec,
-        database: u8,
-        args: &[&[u8]],
-        env: &ReadEnv,
-        out: &mut Encoder<'_>,
-    ) -> ReadOutcome {
         let read = Read::new(spec, database, args, *env);
-        self.execute_read(&read, steps, out).0
+        self.execute_read(&read, &mut 0, out).0
     }
 
     #[cold]
     fn sequel_of(&self, remainder: Remainder) -> Option<Sequel> {
         match remainder {
+            Remainder::Rejected(rejection) => Some(Sequel::Rejected(Box::new(rejection))),
             Remainder::Wait(wait) => Some(Sequel::Wait(wait)),
             Remainder::Value(value) => Some(Sequel::Payload(Payload(value, self.state.skew()))),
             Remainder::Query(asked) => {
@@ -160,9 +148,12 @@ impl Store {
             out.error(LOADING);
             return (ReadOutcome::Done, None);
         }
-        if let Some(error) = self.route_error_for(read.is_relayed, spec, database, read.args) {
-            out.error(error);
-            return (ReadOutcome::Done, None);
+        if let Some(rejection) = self.route_error_for(read.is_relayed, spec, database, read.args) {
+            rejection.write(out);
+            return (
+                ReadOutcome::Done,
+                Some(Box::new(Remainder::Rejected(rejection))),
+            );
         }
         if !gate::admits(&self.state, (spec, database, read.args)) {
             return (ReadOutcome::Paused, None);
@@ -220,9 +211,7 @@ impl Store {
         }
         let steps = match (ended, budget) {
             (Err(resource), Some(budget)) => {
-                self.state
-                    .work()
-                    .stop(budget.limit(resource).error("the command"));
+                self.state.fail(budget.limit(resource).error("the command"));
                 budget.steps_left()
             }
             _ if self.state.is_paused() => return ReadOutcome::Paused,

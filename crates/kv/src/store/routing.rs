@@ -10,7 +10,7 @@ use crate::commands::changes_common_state;
 use crate::runtime::routing::{
     Listing, Misses, Need, Reach, Refusal, deletes_documents, names_channels, need,
 };
-use crate::runtime::{CommandSpec, loans};
+use crate::runtime::{CommandSpec, Rejection, loans};
 
 /// The reply to a change of the common state that was sent before the first `add-shard`. Its node would not
 /// wait for the other shards.
@@ -30,7 +30,7 @@ impl Store {
         self.feature_level() >= levels::LOANS
     }
 
-    /// Returns the reply to a command that this shard does not serve. An unsharded cluster serves all.
+    /// Returns the rejection of a command that this shard does not serve. An unsharded cluster serves all.
     #[inline]
     pub fn route_error_for(
         &self,
@@ -38,15 +38,15 @@ impl Store {
         spec: &CommandSpec,
         database: u8,
         args: &[&[u8]],
-    ) -> Option<String> {
+    ) -> Option<Rejection> {
         match self.shards().is_sharded() {
             false => None,
             true => self.sharded_error(is_relayed, (spec, database, args)),
         }
     }
 
-    /// Returns the reply to an operation whose slot or database this shard does not serve. It ignores loans.
-    pub fn need_error(&self, need: Need) -> Option<String> {
+    /// Returns the rejection of an operation whose slot or database this shard does not serve. It ignores loans.
+    pub fn need_error(&self, need: Need) -> Option<Rejection> {
         let shards = self.shards();
         match (need, shards.standing()) {
             (Need::Nothing, _) | (_, Standing::Unsharded) => None,
@@ -55,13 +55,15 @@ impl Store {
                 Route::Arriving(owner) | Route::Elsewhere(owner) => {
                     Some(self.state.moved(slot, owner))
                 }
-                Route::Nowhere => Some(self.state.down_error()),
+                Route::Nowhere => Some(Rejection::Unserved(self.state.down_error())),
             },
             (Need::FirstShard, Standing::Open | Standing::Retired) if !shards.is_first() => {
-                Some(self.state.first_shard_error())
+                Some(Rejection::Unserved(self.state.first_shard_error()))
             }
             (_, Standing::Open) => None,
-            (_, Standing::Closed | Standing::Retired) => Some(self.state.down_error()),
+            (_, Standing::Closed | Standing::Retired) => {
+                Some(Rejection::Unserved(self.state.down_error()))
+            }
         }
     }
 
@@ -74,19 +76,14 @@ impl Store {
             && self.feature_level() >= levels::DIRECTIVES
     }
 
-    /// Returns the reply to an operation with these keys, unless this shard serves them all.
-    pub fn reach_error(&self, reach: &Reach<'_>, is_relayed: bool) -> Option<String> {
+    /// Returns the rejection of an operation with these keys, unless this shard serves them all.
+    pub fn reach_error(&self, reach: &Reach<'_>, is_relayed: bool) -> Option<Rejection> {
         if let Err(refusal) = loans::check_counts(self.state.feature_level(), reach) {
-            return Some(refusal.to_string());
+            return Some(Rejection::Refused(refusal));
         }
         let mut misses = Misses::default();
         loans::find_misses(&self.state, reach, reach.crosses(), &mut misses);
         loans::miss_error(&self.state, &misses, is_relayed)
-    }
-
-    /// Returns true if the script that has ended last was stopped by a miss.
-    pub fn has_script_missed(&self) -> bool {
-        self.state.loans.has_script_missed.get()
     }
 
     /// Notes the chain of the next record of a relayed batch, or 0, and the patterns and keys that its relay has listed.
@@ -118,7 +115,7 @@ impl Store {
         &self,
         is_relayed: bool,
         command: (&CommandSpec, u8, &[&[u8]]),
-    ) -> Option<String> {
+    ) -> Option<Rejection> {
         if self.state.is_paused() {
             // The command was checked when it began.
             return None;
@@ -130,10 +127,10 @@ impl Store {
             Ok(Need::Nothing) if changes_common_state(spec, args) => {
                 // A node's own change names no command, and nobody waits for it.
                 let sent = self.state.commands().lookup_request(args);
-                return sent.map(|_| SHARDED_MEANWHILE.to_owned());
+                return sent.map(|_| Rejection::Unserved(SHARDED_MEANWHILE.to_owned()));
             }
             Ok(Need::Flush) if !is_relayed && deletes_documents(spec, args) => {
-                return Some(SHARDED_MEANWHILE.to_owned());
+                return Some(Rejection::Unserved(SHARDED_MEANWHILE.to_owned()));
             }
             Ok(Need::Slot(slot)) if loans.touches(slot) && !names_channels(spec) => false,
             Ok(need) if is_relayed && self.gives_empty_share(need) => return None,
@@ -143,12 +140,12 @@ impl Store {
             {
                 true
             }
-            Err(refusal) => return Some(refusal.to_string()),
+            Err(refusal) => return Some(Rejection::Refused(refusal)),
         };
         let mut misses = Misses::default();
         match loans::find_misses_of(&self.state, command, crosses, &mut misses) {
             Ok(()) => loans::miss_error(&self.state, &misses, is_relayed),
-            Err(refusal) => Some(refusal.to_string()),
+            Err(refusal) => Some(Rejection::Refused(refusal)),
         }
     }
 }

@@ -140,8 +140,7 @@ impl Store {
         };
         if let Err(limit) = checked {
             self.state
-                .work()
-                .stop(limit.error(match self.state.is_in_transaction() {
+                .fail(limit.error(match self.state.is_in_transaction() {
                     true => "the transaction",
                     false => "the command",
                 }));
@@ -156,7 +155,7 @@ impl Store {
         }
         self.state.set_transaction(false);
         self.state.skip_eviction();
-        WriteOutcome::Stopped
+        WriteOutcome::Stopped(self.state.take_rejection())
     }
 
     /// Serves the clients that wait for the unit's keys, and evicts.

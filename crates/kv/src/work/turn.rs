@@ -68,8 +68,6 @@ pub struct Work {
     charged_bytes: Cell<u64>,
     /// True from the stop of a handler until the store has noticed it.
     is_stopped: Cell<bool>,
-    /// The error of the last command that a limit has stopped.
-    stop_error: RefCell<String>,
 }
 
 impl Work {
@@ -134,29 +132,16 @@ impl Work {
         }
     }
 
-    /// Ends the current command with an error, because it has exceeded a limit.
-    pub(crate) fn stop(&self, error: String) {
+    /// Ends the current command, which is then undone.
+    pub(crate) fn stop(&self) {
         self.take_task();
         self.is_stopped.set(true);
-        self.stop_error.replace(error);
     }
 
     /// Returns true, once, if a limit has stopped the handler.
     #[inline]
     pub(crate) fn take_stop(&self) -> bool {
         self.is_stopped.take()
-    }
-
-    /// Returns that error, and leaves it for [`Work::take_stop_error`].
-    pub fn stop_error(&self) -> String {
-        let error = self.stop_error.take();
-        self.stop_error.replace(error.clone());
-        error
-    }
-
-    /// Returns the error of the command that was just stopped.
-    pub fn take_stop_error(&self) -> String {
-        self.stop_error.take()
     }
 
     /// Returns the steps that a native command may take now.
@@ -242,7 +227,6 @@ impl Default for Work {
             applied_steps: Cell::new(0),
             charged_bytes: Cell::new(0),
             is_stopped: Cell::new(false),
-            stop_error: RefCell::default(),
         }
     }
 }

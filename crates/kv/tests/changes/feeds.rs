@@ -106,9 +106,12 @@ impl Run {
             let charged = source.store.state().work().charged_bytes();
             step(source);
             let outcomes = Vec::from_iter(source.transcript.drain(..).map(|turn| turn.1));
-            self.outcomes.extend(&outcomes);
+            self.outcomes.extend_from_slice(&outcomes);
             // A replica that pauses notices the end of a script's budget earlier.
-            let (store, is_kept) = (&source.store, !outcomes.contains(&WriteOutcome::Stopped));
+            let (store, is_kept) = (
+                &source.store,
+                !outcomes.iter().any(WriteOutcome::is_stopped),
+            );
             (
                 store.rolling_hash(),
                 is_kept.then(|| store.state().work().charged_bytes() - charged),
@@ -269,7 +272,7 @@ fn a_reader_rebuilds_keys_of_all_types() {
 fn a_reader_sees_nothing_that_is_undone() {
     for mut run in runs(2) {
         run.entries(ENTRY_COUNT, "command-steps-max 1000 script-steps-max 1000");
-        assert!(run.outcomes.contains(&WriteOutcome::Stopped));
+        assert!(run.outcomes.iter().any(WriteOutcome::is_stopped));
     }
 }
 

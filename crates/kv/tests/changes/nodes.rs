@@ -62,8 +62,8 @@ impl Source {
             let spec = write_of(&args);
             let outcome = self
                 .in_turns(|store, effects, out| store.write(spec, database, &args, effects, out));
-            if outcome == WriteOutcome::Stopped {
-                return drop(self.store.state().work().take_stop_error());
+            if outcome.is_stopped() {
+                return;
             }
         }
         if is_transaction {
@@ -100,7 +100,7 @@ impl Source {
             self.store.begin_turn(self.steps_per_turn);
             let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
             let outcome = step(&mut self.store, &mut self.effects, out);
-            self.transcript.push((reply, outcome));
+            self.transcript.push((reply, outcome.clone()));
             if outcome != WriteOutcome::Paused {
                 return outcome;
             }

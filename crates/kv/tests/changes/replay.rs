@@ -116,7 +116,8 @@ impl Run {
             (std::mem::take(&mut source.transcript), counts)
         });
         assert_eq!(recorded, plain, "{}", self.report());
-        self.outcomes.extend(plain.0.iter().map(|turn| turn.1));
+        self.outcomes
+            .extend(plain.0.iter().map(|turn| turn.1.clone()));
         let changes = self.sources[0].take_changes();
         let lines = changes
             .iter()
@@ -191,7 +192,7 @@ fn a_write_that_is_undone_does_not_reach_the_replica() {
         run.settings = "command-steps-max 1000 script-steps-max 1000";
         run.sources.iter_mut().for_each(|it| it.steps_per_turn = 1);
         run.entries(ENTRY_COUNT);
-        assert!(run.outcomes.contains(&WriteOutcome::Stopped));
+        assert!(run.outcomes.iter().any(WriteOutcome::is_stopped));
     }
 }
 

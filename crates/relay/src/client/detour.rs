@@ -1,6 +1,7 @@
 //! Decodes the replies by which a shard says that it lacks a key. No other module of the relay reads their texts.
 //!
 //! They travel as errors, because a shard writes them where it writes any reply, also within that to a transaction.
+//! [`kv::Rejection`] has the texts.
 
 use kv::routing::Misses;
 use shards::SLOT_COUNT;
@@ -52,5 +53,37 @@ impl<'a> Detour<'a> {
         let inner = replies::split_array(last).filter(|_| may_repeat);
         let mut inner = inner.into_iter().flatten().filter_map(Detour::decode);
         inner.find(|it| matches!(it, Detour::Missing(_))).or(moved)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::Rejection;
+
+    use super::*;
+
+    #[test]
+    fn a_move_and_a_miss_keep_the_bytes_of_release_0_8() {
+        let moved = Rejection::Moved {
+            slot: 7,
+            address: "::1:9001".to_owned(),
+        };
+        let reply = moved.reply();
+        assert_eq!(reply, b"-MOVED 7 ::1:9001\r\n");
+        assert!(matches!(
+            Detour::decode(&reply),
+            Some(Detour::Moved {
+                slot: 7,
+                address: "::1:9001"
+            })
+        ));
+
+        let reply = Rejection::empty_miss().reply();
+        assert_eq!(
+            replies::text(&reply),
+            "ELSEWHERE another shard has a key that this command uses, nothing was read or written; \
+             declare all keys of a script, or send the command alone |"
+        );
+        assert!(matches!(Detour::decode(&reply), Some(Detour::Missing(it)) if it.is_empty()));
     }
 }

@@ -10,7 +10,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::Reader;
 use kv::routing::{self, Need, Refusal};
-use kv::{Bound, CommandSpec, ShardRule};
+use kv::{Bound, CommandSpec, Rejection, ShardRule};
 use shards::{SlotRange, Standing};
 
 use crate::client::{ClientId, ClientPort};
@@ -18,7 +18,6 @@ use crate::commands::kinds::{Kind, kind};
 use crate::commands::{COMMANDS, unsharded_error};
 use crate::dispatch::multi::leaves_queue;
 use crate::dispatch::{Run, Taken};
-use crate::errors::is_elsewhere;
 use crate::node::Node;
 
 impl Node<'_> {
@@ -45,6 +44,7 @@ impl Node<'_> {
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> ControlFlow<Taken> {
+        let refused = |error: Option<String>| error.map(Rejection::Unserved);
         let verdict = match self.group.store().shards().is_sharded() {
             true if self.changes_merged_feed(client, spec, args) => Continue(None),
             true if self.is_search_of_shards(client, spec, args) => {
@@ -52,19 +52,21 @@ impl Node<'_> {
             }
             true if self.relays_for(client) => match self.judge_sole(client, run, spec, args)? {
                 None => match self.judge_for_cluster(client, spec) {
-                    Break(refusal) => Continue(refusal),
+                    Break(refusal) => Continue(refused(refusal)),
                     Continue(()) => match self.offer_to_relay(client, run, spec, args)? {
                         None => self.judge_on_shard(client, run, spec, args),
-                        refusal => Continue(refusal),
+                        refusal => Continue(refused(refusal)),
                     },
                 },
-                refusal => Continue(refusal),
+                refusal => Continue(refused(refusal)),
             },
             true if self.follows_loan(client, spec, args) => {
-                Continue(self.offer_to_relay(client, run, spec, args)?)
+                Continue(refused(self.offer_to_relay(client, run, spec, args)?))
             }
             true => self.judge_on_shard(client, run, spec, args),
-            false => self.judge_before_sharding(client, run, spec, args),
+            false => self
+                .judge_before_sharding(client, run, spec, args)
+                .map_continue(refused),
         };
         match verdict {
             Break(()) => Break(Taken::No),
@@ -79,11 +81,12 @@ impl Node<'_> {
         client: ClientId,
         run: &mut Run,
         spec: &CommandSpec,
-        error: &str,
+        rejection: &Rejection,
     ) -> Taken {
+        let error = rejection.to_string();
         let taken = self.reply_error(client, run, error.as_bytes());
         if taken == Taken::Yes {
-            if !(self.connection(client).uses_marks() && is_elsewhere(error.as_bytes())) {
+            if !(self.connection(client).uses_marks() && rejection.is_elsewhere()) {
                 let stats = &mut self.gateway.stats;
                 stats.count_rejection(spec.id, error.as_bytes());
             }
@@ -103,7 +106,7 @@ impl Node<'_> {
         run: &mut Run,
         spec: &CommandSpec,
         args: &[&[u8]],
-    ) -> ControlFlow<(), Option<String>> {
+    ) -> ControlFlow<(), Option<Rejection>> {
         let (is_relayed, store) = (self.connection(client).uses_marks(), self.group.store());
         let is_closed = store.shards().standing() == Standing::Closed;
         let may_relay_later = is_closed && self.connection(client).info.port == ClientPort::Data;
@@ -125,7 +128,7 @@ impl Node<'_> {
             Ok(need) => need,
             // A node that lags may find that its shard has opened.
             Err(_) if may_relay_later => Need::Keyspace,
-            Err(refusal) => return Continue(Some(refusal.to_string())),
+            Err(refusal) => return Continue(Some(Rejection::Refused(refusal))),
         };
         let connection = self.connection(client);
         if connection.multi().is_some() && !connection.watches().is_empty() {
@@ -144,7 +147,10 @@ impl Node<'_> {
         }
         let mut error = store.need_error(need);
         if error.is_some() || need == Need::Flush {
-            error = self.catch_up(client, run)?.or(error);
+            error = self
+                .catch_up(client, run)?
+                .map(Rejection::Unserved)
+                .or(error);
         }
         self.connection(client).input.held_since_us = None;
         Continue(error)
@@ -157,7 +163,7 @@ impl Node<'_> {
         run: &mut Run,
         spec: &CommandSpec,
         args: &[&[u8]],
-    ) -> ControlFlow<(), Option<String>> {
+    ) -> ControlFlow<(), Option<Rejection>> {
         // A joint read has many keys, and the store checks them when it runs.
         if !spec.is_write()
             && relay::is_split(spec, args)
@@ -169,7 +175,11 @@ impl Node<'_> {
         // EXEC is judged when it runs.
         match store.route_error_for(true, spec, database, args) {
             None => Continue(None),
-            error => Continue(self.catch_up(client, run)?.or(error)),
+            error => Continue(
+                self.catch_up(client, run)?
+                    .map(Rejection::Unserved)
+                    .or(error),
+            ),
         }
     }
 
@@ -234,7 +244,7 @@ impl Node<'_> {
     }
 
     /// Leaves a request in the input until the shard's state changes, or fails it at its deadline.
-    fn hold(&mut self, client: ClientId, range: SlotRange) -> ControlFlow<(), Option<String>> {
+    fn hold(&mut self, client: ClientId, range: SlotRange) -> ControlFlow<(), Option<Rejection>> {
         let now_us = self.gateway.now.mono_us;
         let input = &mut self.connection(client).input;
         let waited_us = now_us - *input.held_since_us.get_or_insert(now_us);
@@ -243,11 +253,11 @@ impl Node<'_> {
             self.gateway.connections.stall(client);
             return Break(());
         }
-        Continue(Some(format!(
+        Continue(Some(Rejection::Unserved(format!(
             "CLUSTERDOWN slots {range} are moving to this shard and did not arrive within {} ms, nothing \
              was read or written; try again, or see \"quorate status\"",
             waited_us / 1000
-        )))
+        ))))
     }
 
     /// Wakes the held requests if the shard's state has changed. Call it after each entry.

@@ -7,7 +7,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use group::entry::command::Reader;
 use kv::routing::{Need, deletes_documents};
-use kv::{CommandSpec, ShardRule as Rule};
+use kv::{CommandSpec, Rejection, ShardRule as Rule};
 use shards::Standing;
 
 use crate::client::{ClientId, ClientPort};
@@ -55,19 +55,23 @@ impl Node<'_> {
         run: &mut Run,
         spec: &CommandSpec,
         args: &[&[u8]],
-    ) -> ControlFlow<Taken, Option<String>> {
+    ) -> ControlFlow<Taken, Option<Rejection>> {
         let (is_query, store) = (spec.shard_rule == Rule::Query, self.group.store());
         let connection = self.gateway.connection(client);
         let may_relay = matches!(connection.info.port, ClientPort::Data | ClientPort::Direct);
         match store.shards().standing() {
             _ if connection.multi().is_some() => Continue(Some(match is_query {
-                true => QUERY_IN_TRANSACTION.to_owned(),
-                false => CHANGE_IN_TRANSACTION.to_owned(),
+                true => Rejection::Unserved(QUERY_IN_TRANSACTION.to_owned()),
+                false => Rejection::Unserved(CHANGE_IN_TRANSACTION.to_owned()),
             })),
             _ if !is_query && !deletes_documents(spec, args) => Continue(None),
-            Standing::Open if may_relay => self.offer_to_relay(client, run, spec, args),
-            Standing::Retired if may_relay && is_query => {
-                self.offer_to_relay(client, run, spec, args)
+            standing @ (Standing::Open | Standing::Retired)
+                if may_relay && (is_query || standing == Standing::Open) =>
+            {
+                Continue(
+                    self.offer_to_relay(client, run, spec, args)?
+                        .map(Rejection::Unserved),
+                )
             }
             _ => self
                 .judge_on_shard(client, run, spec, args)

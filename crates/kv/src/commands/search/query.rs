@@ -8,9 +8,9 @@ use search::{Definition, Figures};
 
 use super::{check_rights, find};
 use crate::runtime::indexes::{
-    Extent, IndexName, ONE_SHARD_ONLY, Portion, Query, UNLOADED, Workers, write_figures,
+    Extent, IndexName, Portion, Query, UNLOADED, Workers, write_figures,
 };
-use crate::runtime::{ReadContext, Remainder};
+use crate::runtime::{ReadContext, Rejection, Remainder};
 use crate::syntax::or_reply;
 use crate::system::SEARCH_TIMEOUT;
 use crate::work::{meter, steps};
@@ -109,11 +109,12 @@ fn workers<'a>(context: &ReadContext<'a>) -> Result<&'a RefCell<Workers>, &'stat
 }
 
 /// Returns the keys of which a relay wants a share. Without a relay, no shard may answer for database 0.
-fn wanted_extent(context: &ReadContext<'_>) -> Result<Option<Arc<Extent>>, &'static str> {
+fn wanted_extent(context: &ReadContext<'_>) -> Result<Option<Arc<Extent>>, String> {
     let state = context.state();
     match context.wanted_share.cloned() {
         None if state.shards().is_sharded() && context.database_number() == 0 => {
-            Err(ONE_SHARD_ONLY)
+            context.leave(Remainder::Rejected(Rejection::OneShardOnly));
+            Err(Rejection::OneShardOnly.to_string())
         }
         wanted => Ok(wanted),
     }

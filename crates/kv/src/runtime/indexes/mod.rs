@@ -36,7 +36,7 @@ pub(crate) use self::document::{covers, is_path};
 pub use self::job::{QueryTicket, SearchJob, SearchJobKind};
 pub(crate) use self::room::UNLOADED;
 pub(crate) use self::share::Portion;
-pub use self::share::{Extent, ONE_SHARD_ONLY, Share};
+pub use self::share::{Extent, Share};
 pub use self::worker::IndexStatus;
 pub(crate) use self::workers::Asked;
 pub use self::workers::{INDEX_BACKLOG_BYTES, IndexTotals, Workers};

@@ -17,10 +17,6 @@ const FORMAT: u8 = 1;
 /// The most bytes around a bulk string.
 const FRAME_BYTES_MAX: usize = 32;
 
-/// The reply to a query that its node has accepted before it knew of shards.
-pub const ONE_SHARD_ONLY: &str = "TRYAGAIN the cluster has just got its second shard, nothing was read; repeat \
-    the command";
-
 /// The keys that a relay wants of a shard, or that a share covers.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Extent {

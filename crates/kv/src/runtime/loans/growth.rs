@@ -11,7 +11,7 @@ use shards::loans::Access;
 use super::sizes::{OPTIONAL_BYTES_MAX, growth_bytes};
 use super::{Loan, Misses, Role, Terms};
 use crate::runtime::routing::{Need, Reach};
-use crate::runtime::{CommandSpec, State};
+use crate::runtime::{CommandSpec, Rejection, State};
 
 /// The most bytes between the data before an entry and its growth cap. The replies wait until they have travelled home.
 const ENTRY_BYTES_MAX: u64 = 4 << 20;
@@ -43,7 +43,7 @@ pub(crate) fn has_growth_cap(state: &State) -> bool {
 pub(crate) fn growth_cap_error(
     state: &State,
     (spec, database, args): (&CommandSpec, u8, &[&[u8]]),
-) -> Option<String> {
+) -> Option<Rejection> {
     let floor_bytes = state.budget()?.start_bytes();
     let growth_cap_bytes = state.loans.growth_cap_bytes?.max(floor_bytes);
     if state.data_bytes() <= growth_cap_bytes {
@@ -52,7 +52,7 @@ pub(crate) fn growth_cap_error(
     let (mut reach, mut misses) = (Reach::default(), Misses::default());
     reach.add(spec, database, args).ok()?;
     miss_pipeline_keys(state, &reach, &mut misses);
-    (!misses.is_empty()).then(|| misses.encode())
+    (!misses.is_empty()).then(|| Rejection::Missed(Box::new(misses)))
 }
 
 /// Adds the keys of pipelines to the misses of a write that needs memory, if this shard is full.

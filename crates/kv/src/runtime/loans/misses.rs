@@ -1,6 +1,6 @@
 //! Finds the keys of an operation that this shard does not serve, and words the *miss* that tells a relay of them.
 //!
-//! A miss is an error. Behind its text and a `|`, it has one word for each key: the shard to ask, a colon, and the
+//! A miss travels to its relay as an error. Behind its text and a `|`, it has one word for each key: the shard to ask, a colon, and the
 //! key in hex. Shard 0 stands for a loan. The word `*` says that the operation needs databases 1 to 15. A `?` in place of
 //! the shard marks a pattern whose keys must be listed. A word that begins with `~` has a script's [`Draws`]. Release
 //! 0.4.0 takes it for `*`.
@@ -24,7 +24,7 @@ use super::sizes::full_home;
 use super::{Draws, Loan, Loans};
 use crate::data::{Value, key_slot};
 use crate::runtime::routing::{Need, Reach, Refusal, sort_options};
-use crate::runtime::{CommandSpec, ShardRule, State};
+use crate::runtime::{CommandSpec, Rejection, ShardRule, State};
 use crate::syntax::split_pattern;
 use crate::work::meter;
 
@@ -64,11 +64,6 @@ pub struct Misses {
 }
 
 impl Misses {
-    /// Returns true if an error, without its `-`, is a miss.
-    pub fn is_miss(error: &[u8]) -> bool {
-        error.starts_with(b"ELSEWHERE ")
-    }
-
     /// Returns `None` unless the error is a well-formed miss.
     pub fn decode(error: &[u8]) -> Option<Misses> {
         let words = str::from_utf8(error.strip_prefix(TEXT.as_bytes())?).ok()?;
@@ -304,27 +299,27 @@ pub(in crate::runtime) fn check_call(
     Ok(())
 }
 
-/// Returns the reply to an operation with these misses. Only a relay understands a miss.
-pub(crate) fn miss_error(state: &State, misses: &Misses, is_relayed: bool) -> Option<String> {
+/// Returns the rejection of an operation with these misses. Only a relay understands a miss.
+pub(crate) fn miss_error(state: &State, misses: &Misses, is_relayed: bool) -> Option<Rejection> {
     if let Some(home) = misses.full_home {
-        return Some(format!(
+        return Some(Rejection::Unserved(format!(
             "OOM shard {home} has no room for the growth of a key that it has lent, nothing was written; try \
              again, delete keys of that shard, or give it more memory"
-        ));
+        )));
     }
     if misses.is_empty() {
         return None;
     }
     Some(match misses.keys.first_key_value() {
-        _ if misses.is_down => state.down_error(),
-        _ if is_relayed => misses.encode(),
-        _ if !misses.patterns.is_empty() => Refusal::WholeKeyspace.to_string(),
+        _ if misses.is_down => Rejection::Unserved(state.down_error()),
+        _ if is_relayed => Rejection::Missed(Box::new(misses.clone())),
+        _ if !misses.patterns.is_empty() => Rejection::Refused(Refusal::WholeKeyspace),
         // The home relays the next request for a lent key.
         Some((key, owner)) => {
             let owner = owner.or(state.shards.number());
             state.moved(key_slot(key), owner.unwrap_or(ShardId::FIRST))
         }
-        None => state.first_shard_error(),
+        None => Rejection::Unserved(state.first_shard_error()),
     })
 }
 
@@ -394,7 +389,7 @@ mod tests {
         misses.needs_first = true;
         let error = misses.encode();
         assert!(
-            Misses::is_miss(error.as_bytes()) && error.ends_with("| * 0: 12:61200d0aff3a ?:612a")
+            error.starts_with("ELSEWHERE ") && error.ends_with("| * 0: 12:61200d0aff3a ?:612a")
         );
         let decoded = Misses::decode(error.as_bytes()).expect("a miss");
         assert_eq!(decoded.patterns, misses.patterns);

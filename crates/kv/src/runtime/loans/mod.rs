@@ -117,8 +117,6 @@ pub struct Loans {
     changed: Vec<u64>,
     /// True if a relay has sent the command that was checked last.
     pub(crate) is_relayed: Cell<bool>,
-    /// True if the script that has ended last has missed a key.
-    pub(crate) has_script_missed: Cell<bool>,
     pub(crate) counts: Counts,
 }
 

@@ -17,7 +17,7 @@ use super::stops::EndedCall;
 use crate::runtime::budget::Limit;
 use crate::runtime::loans::{self, Attempt};
 use crate::runtime::routing::Need;
-use crate::runtime::{Budget, ReadContext, State, WriteContext};
+use crate::runtime::{Budget, ReadContext, Rejection, State, WriteContext};
 use crate::system::scripts::guard;
 use crate::system::{COMMAND_STEPS_MAX, Digest, SCRIPT_STEPS_MAX, Scripts};
 use crate::work::{Resource, STORED_BYTES_PER_STEP};
@@ -152,8 +152,8 @@ enum Ended {
     Completed,
     /// It has reached a limit.
     Exceeded(Limit),
-    /// It has used keys that this shard cannot give it. Holds the error.
-    Stopped(String),
+    /// It has used keys that this shard cannot give it.
+    Stopped(Rejection),
     /// The engine has panicked, and is not used again.
     Broken,
 }
@@ -292,20 +292,20 @@ impl Run {
         if !matches!(ended, Ended::Broken) {
             self.runner.put_back(state);
         }
-        let error = match ended {
+        let rejection = match ended {
             Ended::Exceeded(limit) => {
-                limit.error(&format!("the script {}", self.name.escape_ascii()))
+                Rejection::Failed(limit.error(&format!("the script {}", self.name.escape_ascii())))
             }
-            Ended::Stopped(error) => error,
-            Ended::Broken => BROKEN.to_owned(),
+            Ended::Stopped(rejection) => rejection,
+            Ended::Broken => Rejection::Failed(BROKEN.to_owned()),
             _ => return budget.into_iter().for_each(|budget| budget.spend(steps)),
         };
         match budget {
             Some(budget) => {
                 budget.spend(steps);
-                state.work().stop(error);
+                state.stop(rejection);
             }
-            None => out.error(error),
+            None => rejection.write(out),
         }
     }
 
@@ -373,22 +373,20 @@ impl Run {
             return (Ended::Paused, target);
         }
         let ended = match self.miss_error(target.state()).filter(|_| result.is_some()) {
-            Some(error) => Ended::Stopped(error),
+            Some(rejection) => Ended::Stopped(rejection),
             None => self.conclude(result, has_budget, out),
         };
         (ended, target)
     }
 
     /// Returns the error of a script that has missed keys. Its own result rests on their absence, and means nothing.
-    fn miss_error(&mut self, state: &State) -> Option<String> {
+    fn miss_error(&mut self, state: &State) -> Option<Rejection> {
         let (_, is_relayed) = self.limits.need?;
         let progress = &mut self.progress;
         if let Some(attempt) = progress.attempt.take_if(|_| !progress.misses.is_empty()) {
             attempt.report(progress.has_read_time, &mut progress.misses);
         }
-        let error = loans::miss_error(state, &progress.misses, is_relayed);
-        state.loans.has_script_missed.set(error.is_some());
-        error
+        loans::miss_error(state, &progress.misses, is_relayed)
     }
 
     /// Runs the engine for one turn.
@@ -430,7 +428,7 @@ impl Run {
             return Ended::Broken;
         };
         if let Some(refusal) = self.progress.refusal {
-            return Ended::Stopped(refusal.to_string());
+            return Ended::Stopped(Rejection::CallRefused(refusal));
         }
         match outcome {
             Outcome::Paused => Ended::Exceeded(limits.steps),

@@ -35,6 +35,8 @@ pub enum WaitEvent {
     Began(u64),
     /// The wait is over. This is the reply.
     Answered(Vec<u8>),
+    /// The wait is over, because this shard no longer serves its command.
+    Rejected(crate::Rejection),
     /// Elements wait for the client. A [`WaitNote`](crate::WaitNote) `Take` hands them out, and
     /// `Forget` gives them back.
     SetAside,

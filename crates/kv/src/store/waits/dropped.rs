@@ -6,7 +6,7 @@
 
 use super::{unlist, with_record};
 use crate::commands::by_id;
-use crate::runtime::{CommandId, Effects, WaitEvent, WaitingClient};
+use crate::runtime::{CommandId, Effects, Rejection, WaitEvent, WaitingClient};
 use crate::store::Store;
 use crate::store::subscribers::forget_subscribers;
 use crate::system::{DATABASE_COUNT, Record, WaitId, tables};
@@ -91,8 +91,12 @@ impl Store {
                 return;
             }
             self.put_record(wait, &record);
-            if let Some(error) = self.wait_refusal(&record) {
-                return self.end_wait(wait, effects, |out| out.error(error));
+            if let Some(rejection) = self.wait_refusal(&record) {
+                self.take_record(wait);
+                if let Some(id) = record.request_id {
+                    self.answer_session_wait((id, wait), &rejection.reply(), effects);
+                }
+                return effects.wait_event(record.gateway, wait, WaitEvent::Rejected(rejection));
             }
             for key in record.keys() {
                 self.state.waits.note_change(record.database, key);
@@ -105,7 +109,7 @@ impl Store {
         with_record(&self.state, wait, |it| self.wait_refusal(it).is_some()) == Some(true)
     }
 
-    fn wait_refusal(&self, record: &Record<'_>) -> Option<String> {
+    fn wait_refusal(&self, record: &Record<'_>) -> Option<Rejection> {
         let spec = by_id(CommandId(record.command_id))?;
         self.route_error_for(
             record.relayed.is_some(),

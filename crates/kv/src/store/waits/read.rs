@@ -3,24 +3,31 @@
 use resp::Encoder;
 
 use crate::commands::lookup_request;
-use crate::runtime::{Budget, ReadContext, ReadEnv, ReadWait};
+use crate::runtime::{Budget, ReadContext, ReadEnv, ReadWait, Rejection};
 use crate::store::Store;
 use crate::types::stream;
 use crate::work::{Meter, meter};
 
 impl Store {
     /// Runs a waiting read again. Returns false if it keeps waiting, and writes nothing then.
-    pub fn read_again_for(&self, is_relayed: bool, wait: &ReadWait, out: &mut Encoder<'_>) -> bool {
+    ///
+    /// # Errors
+    /// Fails without a reply if this shard no longer serves the read.
+    pub fn read_again_for(
+        &self,
+        is_relayed: bool,
+        wait: &ReadWait,
+        out: &mut Encoder<'_>,
+    ) -> Result<bool, Rejection> {
         if self.state.is_loading() {
-            return false;
+            return Ok(false);
         }
         let args: Vec<&[u8]> = wait.args.iter().map(Vec::as_slice).collect();
         let spec = lookup_request(&args);
-        if let Some(error) =
+        if let Some(rejection) =
             spec.and_then(|spec| self.route_error_for(is_relayed, spec, wait.database, &args))
         {
-            out.error(error);
-            return true;
+            return Err(rejection);
         }
         let env = ReadEnv {
             wall_ms: self.time_ms(),
@@ -37,8 +44,8 @@ impl Store {
         match (ended, &budget) {
             (Err(resource), Some(budget)) => out.error(budget.limit(resource).error("the command")),
             _ if has_found => out.raw(&reply),
-            _ => return false,
+            _ => return Ok(false),
         }
-        true
+        Ok(true)
     }
 }

@@ -333,8 +333,8 @@ impl Store {
         self.state.waits.is_serving = false;
         if !is_kept {
             self.state.undo(false);
-            let error = self.state.work().take_stop_error();
-            self.end_wait(wait, effects, |out| out.error(error));
+            let rejection = self.state.take_rejection();
+            self.end_wait(wait, effects, |out| rejection.write(out));
             return Tried::Ended;
         } else if self.state.is_paused() {
             return Tried::Paused;

@@ -17,8 +17,8 @@ use std::{
 };
 
 use kv::{
-    CommandSpec, DATABASE_COUNT, Effects, Group, Handler, ReadEnv, ReadOutcome, Store,
-    WriteOutcome,
+    CommandSpec, DATABASE_COUNT, Effects, Group, Handler, Read, ReadEnv, ReadOutcome, Sequel,
+    Store, WriteOutcome,
     export::{Contents, Survey},
     following::{check_definition, index_request},
 };
@@ -459,13 +459,14 @@ impl Replay {
         let mut reply = Vec::new();
         let out = &mut Encoder::new(&mut reply, Protocol::Resp2);
         let store = &mut self.store;
-        let is_done = match spec.handler {
+        let stop = match spec.handler {
             Handler::Write(_) => {
                 store.begin_entry(store.applied() + 1, CLOCK_MS);
                 loop {
                     match store.write(spec, database, args, &mut NoListeners, out) {
                         WriteOutcome::Paused if store.uses_bales() => read_bales(store),
-                        outcome => break outcome == WriteOutcome::Done,
+                        WriteOutcome::Stopped(rejection) => break Some(rejection),
+                        _ => break None,
                     }
                 }
             }
@@ -475,18 +476,17 @@ impl Replay {
                     seed: 0,
                 };
                 loop {
-                    match store.read(spec, database, args, &env, out) {
-                        ReadOutcome::Paused if store.uses_bales() => read_bales(store),
-                        outcome => break outcome == ReadOutcome::Done,
+                    let result = store.answer(&Read::new(spec, database, args, env), &mut 0, out);
+                    match (result.outcome, result.sequel.map(|it| *it)) {
+                        (ReadOutcome::Paused, _) if store.uses_bales() => read_bales(store),
+                        (_, Some(Sequel::Error(rejection))) => break Some(rejection),
+                        _ => break None,
                     }
                 }
             }
             _ => return Err("it is no command on data".to_owned()),
         };
-        match is_done {
-            true => Ok(reply),
-            false => Err(store.state().work().take_stop_error()),
-        }
+        stop.map_or(Ok(reply), |rejection| Err(rejection.to_string()))
     }
 
     /// Moves data to the disk if it has grown, and the memory is short.

@@ -5,8 +5,8 @@ use shards::{ShardId, SlotRange, SlotSet, Step};
 
 use super::{doubts, take_away};
 use crate::data::{Entry, EntryRef, key_slot};
-use crate::runtime::loans::{self, Head, LONG_GRACE_MS, Loan, Misses, Passage, Role, Terms};
-use crate::runtime::{Effects, State};
+use crate::runtime::loans::{self, Head, LONG_GRACE_MS, Loan, Passage, Role, Terms};
+use crate::runtime::{Effects, Rejection, State};
 use crate::store::Store;
 use crate::store::watches::lent_versions;
 
@@ -99,8 +99,8 @@ impl Store {
         matches!(step, Step::Piece(_)) && self.state.loans.is_in_doubt()
     }
 
-    /// Returns the reply to a flush of database 0 that must wait for lent keys. It recalls them.
-    pub(in crate::store) fn hold_flush(&mut self, is_relayed: bool) -> Option<String> {
+    /// Returns the rejection of a flush of database 0 that must wait for lent keys. It recalls them.
+    pub(in crate::store) fn hold_flush(&mut self, is_relayed: bool) -> Option<Rejection> {
         let slots = SlotSet::from(SlotRange::ALL);
         if self.feature_level() < levels::LOANS || !self.state.loans.lends_any(&slots) {
             loans::end_recall(&mut self.state);
@@ -108,8 +108,8 @@ impl Store {
         }
         loans::recall(&mut self.state, &slots, LONG_GRACE_MS);
         Some(match is_relayed {
-            true => Misses::default().encode(),
-            false => FLUSH_WAITS.to_owned(),
+            true => Rejection::empty_miss(),
+            false => Rejection::Unserved(FLUSH_WAITS.to_owned()),
         })
     }
 }
