@@ -1,5 +1,5 @@
 //! Scans the source for I/O, clocks, threads and unordered maps, which `replica`, `gateway`, `group`,
-//! `archive`, `relay`, `shards`, `search` and `sidecar` must not use.
+//! `archive`, `relay`, `shards`, `search`, `sidecar` and `backlog` must not use.
 
 use std::path::{Path, PathBuf};
 
@@ -28,6 +28,7 @@ fn source_names_nothing_outside_the_replica() {
         "shards/src",
         "search/src",
         "sidecar/src",
+        "backlog/src",
     ];
     let files = folders.map(|folder| sources(&crates.join(folder))).concat();
     assert!(files.len() > 30, "{files:?}");

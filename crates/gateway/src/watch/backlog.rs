@@ -3,8 +3,7 @@
 //! Every replica finds the same messages at the same positions. It keeps them only while the
 //! cluster has sessions.
 
-use std::collections::VecDeque;
-
+use backlog::Queue;
 use kv::{KeyEvent, Notifications};
 use smallvec::SmallVec;
 
@@ -18,20 +17,14 @@ pub(crate) const BACKLOG_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct Backlog {
     /// The position of the next message. `None` while the backlog is off.
     next: Option<Position>,
-    published: Ring,
-    events: Ring,
-    /// The limit of each ring.
+    /// The position from which messages have been added.
+    first: Position,
+    published: Queue<Item>,
+    events: Queue<Item>,
+    /// The limit of each queue.
     bytes_max: usize,
     /// The bytes that were added since subscribers were last told their position.
     untold_bytes: usize,
-}
-
-#[derive(Debug, Default)]
-struct Ring {
-    items: VecDeque<Item>,
-    bytes: usize,
-    /// The ring has all items from this position on.
-    first: Position,
 }
 
 #[derive(Debug)]
@@ -60,7 +53,7 @@ impl Backlog {
             ordinal: 0,
         };
         if self.next.replace(next).is_none() {
-            (self.published.first, self.events.first) = (next, next);
+            self.first = next;
         }
         self.bytes_max = bytes_max;
     }
@@ -95,10 +88,8 @@ impl Backlog {
     /// Drops all messages, because a user may have gained the right to channels that it could not read then.
     pub(crate) fn forget(&mut self) {
         if let Some(next) = self.next {
-            for ring in [&mut self.published, &mut self.events] {
-                *ring = Ring::default();
-                ring.first = next;
-            }
+            (self.published, self.events) = Default::default();
+            self.first = next;
             self.untold_bytes = usize::MAX / 2;
         }
     }
@@ -121,7 +112,8 @@ impl Backlog {
 
     /// Returns the items from a position on, in their order. Returns `None` if any is missing.
     pub(crate) fn since(&self, from: Position, has_events: bool) -> Option<Vec<&Item>> {
-        self.next.filter(|next| from <= *next)?;
+        self.next
+            .filter(|next| (self.first..=*next).contains(&from))?;
         let mut items = Vec::from_iter(self.published.since(from)?);
         if has_events {
             items.extend(self.events.since(from)?);
@@ -131,28 +123,30 @@ impl Backlog {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.published.bytes + self.events.bytes
+        self.published.bytes() + self.events.bytes()
     }
 
     fn push(&mut self, source: Source, parts: [&[u8]; 2]) -> Option<Position> {
         let next = self.next.as_mut()?;
         let position = *next;
         next.ordinal += 1;
-        let ring = match source {
+        let queue = match source {
             Source::Published { .. } => &mut self.published,
             Source::Event(..) => &mut self.events,
         };
         let length = parts[0].len() + parts[1].len();
         self.untold_bytes += size(length);
-        ring.shrink_to(self.bytes_max.saturating_sub(size(length)));
+        let room_bytes = self.bytes_max.saturating_sub(size(length));
+        while queue.bytes() > room_bytes {
+            queue.lose_oldest();
+        }
         if size(length) > self.bytes_max {
-            ring.first = *next;
+            *queue = Queue::after(position);
             return Some(position);
         }
         let mut bytes = SmallVec::with_capacity(length);
         parts.iter().for_each(|it| bytes.extend_from_slice_copy(it));
-        ring.bytes += size(length);
-        ring.items.push_back(Item {
+        queue.push(Item {
             position,
             source,
             bytes,
@@ -161,20 +155,15 @@ impl Backlog {
     }
 }
 
-impl Ring {
-    fn shrink_to(&mut self, bytes_max: usize) {
-        while self.bytes > bytes_max
-            && let Some(oldest) = self.items.pop_front()
-        {
-            self.bytes -= size(oldest.bytes.len());
-            self.first = oldest.position;
-            self.first.ordinal += 1;
-        }
+impl backlog::Item for Item {
+    type Position = Position;
+
+    fn position(&self) -> Position {
+        self.position
     }
 
-    fn since(&self, from: Position) -> Option<impl Iterator<Item = &Item>> {
-        let skipped = self.items.partition_point(|it| it.position < from);
-        (from >= self.first).then(|| self.items.range(skipped..))
+    fn bytes(&self) -> usize {
+        size(self.bytes.len())
     }
 }
 

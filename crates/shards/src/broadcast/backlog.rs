@@ -1,6 +1,6 @@
 //! The recent messages of a node's own shard. Every node keeps them, so a listener can resume at any.
 
-use std::collections::VecDeque;
+use backlog::{Item, Queue};
 
 use super::wire::{Position, Published};
 
@@ -18,11 +18,9 @@ const READ_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// The entries that have published something, from index `first` to just before `next`.
-    entries: VecDeque<Entry>,
-    first: u64,
+    /// The entries that have published something, up to just before index `next`.
+    entries: Queue<Entry>,
     next: u64,
-    bytes: usize,
     /// The time at which the node last dropped or skipped a message.
     dropped_us: Option<u64>,
     /// The last entry with messages that the node has replayed at its start. Their age is unknown.
@@ -36,24 +34,28 @@ struct Entry {
     bytes: Box<[u8]>,
 }
 
-impl Entry {
-    fn size(&self) -> usize {
+impl Item for Entry {
+    type Position = u64;
+
+    fn position(&self) -> u64 {
+        self.index
+    }
+
+    fn bytes(&self) -> usize {
         ENTRY_BYTES + self.bytes.len()
     }
 }
 
 impl Backlog {
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.entries.bytes()
     }
 
     /// Begins after an entry. `dropped_us` is `None` if no earlier message concerns other shards.
     pub(super) fn after(index: u64, dropped_us: Option<u64>) -> Backlog {
         Backlog {
-            entries: VecDeque::new(),
-            first: index + 1,
+            entries: Queue::after(index),
             next: index + 1,
-            bytes: 0,
             dropped_us,
             replayed: 0,
         }
@@ -63,24 +65,21 @@ impl Backlog {
     pub(super) fn push(&mut self, index: u64, published: Published, is_replay: bool, now_us: u64) {
         self.next = index + 1;
         if !published.0.is_empty() {
-            let entry = Entry {
+            self.entries.push(Entry {
                 index,
                 applied_us: now_us,
                 bytes: published.0.into(),
-            };
-            self.bytes += entry.size();
-            self.entries.push_back(entry);
+            });
             if is_replay {
                 self.replayed = index;
             }
         }
-        while self.bytes > KEPT_BYTES
-            && let Some(oldest) = self.entries.front()
-            && (self.bytes - oldest.size() >= KEPT_BYTES || now_us >= oldest.applied_us + EXCESS_US)
+        while self.bytes() > KEPT_BYTES
+            && let Some(oldest) = self.entries.items().front()
+            && (self.bytes() - oldest.bytes() >= KEPT_BYTES
+                || now_us >= oldest.applied_us + EXCESS_US)
         {
-            self.bytes -= oldest.size();
-            (self.first, self.dropped_us) = (oldest.index + 1, Some(oldest.applied_us));
-            self.entries.pop_front();
+            self.dropped_us = self.entries.lose_oldest().map(|it| it.applied_us);
         }
     }
 
@@ -93,21 +92,18 @@ impl Backlog {
     pub(super) fn start(&self, age_us: u64, now_us: u64) -> (Position, u64) {
         let age_of = |applied_us: u64| now_us.saturating_sub(applied_us);
         let is_old = |it: &Entry| it.index <= self.replayed || age_of(it.applied_us) >= age_us;
-        let count = self.entries.partition_point(is_old);
-        let index = self.entries.get(count).map_or(self.next, |it| it.index);
-        let last_us = self.entries.range(..count).next_back();
+        let entries = self.entries.items();
+        let count = entries.partition_point(is_old);
+        let index = entries.get(count).map_or(self.next, |it| it.index);
+        let last_us = entries.range(..count).next_back();
         let last_us = last_us.map(|it| it.applied_us).or(self.dropped_us);
         (Position::before(index), last_us.map_or(u64::MAX, age_of))
     }
 
     /// Returns some bytes after a position, and their end. Returns `None` if the node has dropped any.
     pub(super) fn read(&self, from: Position) -> Option<(Position, Vec<u8>)> {
-        if from.index < self.first {
-            return None;
-        }
         let mut bytes = Vec::new();
-        let skipped = self.entries.partition_point(|it| it.index < from.index);
-        for entry in self.entries.range(skipped..) {
+        for entry in self.entries.since(from.index)? {
             let index = entry.index;
             let start = if index == from.index { from.offset } else { 0 };
             let rest = entry.bytes.get(usize::try_from(start).ok()?..)?;
@@ -148,6 +144,6 @@ mod tests {
         push(&mut backlog, 2, 1, 1);
         assert!(backlog.read(Position::before(1)).is_some());
         push(&mut backlog, 3, 0, EXCESS_US);
-        assert_eq!(backlog.bytes, ENTRY_BYTES + 1);
+        assert_eq!(backlog.bytes(), ENTRY_BYTES + 1);
     }
 }

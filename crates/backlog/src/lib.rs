@@ -1,0 +1,79 @@
+//! Numbered items that a replica keeps for others, with their bytes and their losses.
+//!
+//! A subscriber, another shard, a sidecar and a relay can each go on at any node, because every replica keeps
+//! what they may have missed. Memory limits that, so a reader must learn whether it gets everything.
+//! The users of this crate decide which item to drop.
+
+use std::collections::VecDeque;
+
+pub trait Item {
+    /// The default precedes all items.
+    type Position: Copy + Ord + Default + std::fmt::Debug;
+
+    fn position(&self) -> Self::Position;
+
+    /// Returns the memory of the item, with its place in the queue.
+    fn bytes(&self) -> usize;
+}
+
+/// Items in the order of their positions.
+#[derive(Debug)]
+pub struct Queue<T: Item> {
+    items: VecDeque<T>,
+    bytes: usize,
+    lost: T::Position,
+}
+
+impl<T: Item> Queue<T> {
+    /// Returns a queue that lacks the items up to this position.
+    pub fn after(lost: T::Position) -> Self {
+        Queue {
+            items: VecDeque::new(),
+            bytes: 0,
+            lost,
+        }
+    }
+
+    /// Adds an item, whose position must follow all others.
+    #[inline]
+    pub fn push(&mut self, item: T) {
+        self.bytes += item.bytes();
+        self.items.push_back(item);
+    }
+
+    /// Drops the oldest item, although a reader may still want it.
+    #[inline]
+    pub fn lose_oldest(&mut self) -> Option<T> {
+        let oldest = self.items.pop_front()?;
+        self.bytes -= oldest.bytes();
+        self.lost = self.lost.max(oldest.position());
+        Some(oldest)
+    }
+
+    /// Returns the position up to which items may be missing.
+    pub fn lost(&self) -> T::Position {
+        self.lost
+    }
+
+    /// Returns the items from a position on, or `None` if any is lost.
+    pub fn since(&self, from: T::Position) -> Option<impl Iterator<Item = &T>> {
+        let skipped = self.items.partition_point(|it| it.position() < from);
+        (from > self.lost).then(|| self.items.range(skipped..))
+    }
+
+    #[inline]
+    pub fn items(&self) -> &VecDeque<T> {
+        &self.items
+    }
+
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl<T: Item> Default for Queue<T> {
+    fn default() -> Self {
+        Queue::after(T::Position::default())
+    }
+}
