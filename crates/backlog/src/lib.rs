@@ -4,7 +4,12 @@
 //! what they may have missed. Memory limits that, so a reader must learn whether it gets everything.
 //! The users of this crate decide which item to drop.
 
+mod owners;
+
 use std::collections::VecDeque;
+use std::sync::Arc;
+
+pub use owners::{Holding, Owners};
 
 pub trait Item {
     /// The default precedes all items.
@@ -14,6 +19,18 @@ pub trait Item {
 
     /// Returns the memory of the item, with its place in the queue.
     fn bytes(&self) -> usize;
+}
+
+impl<T: Item> Item for Arc<T> {
+    type Position = T::Position;
+
+    fn position(&self) -> T::Position {
+        T::position(self)
+    }
+
+    fn bytes(&self) -> usize {
+        T::bytes(self)
+    }
 }
 
 /// Items in the order of their positions.
@@ -41,13 +58,45 @@ impl<T: Item> Queue<T> {
         self.items.push_back(item);
     }
 
+    /// Takes the oldest item if no reader wants it any more.
+    #[inline]
+    pub fn pop_front_if(&mut self, is_unwanted: impl FnOnce(&T) -> bool) -> Option<T> {
+        let oldest = self.items.pop_front_if(|it| is_unwanted(it))?;
+        self.bytes -= oldest.bytes();
+        Some(oldest)
+    }
+
+    #[inline]
+    pub fn pop_back_if(&mut self, is_unwanted: impl FnOnce(&T) -> bool) -> Option<T> {
+        let newest = self.items.pop_back_if(|it| is_unwanted(it))?;
+        self.bytes -= newest.bytes();
+        Some(newest)
+    }
+
     /// Drops the oldest item, although a reader may still want it.
     #[inline]
     pub fn lose_oldest(&mut self) -> Option<T> {
-        let oldest = self.items.pop_front()?;
-        self.bytes -= oldest.bytes();
+        let oldest = self.pop_front_if(|_| true)?;
         self.lost = self.lost.max(oldest.position());
         Some(oldest)
+    }
+
+    pub fn lose_all(&mut self) {
+        let last = self.items.back().map(T::position).unwrap_or_default();
+        *self = Queue::after(self.lost.max(last));
+    }
+
+    /// Changes the item at a place, if there is one. It must keep its position.
+    pub fn change(&mut self, place: usize, change: impl FnOnce(&mut T)) {
+        if let Some(item) = self.items.get_mut(place) {
+            self.bytes -= item.bytes();
+            change(item);
+            self.bytes += item.bytes();
+        }
+    }
+
+    pub fn shrink_to(&mut self, capacity: usize) {
+        self.items.shrink_to(capacity);
     }
 
     /// Returns the position up to which items may be missing.

@@ -4,9 +4,10 @@
 //! the relay confirms them, and frees them on all replicas. Those about popped elements stay until the relay has
 //! delivered or returned the elements, because its next incarnation needs them after a kill.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use backlog::{Holding, Item, Owners, Queue};
 use group::entry::relayed::{Head, Relayed, Style};
 use kv::{Pop, PopId, WaitEvent, WaitId};
 
@@ -24,7 +25,7 @@ pub const FORGOTTEN_US: u64 = 15 * 60 * 1_000_000;
 /// The reports of one replica.
 #[derive(Debug, Default)]
 pub struct Reports {
-    relays: BTreeMap<u64, Kept>,
+    relays: Owners<Kept>,
     /// The node has made the reports of all entries after this index.
     complete_after: u64,
     /// The reports of the entry that is being applied.
@@ -33,18 +34,14 @@ pub struct Reports {
     current: Option<(u64, Style)>,
     /// The records of that batch that have ended.
     record_count: u32,
-    bytes: usize,
 }
 
 /// The reports for one relay, the oldest first.
 #[derive(Debug, Default)]
 struct Kept {
     /// The received reports that concern pops, with only those events.
-    pops: VecDeque<Arc<Report>>,
-    unconfirmed: VecDeque<Arc<Report>>,
-    bytes: usize,
-    /// The last unconfirmed report that was dropped.
-    lost_index: u64,
+    pops: Queue<Arc<Report>>,
+    unconfirmed: Queue<Arc<Report>>,
     /// The highest [`Head::settled`] of the relay's batches.
     settled: PopId,
     /// True if the lane reads at this node. Its reports then outlast the limit until they are sent.
@@ -66,17 +63,17 @@ impl Reports {
     pub fn begin_batch(&mut self, relayed: &Relayed<'_>, epoch: u64, now_us: u64) {
         let Relayed { head, header, .. } = relayed;
         let gateway = header.gateway.0;
-        let kept = self.relays.entry(gateway).or_default();
-        self.bytes -= kept.bytes;
-        kept.confirm(head);
-        self.bytes += kept.bytes;
-        kept.heard_us = Some(now_us);
+        let settled = self.relays.change(gateway, Kept::default, |kept| {
+            kept.confirm(head);
+            kept.heard_us = Some(now_us);
+            kept.settled.0
+        });
         (self.current, self.record_count) = (Some((gateway, head.style)), 0);
         let batch = Event::Batch {
             incarnation: header.incarnation,
             sequence: header.sequence,
             epoch,
-            settled: kept.settled.0,
+            settled,
         };
         self.push(gateway, batch);
     }
@@ -146,38 +143,37 @@ impl Reports {
         self.current = None;
         while let Some((gateway, mut report)) = self.open.pop_first() {
             (report.index, report.time_ms) = (index, time_ms);
-            let (kept, bytes) = (self.relays.entry(gateway).or_default(), report.memory());
-            (kept.bytes, self.bytes) = (kept.bytes + bytes, self.bytes + bytes);
-            kept.unconfirmed.push_back(report.into());
+            (self.relays).change(gateway, Kept::default, |it| {
+                it.unconfirmed.push(report.into())
+            });
         }
         self.trim(bytes_max, |kept| !kept.has_intake);
     }
 
     /// Returns the bytes beyond those that idle relays leave behind.
     pub fn counted_bytes(&self) -> usize {
-        let idle_bytes = UNCONFIRMED_BYTES_MAX * self.relays.len();
-        self.bytes.saturating_sub(idle_bytes)
+        let idle_bytes = UNCONFIRMED_BYTES_MAX * self.relays.holdings().len();
+        self.relays.bytes().saturating_sub(idle_bytes)
     }
 
     /// Returns the time since a relay's last sign of life, or since the first such question.
     pub fn silent_us(&mut self, gateway: u64, now_us: u64) -> u64 {
-        let heard_us = &mut self.relays.entry(gateway).or_default().heard_us;
-        now_us.saturating_sub(*heard_us.get_or_insert(now_us))
+        (self.relays).change(gateway, Kept::default, |it| it.silent_us(now_us))
     }
 
     /// Gives all relays time to find a new leader.
     pub fn restart_silences(&mut self) {
-        self.relays.values_mut().for_each(|it| it.heard_us = None);
+        self.relays.change_all(|it| it.heard_us = None);
     }
 
     /// Frees the reports of the relays that are gone for good.
     pub fn forget_silent(&mut self, now_us: u64) {
-        for kept in self.relays.values_mut() {
-            if now_us >= *kept.heard_us.get_or_insert(now_us) + FORGOTTEN_US {
-                self.bytes -= kept.bytes;
-                while kept.drop_oldest() {}
+        self.relays.change_all(|kept| {
+            if kept.silent_us(now_us) >= FORGOTTEN_US {
+                kept.pops.lose_all();
+                kept.unconfirmed.lose_all();
             }
-        }
+        });
     }
 
     /// Notes the relays that read at this node, each with its last sign of life. They have all their reports.
@@ -186,24 +182,26 @@ impl Reports {
         intakes: impl Iterator<Item = (u64, u64)>,
         bytes_max: usize,
     ) {
-        (self.relays.values_mut()).for_each(|it| it.has_intake = false);
+        self.relays.change_all(|it| it.has_intake = false);
         for (gateway, heard_us) in intakes {
-            let kept = self.relays.entry(gateway).or_default();
-            (kept.has_intake, kept.heard_us) = (true, kept.heard_us.max(Some(heard_us)));
+            self.relays.change(gateway, Kept::default, |kept| {
+                (kept.has_intake, kept.heard_us) = (true, kept.heard_us.max(Some(heard_us)));
+            });
         }
         self.trim(bytes_max, |_| true);
     }
 
     /// Returns true if this node has all of a relay's reports after an index.
     pub(crate) fn is_complete(&self, gateway: u64, after: u64) -> bool {
-        let lost_index = self.relays.get(&gateway).map_or(0, |it| it.lost_index);
+        let kept = self.relays.holdings().get(&gateway);
+        let lost_index = kept.map_or(0, |it| it.unconfirmed.lost());
         after >= self.complete_after.max(lost_index)
     }
 
     /// Returns a relay's reports after an index.
     pub(crate) fn after(&self, gateway: u64, index: u64) -> impl Iterator<Item = &Arc<Report>> {
-        let kept = self.relays.get(&gateway).into_iter();
-        let lists = kept.flat_map(|it| [&it.pops, &it.unconfirmed]);
+        let kept = self.relays.holdings().get(&gateway).into_iter();
+        let lists = kept.flat_map(|it| [it.pops.items(), it.unconfirmed.items()]);
         lists.flat_map(move |list| list.range(list.partition_point(|it| it.index <= index)..))
     }
 
@@ -213,14 +211,14 @@ impl Reports {
 
     /// Drops the oldest reports of the relay that has the most.
     fn trim(&mut self, bytes_max: usize, selects: impl Fn(&Kept) -> bool) {
-        while self.bytes > bytes_max {
-            let relays = self.relays.values_mut().filter(|it| selects(it));
-            let Some(kept) = relays.max_by_key(|it| it.bytes).filter(|it| it.bytes > 0) else {
+        while self.relays.bytes() > bytes_max {
+            let relays = self.relays.holdings().iter().filter(|it| selects(it.1));
+            let Some((1.., &gateway)) = relays.map(|it| (it.1.bytes(), it.0)).max() else {
                 return;
             };
-            self.bytes -= kept.bytes;
-            kept.drop_oldest();
-            self.bytes += kept.bytes;
+            self.relays.change(gateway, Kept::default, |kept| {
+                (kept.pops.lose_oldest()).or_else(|| kept.unconfirmed.lose_oldest())
+            });
         }
     }
 }
@@ -228,32 +226,39 @@ impl Reports {
 impl Kept {
     fn confirm(&mut self, head: &Head) {
         self.settled = self.settled.max(head.settled);
-        while (self.unconfirmed.front()).is_some_and(|it| it.index <= head.received)
-            && let Some(report) = self.unconfirmed.pop_front()
-        {
-            self.bytes -= report.memory();
+        let is_received = |it: &Arc<Report>| it.index <= head.received;
+        while let Some(report) = self.unconfirmed.pop_front_if(is_received) {
             let is_pop = |it: &Event| matches!(it, Event::Popped { .. } | Event::Returned { .. });
             if report.events.iter().any(is_pop) {
                 let mut report = Arc::unwrap_or_clone(report);
                 (report.events).retain(|it| is_pop(it) || matches!(it, Event::Batch { .. }));
                 (report.replies, report.ends) = (Vec::new(), Vec::new());
-                self.bytes += report.memory();
-                self.pops.push_back(report.into());
+                self.pops.push(report.into());
             }
         }
-        while (self.pops.front()).is_some_and(|it| PopId::end_of_entry(it.index) <= head.settled) {
-            self.drop_oldest();
-        }
+        let is_settled = |it: &Arc<Report>| PopId::end_of_entry(it.index) <= head.settled;
+        while self.pops.pop_front_if(is_settled).is_some() {}
     }
 
-    /// Returns false if there is no report.
-    fn drop_oldest(&mut self) -> bool {
-        let oldest = self.pops.pop_front().or_else(|| {
-            let report = self.unconfirmed.pop_front()?;
-            self.lost_index = report.index;
-            Some(report)
-        });
-        self.bytes -= oldest.as_ref().map_or(0, |it| it.memory());
-        oldest.is_some()
+    fn silent_us(&mut self, now_us: u64) -> u64 {
+        now_us.saturating_sub(*self.heard_us.get_or_insert(now_us))
+    }
+}
+
+impl Holding for Kept {
+    fn bytes(&self) -> usize {
+        self.pops.bytes() + self.unconfirmed.bytes()
+    }
+}
+
+impl Item for Report {
+    type Position = u64;
+
+    fn position(&self) -> u64 {
+        self.index
+    }
+
+    fn bytes(&self) -> usize {
+        self.memory()
     }
 }

@@ -1,15 +1,14 @@
 //! The replies that a replica keeps for sessions, until their sidecars acknowledge them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
+use backlog::{Holding, Item, Owners, Queue};
 use group::entry::batch::Numbered;
 use kv::{ClientSession, RequestId};
 use smallvec::SmallVec;
 
-type Reply = SmallVec<u8, 24>;
-
 /// The size of a kept reply, without its bytes.
-const REPLY_BYTES: usize = size_of::<(u64, Option<Reply>)>();
+const REPLY_BYTES: usize = size_of::<Reply>();
 
 /// The size from which a reply is freed by itself. Smaller ones go with their session's others.
 const LARGE_BYTES: usize = 1_024;
@@ -19,8 +18,7 @@ const IDLE_CAPACITY: usize = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct KeptReplies {
-    sessions: BTreeMap<u64, Kept>,
-    bytes: usize,
+    sessions: Owners<Kept>,
     /// The number of requests so far, as a measure of age.
     request_count: u64,
 }
@@ -28,13 +26,17 @@ pub(crate) struct KeptReplies {
 #[derive(Debug, Default)]
 struct Kept {
     user: u64,
-    /// This node does not know the fate of the requests up to this number, unless it has their replies.
-    unknown_through: u64,
-    /// Ordered by number. `None` stands for a reply that could not be kept.
-    replies: VecDeque<(u64, Option<Reply>)>,
-    bytes: usize,
+    /// This node does not know the fate of the lost requests, unless it has their replies.
+    replies: Queue<Reply>,
     /// The value of `request_count` at its last request.
     used: u64,
+}
+
+#[derive(Debug)]
+struct Reply {
+    number: u64,
+    /// `None` if it could not be kept.
+    bytes: Option<SmallVec<u8, 24>>,
 }
 
 /// Replies that could be freed. The costliest go first.
@@ -60,32 +62,26 @@ impl KeptReplies {
     /// Begins a request that runs, and frees the replies that it acknowledges.
     pub(crate) fn begin(&mut self, numbered: &Numbered, session: &ClientSession) {
         self.request_count += 1;
-        let kept = self.sessions.entry(numbered.id.session);
-        let kept = kept.or_insert_with(|| Kept::new(session.user, session.last));
-        kept.used = self.request_count;
-        self.bytes -= kept.bytes;
-        let is_acknowledged = |it: &(u64, _)| it.0 <= numbered.acknowledged;
-        while kept.replies.front().is_some_and(is_acknowledged) {
-            kept.bytes -= kept.replies.pop_front().as_ref().map_or(0, size);
-        }
-        // These belong to reads that run again, and to a pop that was taken back.
-        while (kept.replies.back()).is_some_and(|it| it.0 >= numbered.id.number) {
-            kept.bytes -= kept.replies.pop_back().as_ref().map_or(0, size);
-        }
-        if kept.replies.is_empty() && kept.replies.capacity() > 8 * IDLE_CAPACITY {
-            kept.replies.shrink_to(IDLE_CAPACITY);
-        }
-        self.bytes += kept.bytes;
+        let new = || Kept::new(session.user, session.last);
+        self.sessions.change(numbered.id.session, new, |kept| {
+            kept.used = self.request_count;
+            let replies = &mut kept.replies;
+            let is_acknowledged = |it: &Reply| it.number <= numbered.acknowledged;
+            while replies.pop_front_if(is_acknowledged).is_some() {}
+            // These belong to reads that run again, and to a pop that was taken back.
+            let is_repeated = |it: &Reply| it.number >= numbered.id.number;
+            while replies.pop_back_if(is_repeated).is_some() {}
+            if replies.items().is_empty() && replies.items().capacity() > 8 * IDLE_CAPACITY {
+                replies.shrink_to(IDLE_CAPACITY);
+            }
+        });
     }
 
     /// Keeps the reply to a user's request, or notes with `None` that it has none.
     pub(crate) fn keep(&mut self, id: RequestId, user: u64, reply: Option<&[u8]>) {
-        let kept = self.sessions.entry(id.session);
-        let kept = kept.or_insert_with(|| Kept::new(user, id.number - 1));
-        let reply = (id.number, reply.map(Reply::from));
-        let bytes = size(&reply);
-        kept.replies.push_back(reply);
-        (kept.bytes, self.bytes) = (kept.bytes + bytes, self.bytes + bytes);
+        let (number, bytes) = (id.number, reply.map(SmallVec::from));
+        let (reply, new) = (Reply { number, bytes }, || Kept::new(user, number - 1));
+        (self.sessions).change(id.session, new, |it| it.replies.push(reply));
     }
 
     /// Frees replies if they exceed the limit. The user with the most gives up its large and old
@@ -93,7 +89,7 @@ impl KeptReplies {
     /// do not cost the others their small ones.
     #[inline]
     pub(crate) fn trim(&mut self, bytes_max: usize) {
-        if self.bytes > bytes_max {
+        if self.bytes() > bytes_max {
             // The margin spreads the cost of the search over many replies.
             self.shrink_to(bytes_max - bytes_max / 8);
         }
@@ -101,46 +97,47 @@ impl KeptReplies {
 
     /// Frees the replies of the sessions that have ended.
     pub(crate) fn retain(&mut self, exists: impl Fn(u64) -> bool) {
-        self.sessions.retain(|id, _| exists(*id));
-        self.bytes = self.sessions.values().map(|it| it.bytes).sum();
+        self.sessions.retain(|id, _| exists(id));
     }
 
     pub(crate) fn fate(&self, session: u64, number: u64) -> Fate<'_> {
-        let Some(kept) = self.sessions.get(&session) else {
+        let Some(kept) = self.sessions.holdings().get(&session) else {
             return Fate::Unknown;
         };
-        match kept.replies.binary_search_by_key(&number, |it| it.0) {
-            Ok(at) => (kept.replies[at].1.as_deref()).map_or(Fate::Unknown, Fate::Answered),
-            Err(_) if number <= kept.unknown_through => Fate::Unknown,
+        let replies = kept.replies.items();
+        match replies.binary_search_by_key(&number, |it| it.number) {
+            Ok(at) => (replies[at].bytes.as_deref()).map_or(Fate::Unknown, Fate::Answered),
+            Err(_) if number <= kept.replies.lost() => Fate::Unknown,
             Err(_) => Fate::Refused,
         }
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.sessions.bytes()
     }
 
     /// Estimates the memory that [`KeptReplies::bytes`] lacks.
     pub(crate) fn index_bytes(&self) -> usize {
-        self.sessions.len() * (2 * size_of::<Kept>() + IDLE_CAPACITY * REPLY_BYTES)
+        self.sessions.holdings().len() * (2 * size_of::<Kept>() + IDLE_CAPACITY * REPLY_BYTES)
     }
 
     #[cold]
     fn shrink_to(&mut self, bytes_max: usize) {
         let mut users = BTreeMap::<u64, (usize, Vec<Candidate>)>::new();
-        for (id, kept) in self.sessions.iter().filter(|it| it.1.bytes > 0) {
+        let sessions = self.sessions.holdings().iter();
+        for (id, kept) in sessions.filter(|it| it.1.bytes() > 0) {
             let (bytes, candidates) = users.entry(kept.user).or_default();
-            *bytes += kept.bytes;
+            *bytes += kept.bytes();
             kept.add_candidates(*id, self.request_count, candidates);
         }
         users.values_mut().for_each(|it| it.1.sort_unstable());
-        while self.bytes > bytes_max
+        while self.bytes() > bytes_max
             && let Some((bytes, candidates)) = users.values_mut().max_by_key(|it| it.0)
-            && let Some(candidate) = candidates.pop()
-            && let Some(kept) = self.sessions.get_mut(&candidate.session)
+            && let Some(Candidate { session, place, .. }) = candidates.pop()
         {
-            let freed_bytes = kept.free(candidate.place);
-            (*bytes, self.bytes) = (*bytes - freed_bytes, self.bytes - freed_bytes);
+            let before = self.bytes();
+            (self.sessions).change(session, Kept::default, |it| it.free(place));
+            *bytes -= before - self.bytes();
         }
     }
 }
@@ -149,8 +146,8 @@ impl Kept {
     fn new(user: u64, unknown_through: u64) -> Kept {
         Kept {
             user,
-            unknown_through,
-            ..Kept::default()
+            replies: Queue::after(unknown_through),
+            used: 0,
         }
     }
 
@@ -163,38 +160,48 @@ impl Kept {
                 place,
             });
         };
-        let mut rest_bytes = self.bytes;
-        for (place, reply) in self.replies.iter().enumerate() {
-            let bytes = size(reply) - REPLY_BYTES;
+        let (replies, mut rest_bytes) = (self.replies.items(), self.bytes());
+        for (place, reply) in replies.iter().enumerate() {
+            let bytes = reply.bytes() - REPLY_BYTES;
             if bytes >= LARGE_BYTES {
-                add(Some(place), bytes, self.replies.len() - 1 - place);
+                add(Some(place), bytes, replies.len() - 1 - place);
                 rest_bytes -= bytes;
             }
         }
         add(None, rest_bytes, 0);
     }
 
-    /// Frees the reply at a place, or else all replies. Returns the freed bytes.
-    fn free(&mut self, place: Option<usize>) -> usize {
-        let before = self.bytes;
-        match place.map(|it| self.replies.get_mut(it)) {
-            Some(Some(reply)) => {
-                self.bytes -= size(reply) - REPLY_BYTES;
-                reply.1 = None;
-            }
-            Some(None) => {}
+    /// Frees the reply at a place, or else all replies.
+    fn free(&mut self, place: Option<usize>) {
+        match place {
+            Some(place) => self.replies.change(place, |it| it.bytes = None),
             None => {
-                let last = self.replies.back().map_or(0, |it| it.0);
-                *self = Kept::new(self.user, self.unknown_through.max(last));
+                self.replies.lose_all();
+                self.used = 0;
             }
         }
-        before - self.bytes
     }
 }
 
-fn size((_, reply): &(u64, Option<Reply>)) -> usize {
-    let spilled = reply.as_ref().filter(|it| it.spilled());
-    REPLY_BYTES + spilled.map_or(0, |it| it.len())
+impl Holding for Kept {
+    #[inline]
+    fn bytes(&self) -> usize {
+        self.replies.bytes()
+    }
+}
+
+impl Item for Reply {
+    type Position = u64;
+
+    fn position(&self) -> u64 {
+        self.number
+    }
+
+    #[inline]
+    fn bytes(&self) -> usize {
+        let spilled = self.bytes.as_ref().filter(|it| it.spilled());
+        REPLY_BYTES + spilled.map_or(0, |it| it.len())
+    }
 }
 
 #[cfg(test)]
@@ -273,7 +280,8 @@ mod tests {
         let has_reply = |number| matches!(kept.fate(3, number), Fate::Answered(_));
         assert!((2..=40).step_by(2).all(has_reply) && has_reply(39));
         assert_eq!(kept.fate(3, 1), Fate::Unknown);
-        let sizes = kept.sessions.values().flat_map(|it| &it.replies).map(size);
+        let sessions = kept.sessions.holdings().values();
+        let sizes = sessions.flat_map(|it| it.replies.items()).map(Reply::bytes);
         assert_eq!(kept.bytes(), sizes.sum());
     }
 }
