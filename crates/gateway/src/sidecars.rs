@@ -80,7 +80,7 @@ impl Keeping<'_> {
             return;
         }
         let bytes_max = self.connections.account.kept_bytes_max();
-        self.sidecars.kept.trim(bytes_max);
+        (self.sidecars.kept).trim(self.connections.account.sessions_bytes_max());
         self.connections.account.kept_bytes = self.sidecars.kept.bytes();
         self.backlog
             .end_entry(store.applied(), bytes_max.min(BACKLOG_BYTES_MAX));

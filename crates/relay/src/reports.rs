@@ -13,7 +13,7 @@ use kv::{Pop, PopId, WaitEvent, WaitId};
 
 use crate::wire::{Event, Report};
 
-/// The most bytes that a node keeps for all relays together.
+/// The most bytes that a node keeps for all relays and sidecars together.
 pub const KEPT_BYTES_MAX: usize = 64 << 20;
 
 /// A lane confirms its reports by an empty batch once they have this size.

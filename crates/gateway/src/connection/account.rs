@@ -130,6 +130,11 @@ impl Account {
         relay::KEPT_BYTES_MAX.min(self.bytes_max / 4)
     }
 
+    /// Returns the part of that limit which relays leave to sessions.
+    pub(crate) fn sessions_bytes_max(&self) -> usize {
+        self.kept_bytes_max().saturating_sub(self.report_bytes)
+    }
+
     /// Returns the count above which the account is short. The rest of the limit holds one more reply of any size.
     #[inline]
     pub(crate) fn short_bytes(&self) -> usize {

@@ -63,7 +63,7 @@ impl Node<'_> {
             .bytes(store.setting(&kv::MAXMEMORY));
         gateway.connections.account.bytes_max = chosen.unwrap_or(room.account_bytes_max());
         // Kept replies must not keep the account short after its limit has fallen.
-        (gateway.sidecars.kept).trim(gateway.connections.account.kept_bytes_max());
+        (gateway.sidecars.kept).trim(gateway.connections.account.sessions_bytes_max());
         gateway.connections.account.kept_bytes = gateway.sidecars.kept.bytes();
         let now_us = gateway.now.mono_us;
         let starved_us =

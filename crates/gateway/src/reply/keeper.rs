@@ -85,7 +85,7 @@ impl<'a, S: Answerer> Keeper<'a, S> {
             if !(is_whole && recorder.out.is_empty()) {
                 let kept = &mut gateway.sidecars.kept;
                 kept.keep(numbered.id, user, is_whole.then_some(&recorder.out));
-                kept.trim(gateway.connections.account.kept_bytes_max());
+                kept.trim(gateway.connections.account.sessions_bytes_max());
             }
             recorder.clear();
         }
