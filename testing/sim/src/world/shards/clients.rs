@@ -1,23 +1,26 @@
-//! The clients of shards. Each has one connection at a time. Those with even numbers are cluster clients: they use
-//! the direct port, remember the owners of slots, and follow `MOVED`. The others are *plain*, and use the relay.
+//! The clients of shards: those of the workload, the applications, and the operator's tools.
+//!
+//! Each has one connection at a time. Those with even numbers are cluster clients: they use the direct port, remember
+//! the owners of slots, and follow `MOVED`. The others are *plain*, and use the relay.
 //!
 //! An *errand* is a pipeline for one slot, whose requests may use others too if the client is plain.
 //! A redirected request has failed, and is sent again as a new operation.
-//! Clients have no timeouts, so a request that hangs is still open at the end of the run.
+//! An errand has no timeout unless it is given one, so a request of the workload that hangs is still open at the end.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use raft::NodeId;
 use resp::{ReplyBuffer, Value, encode_request};
 
+use crate::clients::dice::Dice;
 use crate::clients::{Action, PROPERTY};
 use crate::history::{Delivery, History, Operation, Outcome, Reply};
 use crate::judges::Violation;
 use crate::report::TraceKind;
-use crate::world::shards::Cluster;
 use crate::world::shards::group::Place;
 use crate::world::shards::pauses::check_crossing;
 use crate::world::shards::requests::{Command, Form, Request};
+use crate::world::shards::{Cluster, Event};
 use crate::world::watch::operation_text;
 
 /// The redirections after which a client gives an errand up.
@@ -42,9 +45,12 @@ pub(super) enum Role {
     Subscriber,
     /// Changes a password, and tries the old one. It also sets `maxmemory`.
     Administrator,
+    /// Carries the requests of the operator's tools.
     Operator,
     /// Writes documents, and queries a search index.
     Searcher,
+    /// Carries the pipelines of an application, which judges the replies itself.
+    Application,
 }
 
 #[derive(Debug)]
@@ -60,6 +66,20 @@ pub(super) struct Client {
     hops: u32,
     /// The requests that wait for a connection, or for the replies behind them.
     unsent: Vec<Request>,
+    /// Rises with each errand and each redirection, so that a timeout ends only its own attempt.
+    attempt: u64,
+    answer: Answer,
+}
+
+/// The end of a [`Form::Pipeline`].
+#[derive(Debug, Default)]
+pub(super) enum Answer {
+    /// No connection was made.
+    #[default]
+    Unsent,
+    /// The pipeline has left, but replies are missing.
+    Lost,
+    Replies(Vec<Value>),
 }
 
 #[derive(Debug)]
@@ -73,8 +93,8 @@ pub(super) struct Connection {
     life: u32,
     is_up: bool,
     buffer: ReplyBuffer,
-    /// Each unanswered request, with its operation and its number of replies.
-    open: VecDeque<(Request, usize, usize)>,
+    /// Each unanswered request, with its operation if the history has it, and its number of replies.
+    open: VecDeque<(Request, Option<usize>, usize)>,
     /// The replies to the first of them so far.
     replies: Vec<Value>,
 }
@@ -121,7 +141,7 @@ pub(super) fn is_plain(client: usize) -> bool {
 }
 
 impl Client {
-    pub(super) fn new(role: Role, tag_count: usize) -> Client {
+    fn new(role: Role, tag_count: usize) -> Client {
         Client {
             role,
             connection: None,
@@ -130,6 +150,8 @@ impl Client {
             has_failed: false,
             hops: 0,
             unsent: Vec::new(),
+            attempt: 0,
+            answer: Answer::Unsent,
         }
     }
 
@@ -156,6 +178,11 @@ impl Client {
         let client = |role| Client::new(role, tag_count);
         let searchers = std::iter::repeat_n(Searcher, if has_searchers { 2 } else { 0 });
         roles.into_iter().chain(searchers).map(client).collect()
+    }
+
+    /// Returns the end of its pipeline. Call it once the client is idle.
+    pub(super) fn take_answer(&mut self) -> Answer {
+        std::mem::take(&mut self.answer)
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -190,6 +217,43 @@ impl Client {
 }
 
 impl Cluster {
+    /// Adds a plain client, and returns its number. The numbers that it skips belong to clients that stay idle.
+    pub(super) fn add_client(&mut self, role: Role) -> usize {
+        let (client, tag_count) = (self.clients.len() | 1, self.plan.tags.len());
+        (self.clients).resize_with(client + 1, || Client::new(role, tag_count));
+        client
+    }
+
+    /// Chooses the node for a client's next errand. That is mostly the `known` one, but any after a failure.
+    pub(super) fn route(
+        &self,
+        client: usize,
+        known: Option<Place>,
+        places: &[Place],
+        dice: &mut Dice,
+    ) -> Place {
+        let is_kept = |it: &Place| !self.clients[client].has_failed && places.contains(it);
+        if let Some(place) = known.filter(|it| is_kept(it) && dice.percent(90)) {
+            return place;
+        }
+        // A shard with one node gets as many requests as one with three.
+        let groups = Vec::from_iter(places.chunk_by(|one, other| one.group == other.group));
+        let group = dice.pick(&groups);
+        dice.pick(group)
+    }
+
+    /// Begins an errand that stays out of the history, and ends with an [`Answer`]. Spaces part the words of a command.
+    pub(super) fn begin_pipeline(
+        &mut self,
+        client: usize,
+        place: Place,
+        commands: &[String],
+        timeout_us: u64,
+    ) {
+        self.begin_errand(client, place, None, vec![Request::pipeline(commands)]);
+        self.set_timeout(client, timeout_us);
+    }
+
     /// Begins an errand of an idle client.
     pub(super) fn begin_errand(
         &mut self,
@@ -207,6 +271,7 @@ impl Cluster {
     }
 
     fn go_to(&mut self, client: usize, place: Place) {
+        self.clients[client].attempt += 1;
         let connection = self.clients[client].connection.as_ref();
         if connection.is_some_and(|it| it.place == place && it.is_up) {
             return self.send_requests(client);
@@ -253,6 +318,7 @@ impl Cluster {
             connection,
             unsent,
             role,
+            answer,
             ..
         } = &mut self.clients[client];
         let connection = connection.as_mut().expect("it is connected");
@@ -262,6 +328,11 @@ impl Cluster {
             let wire = request.wire();
             wire.iter()
                 .for_each(|command| encode_request(&mut bytes, command));
+            if request.form == Form::Pipeline {
+                *answer = Answer::Lost;
+                connection.open.push_back((request, None, wire.len()));
+                continue;
+            }
             let history = self.records.of(&request);
             let op = history.invoke(
                 self.now_us,
@@ -272,11 +343,11 @@ impl Cluster {
             if let Form::Watched { at_us } = request.form {
                 self.records.watches.push((op, at_us));
             }
-            connection.open.push_back((request, op, wire.len()));
+            connection.open.push_back((request, Some(op), wire.len()));
         }
         self.carry_out(place, Action::Send { client, bytes });
         if role == Role::Leaver {
-            self.leave_soon(client, process);
+            self.leave_soon(client);
         }
     }
 
@@ -295,12 +366,11 @@ impl Cluster {
     }
 
     fn take_value(&mut self, client: usize, value: Value) {
-        let connection = self.clients[client]
-            .connection
-            .as_mut()
-            .expect("it is connected");
+        let of = &mut self.clients[client];
+        let connection = of.connection.as_mut().expect("it is connected");
         let Some(&(_, _, count)) = connection.open.front() else {
-            let Some([_, Value::Bulk(channel), Value::Bulk(message)]) = value.as_slice() else {
+            let words = value.as_slice().filter(|_| of.role == Role::Subscriber);
+            let Some([_, Value::Bulk(channel), Value::Bulk(message)]) = words else {
                 return self.misanswered(client, &format!("{value:?} unasked"));
             };
             return self.records.others.deliveries.push(Delivery {
@@ -317,7 +387,12 @@ impl Cluster {
             return;
         }
         let (request, op, _) = connection.open.pop_front().expect("it was the first");
-        match request.outcome(std::mem::take(&mut connection.replies)) {
+        let replies = std::mem::take(&mut connection.replies);
+        let Some(op) = op else {
+            of.answer = Answer::Replies(replies);
+            return;
+        };
+        match request.outcome(replies) {
             Ok(outcome) => self.answered(client, request, op, outcome),
             Err(value) => self.misanswered(client, &format!("{value:?} for {:?}", request.form)),
         }
@@ -398,15 +473,28 @@ impl Cluster {
         }
     }
 
-    /// Closes a client's connection, if it is still this one.
-    pub(super) fn leave(&mut self, client: usize, process: u32) {
-        let connection = self.clients[client].connection.as_ref();
-        if let Some(connection) = connection.filter(|it| it.process == process) {
-            let open = connection.open.iter();
-            let abandoned = open.map(|(_, op, _)| (*op, connection.place, connection.life));
-            self.records.abandoned.extend(abandoned);
-            self.disconnected(client);
+    /// Limits the time for a client's present attempt.
+    pub(super) fn set_timeout(&mut self, client: usize, timeout_us: u64) {
+        let attempt = self.clients[client].attempt;
+        (self.queue).push(self.now_us + timeout_us, Event::Timeout { client, attempt });
+    }
+
+    /// Ends an attempt that has no replies yet. A [`Role::Leaver`] leaves even if it has just read them.
+    pub(super) fn time_out(&mut self, client: usize, attempt: u64) {
+        let of = &self.clients[client];
+        if of.attempt == attempt && (of.role == Role::Leaver || !of.is_idle()) {
+            self.leave(client);
         }
+    }
+
+    /// Closes a client's connection without waiting for its replies.
+    pub(super) fn leave(&mut self, client: usize) {
+        if let Some(connection) = &self.clients[client].connection {
+            let open = connection.open.iter().filter_map(|it| it.1);
+            let abandoned = open.map(|op| (op, connection.place, connection.life));
+            self.records.abandoned.extend(abandoned);
+        }
+        self.disconnected(client);
     }
 
     /// Ends a client's errand, because its connection was refused or has broken.
@@ -423,8 +511,10 @@ impl Cluster {
         };
         self.carry_out(connection.place, Action::Disconnect { client });
         for (request, op, _) in connection.open {
-            let outcome = Outcome::Unknown("the connection has ended".to_owned());
-            self.complete(client, &request, op, outcome);
+            if let Some(op) = op {
+                let outcome = Outcome::Unknown("the connection has ended".to_owned());
+                self.complete(client, &request, op, outcome);
+            }
         }
     }
 

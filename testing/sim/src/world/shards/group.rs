@@ -240,7 +240,13 @@ impl Cluster {
                 } => {
                     self.send(Place { group, node }, &address, bytes);
                 }
-                _ if self.clients.is_empty() => self.arrivals.push(outside),
+                Outside::Connected { client }
+                | Outside::Replies { client, .. }
+                | Outside::Disconnected { client }
+                    if client >= self.clients.len() =>
+                {
+                    self.arrivals.push(outside);
+                }
                 Outside::Connected { client } => self.connected(client),
                 Outside::Replies { client, bytes } => self.received(client, &bytes),
                 Outside::Unread { bytes } => self.records.note_unread(&bytes),

@@ -73,7 +73,7 @@ struct Cluster {
     first: usize,
     links: Links,
     clients: Vec<Client>,
-    /// The news for the clients of a deployment, which has none of those above.
+    /// The news for the links of sidecars, whose numbers follow those of the clients.
     arrivals: Vec<Outside>,
     records: Records,
     owners: Owners,
@@ -120,10 +120,10 @@ enum Event {
         tag: usize,
         letter: u8,
     },
-    /// A client closes a connection without waiting for its replies.
-    Leave {
+    /// The time for an attempt of a client is up.
+    Timeout {
         client: usize,
-        process: u32,
+        attempt: u64,
     },
     Nemesis,
     /// The leader of a group fails.
@@ -233,7 +233,7 @@ impl Cluster {
             Event::Act { client } => self.act(client),
             Event::Aim { tag } => self.aim(tag),
             Event::Borrow { tag, letter } => self.borrow(tag, letter),
-            Event::Leave { client, process } => self.leave(client, process),
+            Event::Timeout { client, attempt } => self.time_out(client, attempt),
             Event::Nemesis => self.strike(),
             Event::Strike { group } => self.strike_leader(group),
             Event::Revive { group } => self.revive(group),

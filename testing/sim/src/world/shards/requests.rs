@@ -134,6 +134,8 @@ pub(super) struct Request {
 pub(super) enum Form {
     /// One command, or a transaction of several.
     Plain,
+    /// Separate commands, whose replies the sender reads itself.
+    Pipeline,
     /// A script that runs the commands, and declares the keys of some of the first.
     Script { declared_count: usize },
     /// A `SUNION`, which the history shows as an `SMEMBERS` of each key.
@@ -172,7 +174,6 @@ impl Request {
                 _ => text.push(sign),
             }
         }
-        let command = |line: &str| line.split(' ').map(Vec::from).collect();
         let members = |key| command(&format!("SMEMBERS {key}"));
         let (form, commands) = match text.strip_prefix("SUNION ") {
             Some(keys) => (Form::Union, keys.split(' ').map(members).collect()),
@@ -189,6 +190,16 @@ impl Request {
         }
     }
 
+    pub(super) fn pipeline(commands: &[String]) -> Request {
+        Request {
+            commands: commands.iter().map(|it| command(it)).collect(),
+            form: Form::Pipeline,
+            is_modelled: false,
+            crosses: false,
+            strand: 0,
+        }
+    }
+
     /// Returns the commands that the client sends. Each gets one reply.
     pub(super) fn wire(&self) -> Vec<Command> {
         let transaction = |commands: &[Command]| {
@@ -197,6 +208,7 @@ impl Request {
         };
         match (self.form, &self.commands[..]) {
             (Form::Script { declared_count }, commands) => vec![script(commands, declared_count)],
+            (Form::Pipeline, commands) => commands.to_vec(),
             (Form::Union, reads) => {
                 let keys = reads.iter().map(|it| it[1].clone());
                 vec![[b"SUNION".to_vec()].into_iter().chain(keys).collect()]
@@ -278,6 +290,10 @@ impl Request {
     fn watch_count(&self) -> usize {
         self.commands.iter().filter(|it| it[0] == b"WATCH").count()
     }
+}
+
+fn command(line: &str) -> Command {
+    line.split(' ').map(Vec::from).collect()
 }
 
 fn enlarged(word: &[u8]) -> Vec<u8> {

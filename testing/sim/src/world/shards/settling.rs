@@ -8,7 +8,7 @@ use shards::loans::{PIECE_BYTES_MAX, Stored as _};
 use crate::clients::dice::Dice;
 use crate::judges::Violation;
 use crate::world::shards::Cluster;
-use crate::world::shards::clients::{BORROWER, Client, Role, is_plain};
+use crate::world::shards::clients::{BORROWER, Role};
 use crate::world::shards::group::Place;
 
 const WORKER_COUNT: usize = 4;
@@ -178,9 +178,7 @@ impl Cluster {
     }
 
     fn add_user(&mut self, templates: Vec<String>, dice: &mut Dice) -> User {
-        let client = self.clients.len() + usize::from(!is_plain(self.clients.len()));
-        let tag_count = self.plan.tags.len();
-        (self.clients).resize_with(client + 1, || Client::new(Role::Worker, tag_count));
+        let client = self.add_client(Role::Worker);
         // A removed shard stays listed until the operator stops it, which would end its clients' waits.
         let mut groups = self.listed();
         groups.retain(|it| !self.owners.state(*it).slots().is_empty());

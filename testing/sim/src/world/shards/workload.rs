@@ -119,22 +119,19 @@ impl Cluster {
             let request = self.request("RPUSH @p e%", tag, dice);
             return self.begin_errand(worker, place, Some(tag), vec![request]);
         }
-        if let Some(process) = of.connection.as_ref().map(|it| it.process) {
-            self.leave(catcher, process);
-        }
+        self.leave(catcher);
         let request = self.request("BLPOP @p 1", tag, dice);
         self.begin_errand(catcher, place, Some(tag), vec![request]);
     }
 
     /// Plans the moment at which a client leaves: about a log round after its request.
-    pub(super) fn leave_soon(&mut self, client: usize, process: u32) {
+    pub(super) fn leave_soon(&mut self, client: usize) {
         let (site, latency_us) = (
             Site::new(SiteKind::ClientDelay, client),
             self.plan.latency_us,
         );
         let after_us = self.tape.between(site, latency_us, 6 * latency_us);
-        self.queue
-            .push(self.now_us + after_us, Event::Leave { client, process });
+        self.set_timeout(client, after_us);
     }
 
     fn choose(&mut self, client: usize, tag: usize, dice: &mut Dice) {
@@ -192,7 +189,7 @@ impl Cluster {
                 self.ask_group(client, group, command, dice);
             }
             Role::Searcher => self.search(client, tag, dice),
-            Role::Catcher => {}
+            Role::Catcher | Role::Application => {}
             Role::Operator => {
                 if let Some(next) = self.operate(dice) {
                     // The feed only delays that command, so every run gets a second shard.
@@ -365,13 +362,14 @@ impl Cluster {
         requests: Vec<Request>,
         dice: &mut Dice,
     ) {
-        let listed = self.listed();
-        let of = &self.clients[client];
-        if of.has_failed || !listed.contains(&of.owners[tag].group) || dice.percent(10) {
-            let group = dice.pick(&listed);
-            self.clients[client].owners[tag] = self.node_of(group, dice);
-        }
-        let owner = self.clients[client].owners[tag];
+        let places = Vec::from_iter(self.listed().into_iter().flat_map(|it| self.places_of(it)));
+        let owner = self.route(
+            client,
+            Some(self.clients[client].owners[tag]),
+            &places,
+            dice,
+        );
+        self.clients[client].owners[tag] = owner;
         self.begin_errand(client, owner, Some(tag), requests);
     }
 
@@ -387,9 +385,16 @@ impl Cluster {
     }
 
     pub(super) fn node_of(&self, group: usize, dice: &mut Dice) -> Place {
-        let living = self.groups[group].world.living();
-        let node = living.get(dice.below(living.len().max(1) as u64) as usize);
-        let node = node.copied().unwrap_or(0);
-        Place { group, node }
+        dice.pick(&self.places_of(group))
+    }
+
+    /// Returns the living nodes of a group, or its first node if all are down.
+    fn places_of(&self, group: usize) -> Vec<Place> {
+        let mut nodes = self.groups[group].world.living();
+        nodes.extend(nodes.is_empty().then_some(0));
+        nodes
+            .into_iter()
+            .map(|node| Place { group, node })
+            .collect()
     }
 }

@@ -9,7 +9,7 @@
 //! | file | what |
 //! |---|---|
 //! | `setup` | the options of a run, and the first installation |
-//! | `applications`, `lines` | the clients, and their connections |
+//! | `applications` | the work of the clients, and its judges |
 //! | `sidecars` | sidecars and their own applications, which are all that the profile `sidecars` has |
 //! | `operator` | procedures, and mistakes in them |
 //! | `tools`, `terminal` | the tools, and the console that they run on |
@@ -20,7 +20,6 @@
 
 mod applications;
 mod drills;
-mod lines;
 mod operator;
 mod outages;
 mod setup;
@@ -34,7 +33,6 @@ use buggify::Point;
 use replica::Replica;
 
 use self::applications::Applications;
-use self::lines::Lines;
 use self::operator::Operator;
 use self::outages::Outages;
 use self::setup::Setup;
@@ -62,7 +60,6 @@ type Region = &'static str;
 struct Deployment<'a> {
     cluster: Cluster,
     setup: Setup,
-    lines: Lines,
     applications: Applications,
     sidecars: Sidecars,
     operator: Operator,
@@ -79,12 +76,12 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
     let points = plan.active_points();
     let mut cluster = None;
     let (outcome, decisions) = armed(options, &points, |silence| {
+        let mut new = Cluster::new(options, plan, tape, Vec::new());
         let mut deployment = Deployment {
-            cluster: Cluster::new(options, plan, tape, Vec::new()),
-            applications: Applications::new(&setup),
+            applications: Applications::new(&setup, &mut new),
+            cluster: new,
             operator: Operator::new(&setup),
             setup,
-            lines: Lines::default(),
             sidecars: Sidecars::default(),
             outages: Outages::default(),
             watch: Watch::default(),
@@ -119,7 +116,6 @@ impl Deployment<'_> {
             self.send_for_sidecars();
             self.cluster.run_until(self.now_us() + POLL_US);
             self.run_sidecars();
-            self.lines.poll(&mut self.cluster);
             self.watch();
             self.run_applications();
         }

@@ -10,8 +10,8 @@ use procedures::outcome::Failure;
 use resp::Value;
 
 use super::applications::error_text;
-use super::lines::Answer;
 use super::{Deployment, Place};
+use crate::world::shards::clients::{Answer, Role, is_plain};
 
 /// The beginning of the error of a tool that the operator has ended.
 pub(super) const INTERRUPTED: &str = "interrupted";
@@ -75,22 +75,21 @@ impl Deployment<'_> {
     }
 
     fn ask_all(&mut self, places: &[Place], command: &str, timeout_us: u64) -> Vec<Answer> {
-        let first = self.applications.line_count();
-        let numbers = first..first + places.len();
-        for (number, &place) in numbers.clone().zip(places) {
+        let is_own = |it: &usize| is_plain(*it) && self.cluster.clients[*it].role == Role::Operator;
+        let mut clients = Vec::from_iter((0..self.cluster.clients.len()).filter(is_own));
+        clients.resize_with(places.len(), || self.cluster.add_client(Role::Operator));
+        for (&client, &place) in clients.iter().zip(places) {
             self.note_request(place, command);
-            self.lines
-                .send(&mut self.cluster, number, place, &[command.to_owned()]);
+            (self.cluster).begin_pipeline(client, place, &[command.to_owned()], timeout_us);
         }
         self.wait_for(timeout_us, |it| {
-            numbers.clone().all(|number| it.lines.has_ended(number))
+            clients.iter().all(|at| it.cluster.clients[*at].is_idle())
         });
-        let take = |number| {
-            let answer = self.lines.take(&mut self.cluster, number);
-            self.lines.close(&mut self.cluster, number);
-            answer
+        let take = |client| {
+            self.cluster.leave(client);
+            self.cluster.clients[client].take_answer()
         };
-        numbers.map(take).collect()
+        clients.into_iter().map(take).collect()
     }
 }
 

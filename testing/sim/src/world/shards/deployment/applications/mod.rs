@@ -1,4 +1,4 @@
-//! The clients of a deployment. Each sends one pipeline at a time to a node of its region, and judges the replies.
+//! The applications of a deployment. Each sends one pipeline at a time to a node of its region, and judges the replies.
 
 mod feed;
 mod queue;
@@ -9,7 +9,6 @@ use resp::Value;
 use self::feed::FeedReader;
 use self::queue::Queue;
 use self::records::Records;
-use super::lines::Answer;
 use super::setup::Setup;
 use super::{Deployment, Place, Region};
 use crate::clients::dice::Dice;
@@ -18,6 +17,8 @@ use crate::judges::Violation;
 use crate::judges::promises::Losses;
 use crate::report::TraceKind;
 use crate::tape::{Site, SiteKind};
+use crate::world::shards::Cluster;
+use crate::world::shards::clients::{Answer, Role};
 
 /// The commands that the applications need before they start.
 pub(super) const DEFINITIONS: [(Feature, &str); 3] = [
@@ -84,11 +85,13 @@ pub(super) struct Applications {
     pub(super) stage: Stage,
     /// The region to which the operator sends the clients.
     pub(super) region: Region,
-    clients: Vec<Client>,
+    instances: Vec<Instance>,
 }
 
-struct Client {
+/// A running application.
+struct Instance {
     application: Box<dyn Application>,
+    client: usize,
     gap_us: u64,
     next_us: u64,
     open: Option<Pipeline>,
@@ -103,7 +106,7 @@ struct Pipeline {
 }
 
 impl Applications {
-    pub(super) fn new(setup: &Setup) -> Applications {
+    pub(super) fn new(setup: &Setup, cluster: &mut Cluster) -> Applications {
         let mut all: Vec<(Box<dyn Application>, u64)> = vec![
             (Box::new(Records::of_all_types(setup, "a")), 100_000),
             (Box::new(Records::of_all_types(setup, "b")), 300_000),
@@ -116,8 +119,9 @@ impl Applications {
         if setup.has_only_sidecars {
             all.clear();
         }
-        let client = |(application, gap_us)| Client {
+        let instance = |(application, gap_us)| Instance {
             application,
+            client: cluster.add_client(Role::Application),
             gap_us,
             next_us: 0,
             open: None,
@@ -130,35 +134,28 @@ impl Applications {
             } else {
                 ""
             },
-            clients: all.into_iter().map(client).collect(),
+            instances: all.into_iter().map(instance).collect(),
         }
     }
 
     /// Describes the work of the present stage that is not done yet.
     pub(super) fn missing(&self) -> Option<String> {
-        self.clients.iter().find_map(|it| {
+        self.instances.iter().find_map(|it| {
             let work = it.application.missing(self.stage)?;
             Some(format!("{work}; the last error was: {}", it.last_error))
         })
-    }
-
-    /// Returns the first line that no application uses.
-    pub(super) fn line_count(&self) -> usize {
-        self.clients.len()
     }
 }
 
 impl Deployment<'_> {
     pub(super) fn run_applications(&mut self) {
-        for number in 0..self.applications.clients.len() {
-            let (now_us, client) = (self.now_us(), &mut self.applications.clients[number]);
-            let has_ended = |it: &mut Pipeline| {
-                self.lines.has_ended(number) || now_us > it.scene.sent_us + TIMEOUT_US
-            };
-            if let Some(pipeline) = client.open.take_if(has_ended) {
+        for number in 0..self.applications.instances.len() {
+            let instance = &mut self.applications.instances[number];
+            let is_idle = self.cluster.clients[instance.client].is_idle();
+            if let Some(pipeline) = instance.open.take_if(|_| is_idle) {
                 self.end_pipeline(number, &pipeline);
-            } else if client.open.is_none()
-                && client.next_us <= now_us
+            } else if is_idle
+                && instance.next_us <= self.cluster.now_us
                 && self.applications.stage != Stage::Stopped
             {
                 self.begin_pipeline(number);
@@ -178,28 +175,29 @@ impl Deployment<'_> {
             .below(Site::new(SiteKind::ClientChoice, number), u64::MAX);
         let mut dice = Dice::new(choice ^ scene.sent_us);
         let places = self.machines_in(self.applications.region);
-        let kept = self
-            .lines
-            .place(number)
-            .filter(|it| places.contains(it) && dice.percent(90));
-        let client = &mut self.applications.clients[number];
-        let gap_us = client.gap_us / if scene.stage == Stage::Working { 1 } else { 4 };
-        client.next_us = scene.sent_us + dice.below(2 * gap_us);
+        let instance = &mut self.applications.instances[number];
+        let gap_us = instance.gap_us / if scene.stage == Stage::Working { 1 } else { 4 };
+        instance.next_us = scene.sent_us + dice.below(2 * gap_us);
         if places.is_empty() || (choice == 0 && scene.stage == Stage::Working) {
             return;
         }
-        let mut commands = client.application.request(&scene, &mut dice);
+        let mut commands = instance.application.request(&scene, &mut dice);
         if commands.is_empty() {
             return;
         }
-        let place = kept.unwrap_or_else(|| dice.pick(&places));
-        let logs_in = self.setup.features.has(Feature::Users) && kept.is_none();
+        let (cluster, client) = (&mut self.cluster, instance.client);
+        let known = cluster.clients[client]
+            .connection
+            .as_ref()
+            .map(|it| it.place);
+        let place = cluster.route(client, known, &places, &mut dice);
+        let logs_in = self.setup.features.has(Feature::Users) && known != Some(place);
         if logs_in {
             commands.splice(..0, LOGIN.map(String::from));
         }
-        self.lines.send(&mut self.cluster, number, place, &commands);
-        self.cluster.report.operations += 1;
-        client.open = Some(Pipeline {
+        cluster.begin_pipeline(client, place, &commands, TIMEOUT_US);
+        cluster.report.operations += 1;
+        instance.open = Some(Pipeline {
             place,
             scene,
             commands,
@@ -208,13 +206,14 @@ impl Deployment<'_> {
     }
 
     fn end_pipeline(&mut self, number: usize, pipeline: &Pipeline) {
-        let mut replies = match self.lines.take(&mut self.cluster, number) {
+        let client = self.applications.instances[number].client;
+        let mut replies = match self.cluster.clients[client].take_answer() {
             Answer::Unsent => return,
             Answer::Lost => None,
             Answer::Replies(replies) => Some(replies),
         };
         self.cluster.show(|| TraceKind::Client {
-            client: number,
+            client,
             node: pipeline.place.lane(),
             text: pipeline.text(replies.as_deref()),
         });
@@ -231,8 +230,8 @@ impl Deployment<'_> {
         }
         match error.or_else(|| replies.iter().flatten().find_map(error_text)) {
             Some(error) => {
-                self.applications.clients[number].last_error = error;
-                self.lines.close(&mut self.cluster, number);
+                self.applications.instances[number].last_error = error;
+                self.cluster.close(client);
             }
             None => self.note_service(
                 pipeline.place,
@@ -243,7 +242,7 @@ impl Deployment<'_> {
             losses: self.watch.losses,
             ..pipeline.scene
         };
-        match self.applications.clients[number]
+        match self.applications.instances[number]
             .application
             .hear(&scene, replies.as_deref())
         {
