@@ -6,11 +6,14 @@ use vfs::Crash;
 use crate::report::FaultClass;
 use crate::world::World;
 use crate::world::node::{Clock, Down};
-use crate::world::shards::Cluster;
 use crate::world::shards::group::Stage;
+use crate::world::shards::{Cluster, Event};
 
 /// The largest step of one [`FaultClass::ClockJump`].
 const JUMP_MS_MAX: u64 = 3_600_000;
+
+/// The longest time for which a removed shard runs on.
+const LINGER_US: u64 = 5_000_000;
 
 pub(super) const OF_CLOCKS: [FaultClass; 3] = [
     FaultClass::ClockDrift,
@@ -57,17 +60,44 @@ impl World {
             }
         }
     }
+
+    /// Returns true if no node can still have an element to put back. An operator stops a removed shard a
+    /// little later than that.
+    fn has_settled_pops(&self) -> bool {
+        self.nodes.iter().enumerate().all(|(node, place)| {
+            let connections = self.connections.iter();
+            let count = connections
+                .filter(|it| it.node == node && it.session.is_some())
+                .count();
+            place
+                .process
+                .as_ref()
+                .map(|it| it.replica.metrics())
+                .is_none_or(|it| {
+                    it.clients == count as u64
+                        && it.batches_unapplied + it.relay_batches_unanswered == 0
+                })
+        })
+    }
 }
 
 impl Cluster {
-    /// Lets lasting faults strike the shards that have opened. After the healing, stops removed nodes.
+    /// Stops the shards that have retired. After the healing, also stops removed nodes.
     pub(super) fn tend_groups(&mut self) {
+        (self.queue).push(self.now_us + self.plan.operator_gap_us, Event::Tend);
         for group in self.listed() {
-            if let Some(shard) = &mut self.groups[group].world.swarm.shard {
-                shard.has_opened |= self.owners.state(group).standing() == Standing::Open;
-            }
             if self.is_healing {
                 self.with_world(group, World::give_up_removed);
+            }
+            let state = self.owners.state(group);
+            let has_retired =
+                state.standing() == Standing::Retired && state.late_notice_count() == 0;
+            if has_retired && !self.is_in_roster(group) {
+                let removed = &mut self.groups[group];
+                let done_us = *removed.done_us.get_or_insert(self.now_us);
+                if removed.world.has_settled_pops() || self.now_us >= done_us + LINGER_US {
+                    self.stop_group(group, "its shard was removed");
+                }
             }
         }
     }

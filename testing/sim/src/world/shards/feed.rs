@@ -3,25 +3,19 @@
 use shards::feeds::Stored;
 
 use crate::clients::dice::Dice;
-use crate::history::{Outcome, Reply};
-use crate::judges::shards::feed::{self, NAME, OPTIONS};
+use crate::judges::shards::feed;
 use crate::world::shards::Cluster;
 
 impl Cluster {
-    /// Returns the command that creates the feed, if that is the operator's next. Also returns its group.
-    pub(super) fn create_feed(&self, dice: &mut Dice) -> Option<(usize, String)> {
-        let due_us = self.plan.feed_us.filter(|_| !self.is_healing)?;
-        let is_due = match self.owners.state(self.first).is_sharded() {
+    /// Returns true if the operator's next step creates the feed.
+    pub(super) fn is_feed_due(&self, dice: &mut Dice) -> bool {
+        let is_missing = self.feed_created_us.is_none() && !self.is_healing;
+        let is_due = |due_us| match self.owners.state(self.first).is_sharded() {
             // The command fails without the first shard, so the operator needs turns for its replacement.
             true => self.now_us >= due_us && dice.percent(50),
             false => due_us == 0,
         };
-        (is_due && self.feed_created_us().is_none()).then(|| {
-            (
-                dice.pick(&self.listed()),
-                format!("QUORATE FEED CREATE {NAME} {OPTIONS}"),
-            )
-        })
+        is_missing && self.plan.feed_us.is_some_and(is_due)
     }
 
     /// Describes an outbox that has entries.
@@ -39,8 +33,10 @@ impl Cluster {
 
     /// Compares the feed with the cluster. Call it when no entry is missing.
     pub(super) fn judge_feed(&mut self) {
-        let created_us = self.feed_created_us();
-        let Some(created_us) = created_us.filter(|_| self.report.failure.is_none()) else {
+        let Some(created_us) = self
+            .feed_created_us
+            .filter(|_| self.report.failure.is_none())
+        else {
             return;
         };
         let store_of = |slot| {
@@ -56,14 +52,5 @@ impl Cluster {
             Ok(count) => self.report.shards.fed += count as u64,
             Err(violation) => self.fail(violation),
         }
-    }
-
-    fn feed_created_us(&self) -> Option<u64> {
-        let created = Outcome::Done(vec![Reply::Text(b"OK".into())]);
-        let mut operations = self.records.others.operations.iter();
-        let is_feed = |command: &[Vec<u8>]| command.get(1).is_some_and(|it| it == b"FEED");
-        operations
-            .find(|it| is_feed(&it.commands[0]) && it.outcome == created)?
-            .completed_us
     }
 }

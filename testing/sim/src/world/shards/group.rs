@@ -298,6 +298,13 @@ impl Cluster {
             .collect()
     }
 
+    /// Returns true if the first shard's roster has the address of one of a group's nodes.
+    pub(super) fn is_in_roster(&self, group: usize) -> bool {
+        let shards = self.owners.state(self.first).roster().shards();
+        let mut members = shards.flat_map(|(_, it)| &it.contact.members);
+        members.any(|it| Place::of(&it.peer_address).is_some_and(|it| it.group == group))
+    }
+
     /// Describes a group that still runs, and its nodes.
     pub(super) fn describe(&self, group: usize) -> Vec<String> {
         let Group { world, stage, .. } = &self.groups[group];

@@ -1,12 +1,12 @@
 //! A cluster of shards: several [`World`]s on one virtual time.
 //!
 //! Each world is one *group*, and keeps its own network, disks, nemesis and judges. The cluster adds what lies
-//! between and above them. An operator adds and removes shards all the time, so slots never rest.
+//! between and above them. A [`deployment`] drives every run, and its operator adds and removes the shards.
 //!
 //! | file | what |
 //! |---|---|
 //! | `phases` | healing, what must follow, and the judges of the history |
-//! | `nemesis`, `operator`, `replacement` | faults of whole shards, moves and loans; shards that come, go and are lost |
+//! | `nemesis`, `replacement` | faults of whole shards, moves and loans; shards that are lost |
 //! | `faults` | the faults of a single cluster in a shard |
 //! | `workload`, `requests`, `clients` | what clients do, send and hear |
 //! | `loans` | requests on several slots, the acts that follow the steps of loans, and their end |
@@ -16,7 +16,7 @@
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
 //! | `slowness` | large values on links that stay narrow |
-//! | `deployment` | the profiles `all` and `sidecars`, which have their own clients and operator |
+//! | `deployment` | the course of a run, the operator, and the applications of the profiles `all` and `sidecars` |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
 //! | `plan` | the options of a run |
@@ -30,7 +30,6 @@ mod links;
 mod loans;
 mod memory;
 mod nemesis;
-mod operator;
 mod pauses;
 mod phases;
 mod plan;
@@ -45,19 +44,22 @@ mod workload;
 use crate::clients::dice::Dice;
 use crate::judges::Violation;
 use crate::judges::shards::{NODES_PER_GROUP, Owners};
-use crate::profile::Profile;
 use crate::report::{Failure, FaultClass, RunOptions, RunReport, TraceEvent, TraceKind};
 use crate::tape::{Site, SiteKind, Tape};
+use crate::world::Decisions;
 use crate::world::queue::Queue;
-use crate::world::{Decisions, armed, tape_of};
 
 use self::clients::{Client, Records};
 use self::group::{Group, Place};
 use self::links::Links;
 use self::plan::Plan;
 
+pub(super) use self::deployment::run;
 pub(super) use self::group::{Outside, ShardOptions};
 pub(super) use self::plan::all_hold;
+
+/// The most groups that a run starts one by one. A trace has room for their nodes.
+const GROUPS_MAX: usize = 20;
 
 /// The whole state of a run with shards.
 struct Cluster {
@@ -80,8 +82,8 @@ struct Cluster {
     /// True once a log may have two branches, which `owners` cannot follow.
     has_branches: bool,
     report: RunReport,
-    /// The number of shards that the operator works towards, in a run with many.
-    wanted_count: Option<usize>,
+    /// The time at which the operator heard that the feed exists.
+    feed_created_us: Option<u64>,
     /// The time at which a shard was lost.
     lost_us: Option<u64>,
     /// The last time at which a shard or a node had a `maxmemory`.
@@ -126,6 +128,8 @@ enum Event {
         attempt: u64,
     },
     Nemesis,
+    /// The machines of removed members and shards may be stopped.
+    Tend,
     /// The leader of a group fails.
     Strike {
         group: usize,
@@ -136,40 +140,11 @@ enum Event {
     },
 }
 
-pub(super) fn run(options: &RunOptions) -> RunReport {
-    if options.profile.is_deployment() {
-        return deployment::run(options);
-    }
-    let mut tape = tape_of(options);
-    let mut plan = Plan::draw(options.profile, &mut tape);
-    if options.profile == Profile::ManyShards {
-        plan.fit_many_shards();
-    } else if options.profile == Profile::SlowShards {
-        plan.fit_slowness();
-    }
-    let points = plan.active_points();
-    let clients = Client::all(plan.tags.len(), plan.has_searchers);
-    let mut cluster = Cluster::new(options, plan, tape, clients);
-    let (outcome, decisions) = armed(options, &points, |silence| {
-        if options.profile == Profile::SlowShards {
-            return cluster.live_slowly();
-        }
-        cluster.live();
-        // Only whole leases let all keys of a large operation meet for certain.
-        silence(&[buggify::Point::LoanEndsEarly]);
-        cluster.end_safely();
-    });
-    if let Err(violation) = outcome {
-        cluster.fail(violation);
-    }
-    cluster.finish(decisions)
-}
-
 impl Cluster {
-    fn new(options: &RunOptions, plan: Plan, tape: Tape, clients: Vec<Client>) -> Cluster {
+    fn new(options: &RunOptions, plan: Plan, tape: Tape) -> Cluster {
         Cluster {
             options: options.clone(),
-            clients,
+            clients: Vec::new(),
             arrivals: Vec::new(),
             has_branches: false,
             plan,
@@ -183,7 +158,7 @@ impl Cluster {
             records: Records::default(),
             owners: Owners::default(),
             report: RunReport::default(),
-            wanted_count: None,
+            feed_created_us: None,
             lost_us: None,
             limited_us: None,
             is_healing: false,
@@ -191,15 +166,14 @@ impl Cluster {
         }
     }
 
-    fn live(&mut self) {
+    /// Starts the first shard, the faults, and the clients of the workload.
+    fn begin_workload(&mut self) {
+        self.clients = Client::all(self.plan.tags.len(), self.plan.has_searchers);
         self.start_group(None);
         self.queue.push(0, Event::Nemesis);
+        self.queue.push(0, Event::Tend);
         for client in 0..self.clients.len() {
             self.queue.push(0, Event::Act { client });
-        }
-        match self.options.profile {
-            Profile::ManyShards => self.grow_and_shrink(),
-            _ => self.run_until(self.options.duration_us),
         }
     }
 
@@ -235,6 +209,7 @@ impl Cluster {
             Event::Borrow { tag, letter } => self.borrow(tag, letter),
             Event::Timeout { client, attempt } => self.time_out(client, attempt),
             Event::Nemesis => self.strike(),
+            Event::Tend => self.tend_groups(),
             Event::Strike { group } => self.strike_leader(group),
             Event::Revive { group } => self.revive(group),
         }

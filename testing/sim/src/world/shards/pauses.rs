@@ -107,8 +107,6 @@ impl Cluster {
     /// Checks an operation that a node of the group `near` has relayed and answered.
     pub(super) fn check_pause(&self, near: usize, operation: &Operation) -> Result<(), Violation> {
         match &operation.outcome {
-            // No relay takes the operator's commands.
-            _ if operation.commands[0][0] == b"QUORATE" => Ok(()),
             Outcome::Unknown(error) | Outcome::Failed(error) => {
                 pauses::check(error, &self.causes(near, operation.invoked_us, error))
             }

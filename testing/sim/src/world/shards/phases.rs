@@ -31,36 +31,9 @@ const LAST_READS: &[&str] = &[
     "ZRANGE @Z 0 -1 WITHSCORES", "LRANGE @q 0 -1", "LRANGE @p 0 -1", "LRANGE @j 0 -1", "LRANGE @k 0 -1",
 ];
 
-/// The numbers of shards at which a run with many must come to rest.
-const MANY_COUNTS: [usize; 2] = [100, 40];
-
 impl Cluster {
-    /// The safety phase of a run with many shards.
-    pub(super) fn grow_and_shrink(&mut self) {
-        let active_count = |cluster: &Cluster| {
-            let shards = cluster.owners.state(cluster.first).roster().shards();
-            shards.filter(|(_, it)| it.status == Status::Active).count()
-        };
-        for count in MANY_COUNTS {
-            while self.groups.len() < count {
-                self.start_group(None);
-            }
-            self.wanted_count = Some(count);
-            while self.report.failure.is_none() && active_count(self) != count {
-                let before = active_count(self);
-                self.demand(|it| (active_count(it) == before).then(|| "the operator".to_owned()));
-            }
-            self.demand(Cluster::missing_rest);
-            self.phase(&format!("{count} shards rest"));
-        }
-    }
-
-    /// Everything after the safety phase.
-    pub(super) fn end_safely(&mut self) {
-        self.heal();
-        let healed_us = self.now_us;
-        self.lift_limit(healed_us);
-        self.demand(Cluster::missing_rest);
+    /// Makes the last demands and judges the history. Call it once the operator has finished.
+    pub(super) fn end_safely(&mut self, healed_us: u64) {
         self.release_consumers();
         self.demand(Cluster::missing_answers);
         self.demand(Cluster::missing_messages);
@@ -96,7 +69,7 @@ impl Cluster {
         }
     }
 
-    fn heal(&mut self) {
+    pub(super) fn heal(&mut self) {
         if self.report.failure.is_some() {
             return;
         }
@@ -114,13 +87,10 @@ impl Cluster {
                 }),
             }
         }
-        // Wrong clocks may stop new moves, but they may keep no slot down.
-        self.demand(Cluster::missing_owner);
-        self.outwait_clocks();
     }
 
     /// Describes the slots that no shard serves.
-    fn missing_owner(&self) -> Option<String> {
+    pub(super) fn missing_owner(&self) -> Option<String> {
         let listed = self.listed().into_iter();
         let served_count: u16 = listed.map(|it| self.owners.served(it).count()).sum();
         let is_sharded = self.owners.state(self.first).is_sharded();

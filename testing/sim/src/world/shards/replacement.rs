@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use group::{LoadedSnapshot, SnapshotLoader};
 use raft::LogIndex;
-use shards::{ShardId, Status};
+use shards::{ShardId, Standing, Status};
 use snapshot::{Directory, Meta, SnapshotError, Writer};
 use vfs::MemVfs;
 
@@ -16,9 +16,8 @@ use crate::judges::shards::Owners;
 use crate::report::FaultClass;
 use crate::world::World;
 use crate::world::node::{CLUSTER, DATA_DIR, GROUP};
-use crate::world::shards::Cluster;
 use crate::world::shards::group::Stage;
-use crate::world::shards::operator::GROUPS_MAX;
+use crate::world::shards::{Cluster, GROUPS_MAX};
 
 impl Cluster {
     /// Stops a shard for good, and starts an empty or a restored group.
@@ -27,9 +26,7 @@ impl Cluster {
             return;
         };
         self.struck(class, || format!("shard {number}, group {group}"));
-        self.stop_group(group, "its shard is lost");
-        self.owners.lose(group);
-        self.lost_us = Some(self.now_us);
+        self.stop_lost(group);
         let ledger = self.groups[group].world.shadow.ledger();
         let restored = (class == FaultClass::ShardRestored).then(|| {
             let age_max = dice.pick(&[1, 10, 100, 1_000]).min(ledger.last().0);
@@ -41,6 +38,17 @@ impl Cluster {
             }
         });
         let heir = self.start_group(restored);
+        self.name_heir(heir, number);
+    }
+
+    pub(super) fn stop_lost(&mut self, group: usize) {
+        self.stop_group(group, "its shard is lost");
+        self.owners.lose(group);
+        self.lost_us = Some(self.now_us);
+    }
+
+    /// Notes that a group is meant to take the place of a lost shard.
+    pub(super) fn name_heir(&mut self, heir: usize, number: ShardId) {
         self.groups[heir].stage = Stage::Joining(Some(number));
         if number == ShardId::FIRST {
             self.first = heir;
@@ -65,6 +73,16 @@ impl Cluster {
         let can_replace = group != self.first || (has_deputy && !is_adding);
         active(group)
             .filter(|_| can_replace && !self.has_lost_shard() && self.groups.len() < GROUPS_MAX)
+    }
+
+    /// Returns true if a group can enrol a new first shard. Without the users, it takes no such command.
+    pub(super) fn is_deputy(&self, group: usize) -> bool {
+        let state = self.owners.state(group);
+        let has_users = self.owners.store(group).state().common_version() > 0;
+        group != self.first
+            && state.standing() == Standing::Open
+            && !state.is_drained()
+            && has_users
     }
 
     pub(super) fn has_lost_shard(&self) -> bool {

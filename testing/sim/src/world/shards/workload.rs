@@ -28,7 +28,6 @@ impl Cluster {
     pub(super) fn act(&mut self, client: usize) {
         let role = self.clients[client].role;
         let mean_us = match role {
-            Role::Operator => self.plan.operator_gap_us,
             Role::Worker | Role::Borrower | Role::Searcher => self.plan.client_gap_us,
             Role::Administrator if self.plan.policy.is_none() => 8 * self.plan.client_gap_us,
             _ => 3 * self.plan.client_gap_us,
@@ -37,14 +36,11 @@ impl Cluster {
             + self
                 .tape
                 .below(Site::new(SiteKind::ClientGap, client), mean_us);
-        if self.is_healing && role != Role::Operator {
+        if self.is_healing {
             return;
         }
         self.queue.push(self.now_us + gap_us, Event::Act { client });
-        // The operator must finish its work even in a run whose choices were left out.
         let dice = self.dice(SiteKind::ClientChoice, client);
-        let dice =
-            dice.or((role == Role::Operator && self.is_healing).then(|| Dice::new(self.now_us)));
         if let Some(mut dice) = dice.filter(|_| self.clients[client].is_idle()) {
             let tag = dice.below(self.plan.tags.len() as u64) as usize;
             self.choose(client, tag, &mut dice);
@@ -189,14 +185,7 @@ impl Cluster {
                 self.ask_group(client, group, command, dice);
             }
             Role::Searcher => self.search(client, tag, dice),
-            Role::Catcher | Role::Application => {}
-            Role::Operator => {
-                if let Some(next) = self.operate(dice) {
-                    // The feed only delays that command, so every run gets a second shard.
-                    let (group, command) = self.create_feed(dice).unwrap_or(next);
-                    self.ask_group(client, group, &command, dice);
-                }
-            }
+            Role::Catcher | Role::Operator | Role::Application => {}
         }
     }
 

@@ -1,6 +1,6 @@
-//! The profile `all`: a cluster as people run it, with applications and an operator.
+//! A cluster as people run it, with clients and an operator who runs the tools' own code. The profile selects its options.
 //!
-//! The seed draws each [`Feature`] and each fault independently. The operator runs the tools' own code, and makes
+//! In the profile `all`, the seed draws each [`Feature`] and each fault independently, and the operator makes
 //! mistakes. When the faults have ended, the advice of the status and the tools must lead back to full service.
 //!
 //! The judges of single steps and entries follow each shard until a failover seals one of its nodes. The judges of
@@ -12,6 +12,7 @@
 //! | `applications` | the work of the clients, and its judges |
 //! | `sidecars` | sidecars and their own applications, which are all that the profile `sidecars` has |
 //! | `operator` | procedures, and mistakes in them |
+//! | `resharding` | the profiles `shards` and `many-shards`, in which slots never rest |
 //! | `tools`, `terminal` | the tools, and the console that they run on |
 //! | `outages` | faults that last until somebody mends them |
 //! | `watch` | facts for the judges, and the features that are at work |
@@ -22,6 +23,7 @@ mod applications;
 mod drills;
 mod operator;
 mod outages;
+mod resharding;
 mod setup;
 mod sidecars;
 mod terminal;
@@ -70,13 +72,13 @@ struct Deployment<'a> {
     silence: &'a dyn Fn(&[Point]),
 }
 
-pub(super) fn run(options: &RunOptions) -> RunReport {
+pub(in crate::world) fn run(options: &RunOptions) -> RunReport {
     let mut tape = tape_of(options);
     let (setup, plan) = Setup::draw(options.profile, &mut tape);
     let points = plan.active_points();
     let mut cluster = None;
     let (outcome, decisions) = armed(options, &points, |silence| {
-        let mut new = Cluster::new(options, plan, tape, Vec::new());
+        let mut new = Cluster::new(options, plan, tape);
         let mut deployment = Deployment {
             applications: Applications::new(&setup, &mut new),
             cluster: new,
@@ -100,6 +102,14 @@ pub(super) fn run(options: &RunOptions) -> RunReport {
 
 impl Deployment<'_> {
     fn live(&mut self) {
+        match self.cluster.options.profile {
+            Profile::SlowShards => self.cluster.live_slowly(),
+            Profile::Shards | Profile::ManyShards => self.live_in_motion(),
+            _ => self.live_with_applications(),
+        }
+    }
+
+    fn live_with_applications(&mut self) {
         self.install();
         self.resume_faults();
         if self.cluster.options.profile == Profile::Sidecars {

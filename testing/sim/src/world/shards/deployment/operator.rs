@@ -205,10 +205,7 @@ impl Deployment<'_> {
     /// Starts an empty group for the place of a lost shard.
     pub(super) fn start_heir(&mut self, number: ShardId) -> usize {
         let heir = self.start_group();
-        self.cluster.groups[heir].stage = Stage::Joining(Some(number));
-        if number == ShardId::FIRST {
-            self.cluster.first = heir;
-        }
+        self.cluster.name_heir(heir, number);
         heir
     }
 

@@ -187,9 +187,7 @@ impl Deployment<'_> {
         }
         self.phase(&format!("loses shard {number}"));
         self.cluster.report.faults.add(FaultClass::ShardLost);
-        self.cluster.stop_group(group, "its shard is lost");
-        self.cluster.owners.lose(group);
-        self.cluster.lost_us = Some(self.now_us());
+        self.cluster.stop_lost(group);
         Some(number)
     }
 

@@ -31,6 +31,8 @@ pub(super) const FOUNDING_US: u64 = 2_000_000;
 pub(super) struct Setup {
     pub(super) features: Features,
     pub(super) has_only_sidecars: bool,
+    /// True if the operator only changes the shards, and waits for nothing. The workload then replaces the applications.
+    pub(super) is_hurried: bool,
     /// True if a sidecar will sleep until its sessions have expired.
     pub(super) has_long_sleep: bool,
     pub(super) shard_count: usize,
@@ -48,9 +50,11 @@ pub(super) struct Setup {
 impl Setup {
     pub(super) fn draw(profile: Profile, tape: &mut Tape) -> (Setup, Plan) {
         let has_only_sidecars = profile == Profile::Sidecars;
-        let features = match has_only_sidecars {
-            true => Features::draw_for_sidecars(tape),
-            false => Features::draw(tape),
+        let features = match profile {
+            Profile::All => Features::draw(tape),
+            Profile::Sidecars => Features::draw_for_sidecars(tape),
+            // The plan has the features of the workload.
+            _ => Features::default(),
         };
         let mut plan = Plan::draw(profile, tape);
         let mut site = OPTIONS_SITE;
@@ -66,6 +70,7 @@ impl Setup {
         let mut setup = Setup {
             features,
             has_only_sidecars,
+            is_hurried: !profile.is_deployment(),
             has_long_sleep: false,
             unready_client_timeout_ms: 0,
             shard_count: pick(if features.has(Feature::Shards) {
@@ -108,9 +113,16 @@ impl Setup {
             setup.memory_bytes = SPARE_BYTES;
             setup.snapshot_log_bytes = pick(&[4 << 20, 4 << 20, 15_000]);
         }
-        plan.archive = features.has(Feature::Archive).then_some(archive);
-        plan.spills = features.has(Feature::Spilling);
-        plan.fit_deployment();
+        match profile {
+            Profile::Shards => {}
+            Profile::ManyShards => plan.fit_many_shards(),
+            Profile::SlowShards => plan.fit_slowness(),
+            _ => {
+                plan.archive = features.has(Feature::Archive).then_some(archive);
+                plan.spills = features.has(Feature::Spilling);
+                plan.fit_deployment();
+            }
+        }
         (setup, plan)
     }
 
@@ -216,7 +228,6 @@ impl Deployment<'_> {
             swarm.level = level;
         });
         self.cluster.groups[group].world.is_healing = self.cluster.is_healing;
-        self.watch.add_group();
         self.apply_outages();
         group
     }

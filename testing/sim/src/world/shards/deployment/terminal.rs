@@ -22,6 +22,9 @@ const PATIENCE_US: u64 = 40_000_000;
 /// The same while faults strike.
 const SHORT_PATIENCE_US: u64 = 12_000_000;
 
+/// The same for an operator who hurries. A tool would otherwise ask a lost shard until the run has ended.
+const HURRIED_PATIENCE_US: u64 = 1_500_000;
+
 struct Terminal<'a, 'b> {
     deployment: RefCell<&'a mut Deployment<'b>>,
     /// The requests for a change after which the operator presses Ctrl-C.
@@ -42,12 +45,7 @@ impl Deployment<'_> {
     ) -> Result<T, String> {
         let terminal = Terminal {
             changes_left: Cell::new(change_count.unwrap_or(u64::MAX)),
-            deadline_us: self.now_us()
-                + if self.cluster.is_healing {
-                    PATIENCE_US
-                } else {
-                    SHORT_PATIENCE_US
-                },
+            deadline_us: self.now_us() + self.patience_us(),
             last_progress: RefCell::default(),
             deployment: RefCell::new(self),
         };
@@ -62,7 +60,8 @@ impl Deployment<'_> {
 
     /// Sends one command as the operator.
     pub(super) fn command(&mut self, place: Place, command: &str) -> Result<Value, String> {
-        match self.ask_all(&[place], command, SHORT_PATIENCE_US).pop() {
+        let timeout_us = self.patience_us().min(SHORT_PATIENCE_US);
+        match self.ask_all(&[place], command, timeout_us).pop() {
             Some(Answer::Replies(mut replies)) => {
                 error_text(&replies[0]).map_or(Ok(replies.remove(0)), Err)
             }
@@ -72,6 +71,14 @@ impl Deployment<'_> {
 
     pub(super) fn address(&self, place: Place) -> Address {
         self.node(place).client_addr().parse().expect("an address")
+    }
+
+    fn patience_us(&self) -> u64 {
+        match (self.cluster.is_healing, self.setup.is_hurried) {
+            (true, _) => PATIENCE_US,
+            (false, false) => SHORT_PATIENCE_US,
+            (false, true) => HURRIED_PATIENCE_US,
+        }
     }
 
     fn ask_all(&mut self, places: &[Place], command: &str, timeout_us: u64) -> Vec<Answer> {
@@ -110,10 +117,9 @@ impl Terminal<'_, '_> {
             self.changes_left.set(self.changes_left.get() - 1);
             self.say(&format!("({command} to {})", places[0].lane()));
         }
-        let answers =
-            self.deployment
-                .borrow_mut()
-                .ask_all(&places, &command, timeout.as_micros() as u64);
+        let left = Duration::from_micros(self.deadline_us).saturating_sub(self.now());
+        let timeout_us = timeout.min(left).as_micros() as u64;
+        let answers = (self.deployment.borrow_mut()).ask_all(&places, &command, timeout_us);
         self.end_if_due();
         let result = |(address, answer)| match answer {
             Answer::Replies(mut replies) => Ok(replies.remove(0)),
@@ -132,7 +138,7 @@ impl Terminal<'_, '_> {
     fn end_if_due(&self) {
         let deployment = self.deployment.borrow();
         if self.changes_left.get() == 0
-            || deployment.now_us() > self.deadline_us
+            || deployment.now_us() >= self.deadline_us
             || deployment.has_failed()
         {
             resume_unwind(Box::new(Interruption));

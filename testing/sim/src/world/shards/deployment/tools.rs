@@ -31,6 +31,7 @@ pub(super) enum Tool {
     Transfer(Place),
     AddShard(usize),
     ReplaceShard(usize, ShardId),
+    /// `remove-shard`. An operator who hurries adds `--no-wait`.
     RemoveShard(usize),
     Drill(Region),
     Failover(Region),
@@ -90,16 +91,7 @@ impl Deployment<'_> {
             }
             Tool::AddShard(group) => self.add_shard(group, None, count),
             Tool::ReplaceShard(group, number) => self.add_shard(group, Some(number), count),
-            Tool::RemoveShard(group) => {
-                let Stage::Listed(number) = self.cluster.groups[group].stage else {
-                    return Err("it is no shard".to_owned());
-                };
-                let line = self.on_terminal(count, |it| {
-                    sharding::remove(&mut Control::find(&first, it, false)?, number.0, false)
-                })?;
-                self.cluster.stop_group(group, "its shard was removed");
-                Ok(line)
-            }
+            Tool::RemoveShard(group) => self.remove_shard(group, count),
             Tool::Drill(region) | Tool::Failover(region) => {
                 let seeds = Vec::from_iter(
                     self.machines_in(region)
@@ -198,6 +190,7 @@ impl Deployment<'_> {
         let replaces_first = replaced == Some(ShardId::FIRST);
         let mut asked = self.cluster.listed();
         asked.retain(|it| (*it == self.cluster.first) != replaces_first);
+        asked.sort_by_key(|it| !self.cluster.is_deputy(*it));
         if asked.is_empty() || self.cluster.groups[group].stage == Stage::Gone {
             return Err("a shard is gone".to_owned());
         }
@@ -219,6 +212,20 @@ impl Deployment<'_> {
         })
     }
 
+    fn remove_shard(&mut self, group: usize, count: Option<u64>) -> Result<String, String> {
+        let Stage::Listed(number) = self.cluster.groups[group].stage else {
+            return Err("it is no shard".to_owned());
+        };
+        let (seeds, no_wait) = (self.seeds(self.front()), self.setup.is_hurried);
+        let line = self.on_terminal(count, |it| {
+            sharding::remove(&mut Control::find(&seeds, it, false)?, number.0, no_wait)
+        })?;
+        if !no_wait {
+            self.cluster.stop_group(group, "its shard was removed");
+        }
+        Ok(line)
+    }
+
     /// Restarts a new group if its `shard-of` names no serving node of the shard that will enrol it.
     fn correct_shard_of(&mut self, group: usize, asked: usize) {
         let named = self
@@ -231,9 +238,13 @@ impl Deployment<'_> {
             it.group == asked
                 && self.region(it) == self.region(contact)
                 && self.replica(it).is_some()
+                && (self.leader(asked))
+                    .is_none_or(|(_, of)| of.raft().conf().contains(self.node(it).id))
         };
-        if matches!(self.cluster.groups[group].stage, Stage::Listed(_)) || named.is_some_and(serves)
-        {
+        // Restored data names its cluster, unless it is older than the shard's enrolment.
+        let names_cluster = self.cluster.owners.state(group).number().is_some()
+            || matches!(self.cluster.groups[group].stage, Stage::Listed(_));
+        if names_cluster || named.is_some_and(serves) {
             return;
         }
         let address = self.node(contact).peer_addr.parse().ok();
@@ -246,7 +257,9 @@ impl Deployment<'_> {
             world.stop_all("it gets another shard-of");
             world.start_all();
         });
-        self.pass(super::setup::FOUNDING_US);
+        if !self.setup.is_hurried {
+            self.pass(super::setup::FOUNDING_US);
+        }
     }
 
     /// Returns the first shard, or another while that is lost.

@@ -62,17 +62,14 @@ impl Watch {
         }
     }
 
-    pub(super) fn add_group(&mut self) {
-        self.groups.push(Watched::default());
-    }
-
     pub(super) fn last_leader(&self, group: usize) -> usize {
-        self.groups[group].last_leader
+        self.groups.get(group).map_or(0, |it| it.last_leader)
     }
 }
 
 impl Deployment<'_> {
     pub(super) fn watch(&mut self) {
+        (self.watch.groups).resize_with(self.cluster.groups.len(), Watched::default);
         for group in self.groups() {
             self.watch_leader(group);
             self.watch_eras(group);
@@ -159,6 +156,7 @@ impl Deployment<'_> {
         };
         let state = leader.store().shards();
         let number = state.number().filter(|_| state.cluster() != 0);
+        let may_suffer = !self.setup.is_hurried || state.standing() == Standing::Open;
         let work = [
             (Feature::Moves, state.transfer().is_some()),
             (
@@ -168,15 +166,18 @@ impl Deployment<'_> {
         ];
         self.note_work(work);
         self.watch.groups[group].last_leader = place.node;
-        if let Some(number) = number {
-            self.cluster.groups[group].stage = Stage::Listed(number);
+        let cluster = &mut self.cluster;
+        // The first shard may lack a group that has enrolled, and the operator must then repeat the addition.
+        let is_awaited = matches!(cluster.groups[group].stage, Stage::Joining(_))
+            && !cluster.has_branches
+            && !cluster.is_in_roster(group);
+        let Group { stage, world, .. } = &mut cluster.groups[group];
+        if let Some(number) = number.filter(|_| !is_awaited) {
+            *stage = Stage::Listed(number);
         }
-        let Group { stage, world, .. } = &mut self.cluster.groups[group];
-        world
-            .swarm
-            .shard
-            .iter_mut()
-            .for_each(|it| it.has_opened = matches!(stage, Stage::Listed(_)));
+        if let Some(shard) = &mut world.swarm.shard {
+            shard.has_opened |= may_suffer && matches!(stage, Stage::Listed(_));
+        }
     }
 
     /// A failover lasts from its first commit until no old leader runs, and its shard is open.

@@ -116,7 +116,7 @@ impl Applications {
         if setup.features.has(Feature::Feeds) {
             all.push((Box::<FeedReader>::default(), 200_000));
         }
-        if setup.has_only_sidecars {
+        if setup.has_only_sidecars || setup.is_hurried {
             all.clear();
         }
         let instance = |(application, gap_us)| Instance {
