@@ -8,14 +8,14 @@
 //! | `phases` | healing, what must follow, and the judges of the history |
 //! | `nemesis`, `replacement` | faults of whole shards, moves and loans; shards that are lost |
 //! | `faults` | the faults of a single cluster in a shard |
-//! | `workload`, `requests`, `clients` | what clients do, send and hear |
+//! | `clients` | the one client, which connects, routes and times out for every profile |
+//! | `workload`, `requests` | the choices and requests of the clients in the profile `shards` |
 //! | `loans` | requests on several slots, the acts that follow the steps of loans, and their end |
 //! | `pauses` | the causes of a relayed client's errors, and a contest for keys without any |
 //! | `settling` | a steady workload, whose keys must stop moving |
 //! | `memory` | `maxmemory`: full shards, eviction, and loans that must cause neither |
 //! | `feed` | a change feed across the shards |
 //! | `searches` | documents, and queries over all shards |
-//! | `slowness` | large values on links that stay narrow |
 //! | `deployment` | the course of a run, the operator, and the applications of the profiles `all` and `sidecars` |
 //! | `links` | messages between shards |
 //! | `group` | one world as a shard |
@@ -38,7 +38,6 @@ mod replacement;
 mod requests;
 mod searches;
 mod settling;
-mod slowness;
 mod workload;
 
 use crate::clients::dice::Dice;

@@ -13,6 +13,7 @@
 //! | `sidecars` | sidecars and their own applications, which are all that the profile `sidecars` has |
 //! | `operator` | procedures, and mistakes in them |
 //! | `resharding` | the profiles `shards` and `many-shards`, in which slots never rest |
+//! | `slowness` | the profile `slow-shards`: large values on links that stay narrow |
 //! | `tools`, `terminal` | the tools, and the console that they run on |
 //! | `outages` | faults that last until somebody mends them |
 //! | `watch` | facts for the judges, and the features that are at work |
@@ -26,6 +27,7 @@ mod outages;
 mod resharding;
 mod setup;
 mod sidecars;
+mod slowness;
 mod terminal;
 mod tools;
 mod watch;
@@ -103,7 +105,7 @@ pub(in crate::world) fn run(options: &RunOptions) -> RunReport {
 impl Deployment<'_> {
     fn live(&mut self) {
         match self.cluster.options.profile {
-            Profile::SlowShards => self.cluster.live_slowly(),
+            Profile::SlowShards => self.live_slowly(),
             Profile::Shards | Profile::ManyShards => self.live_in_motion(),
             _ => self.live_with_applications(),
         }

@@ -63,7 +63,7 @@ impl Deployment<'_> {
     }
 
     /// Takes steps until nothing is missing. Fails the run after [`PATIENCE_US`].
-    fn reshard_until(
+    pub(super) fn reshard_until(
         &mut self,
         wanted_count: Option<usize>,
         missing: impl Fn(&Cluster) -> Option<String>,
@@ -123,7 +123,7 @@ impl Cluster {
             return Some(Tool::AddShard(group));
         }
         let spare = self.groups.iter().position(|it| it.stage == Stage::Spare);
-        if spare.is_none() && self.groups.len() < GROUPS_MAX {
+        if spare.is_none() && wanted_count.is_none() && self.groups.len() < GROUPS_MAX {
             self.start_group(None);
         }
         let others = self.removable();

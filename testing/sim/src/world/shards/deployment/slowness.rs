@@ -3,9 +3,8 @@
 
 use shards::Limits;
 
+use super::{Cluster, Deployment};
 use crate::tape::{Site, SiteKind};
-use crate::world::shards::Cluster;
-use crate::world::shards::group::Stage;
 use crate::world::shards::plan::Plan;
 use crate::world::slowness::check_copies;
 
@@ -26,64 +25,63 @@ impl Plan {
     pub(super) fn fit_slowness(&mut self) {
         self.fit_many_shards();
         (self.single_percent, self.has_short_loans) = (0, false);
-        self.limits = Limits::default();
+        (self.limits, self.feed_us) = (Limits::default(), None);
     }
 }
 
-impl Cluster {
+impl Deployment<'_> {
     /// Runs all phases.
     pub(super) fn live_slowly(&mut self) {
-        let site = Site::new(SiteKind::Liveness, 1);
-        let byte_ns = self.tape.between(site, 150, 350);
-        let sync_us = self.tape.between(site, 10_000, 80_000);
-        let node = self.tape.below(site, 3) as usize;
+        let (cluster, site) = (&mut self.cluster, Site::new(SiteKind::Liveness, 1));
+        let byte_ns = cluster.tape.between(site, 150, 350);
+        let sync_us = cluster.tape.between(site, 10_000, 80_000);
+        let node = cluster.tape.below(site, 3) as usize;
         let value = "v".repeat(VALUE_BYTES);
         for _ in 0..2 {
-            let group = self.start_group(None);
-            self.demand(|it| it.groups[group].world.missing_equality(&[0, 1, 2]));
+            let group = cluster.start_group(None);
+            cluster.demand(|it| it.groups[group].world.missing_equality(&[0, 1, 2]));
         }
-        self.demand_result(node, &["SET", NEAR_KEY, &value]);
-        self.demand_result(node, &["SET", FAR_KEY, &value]);
-        self.slow_down(byte_ns, sync_us);
-        self.demand_single_copy("a move", |cluster| {
-            let address = cluster.groups[1].world.nodes[0].peer_addr.clone();
-            cluster.demand_result(node, &["QUORATE", "SHARD", "ADD", &address]);
-            cluster.groups[1].stage = Stage::Listed(shards::ShardId(2));
+        cluster.demand_result(node, &["SET", NEAR_KEY, &value]);
+        cluster.demand_result(node, &["SET", FAR_KEY, &value]);
+        cluster.slow_down(byte_ns, sync_us);
+        self.demand_single_copy("a move", |deployment| {
             let slot = kv::key_slot(FAR_KEY.as_bytes());
-            cluster.demand(|it| match it.owners.served(1).contains(slot) {
+            deployment.reshard_until(Some(2), |it| match it.owners.served(1).contains(slot) {
                 true => it.missing_rest(),
                 false => Some("the key has not moved".to_owned()),
             });
         });
-        self.demand_single_copy("a loan", |it| {
-            it.demand_result(node, &["RENAME", FAR_KEY, NEAR_KEY])
-        });
-        self.slow_down(NARROWEST_BYTE_NS, sync_us);
-        self.demand_single_copy("a lane", |it| {
-            it.demand_result(node, &["SET", FAR_KEY, &value])
-        });
-        self.demand_single_copy("a reply", |it| it.demand_result(node, &["GET", FAR_KEY]));
+        let mut ask = |way, byte_ns, args: &[&str]| {
+            self.cluster.slow_down(byte_ns, sync_us);
+            self.demand_single_copy(way, |it| it.cluster.demand_result(node, args));
+        };
+        ask("a loan", byte_ns, &["RENAME", FAR_KEY, NEAR_KEY]);
+        ask("a lane", NARROWEST_BYTE_NS, &["SET", FAR_KEY, &value]);
+        ask("a reply", NARROWEST_BYTE_NS, &["GET", FAR_KEY]);
     }
 
+    fn demand_single_copy(&mut self, way: &str, send: impl FnOnce(&mut Self)) {
+        self.cluster.phase(way);
+        let offices = [0, 1].map(|group| self.world(group).office());
+        self.cluster.take_busiest_bytes();
+        send(self);
+        let cluster = &mut self.cluster;
+        cluster.run_until(cluster.now_us + AFTERMATH_US);
+        for (group, office) in offices.into_iter().enumerate() {
+            cluster.with_world(group, |world| world.demand_office(office));
+        }
+        if let Err(mut violation) = check_copies(cluster.take_busiest_bytes(), VALUE_BYTES) {
+            violation.detail = format!("in {way}, {}", violation.detail);
+            cluster.fail(violation);
+        }
+    }
+}
+
+impl Cluster {
     fn slow_down(&mut self, byte_ns: u64, sync_us: u64) {
         for group in 0..2 {
             self.links.wire(group, 1 - group).byte_ns = byte_ns;
             self.with_world(group, |world| world.slow_down(byte_ns, sync_us));
-        }
-    }
-
-    fn demand_single_copy(&mut self, way: &str, send: impl FnOnce(&mut Cluster)) {
-        self.phase(way);
-        let offices = [0, 1].map(|group| self.groups[group].world.office());
-        self.take_busiest_bytes();
-        send(self);
-        self.run_until(self.now_us + AFTERMATH_US);
-        for (group, office) in offices.into_iter().enumerate() {
-            self.with_world(group, |world| world.demand_office(office));
-        }
-        if let Err(mut violation) = check_copies(self.take_busiest_bytes(), VALUE_BYTES) {
-            violation.detail = format!("in {way}, {}", violation.detail);
-            self.fail(violation);
         }
     }
 
