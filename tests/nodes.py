@@ -164,6 +164,22 @@ def fields(reply: str) -> dict[str, str]:
     return dict(line.split(":", 1) for line in reply.split("\r\n") if ":" in line)
 
 
+def await_roles(cluster: Process, ports: Collection[int], seconds: float = PATIENCE_SECONDS) -> dict[str, int]:
+    """Waits until one node of `quorate dev` leads, and the others follow it. Returns a port for each role."""
+
+    def look() -> dict[str, int]:
+        cluster.check("the cluster")
+        try:
+            states = {port: fields(request(port, "INFO", "raft")) for port in ports}
+        except OSError:
+            return {}
+        is_led = all(state.get("raft_leader_id", "0") not in ("", "0") for state in states.values())
+        return {state["raft_role"]: port for port, state in states.items()} if is_led else {}
+
+    wanted = {"leader", "follower"} if len(ports) > 1 else {"leader"}
+    return wait_until("a leader", look, lambda roles: roles.keys() == wanted, seconds)
+
+
 class Node:
     """A node that a test starts, asks and kills. A question waits at most `seconds`."""
 

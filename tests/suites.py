@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from nodes import Failure, Process, fields, in_namespaces, request, wait_until
+from nodes import Failure, Process, await_roles, fields, in_namespaces, request, wait_until
 
 HERE = Path(__file__).resolve().parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", HERE.parent / "target")).resolve()
@@ -90,21 +90,11 @@ def start_nodes(folder: Path, shards: int = 1) -> int:
     # In this mode, CLUSTER answers, but redis-py's tests take no cluster client, which would go to the leader.
     flags = ["--port", PORT, "--shards", shards, "--data-dir", folder / "nodes", "--", "--redis-mode", "standalone"]
     cluster = Process([find_program(), "dev", *flags], folder / "nodes.log")
-    port = wait_until("a leader", lambda: find_follower(cluster, PORT + 3 * (shards - 1)))
+    port = await_roles(cluster, range(PORT + 3 * (shards - 1), PORT + 3 * shards))["follower"]
     wait_until("the setting", lambda: fields(request(port, "INFO", "cluster")).get("cluster_enabled") == "0")
     if shards > 1:
         wait_until("the shards", lambda: fields(request(port, "CLUSTER", "INFO")).get("cluster_size") == str(shards))
     return port
-
-
-def find_follower(cluster: Process, first_port: int) -> int:
-    """Returns the port of a follower, or 0 while no node leads."""
-    cluster.check("the cluster")
-    try:
-        roles = {fields(request(port, "INFO", "raft")).get("raft_role"): port for port in range(first_port, first_port + 3)}
-    except OSError:
-        return 0
-    return roles["follower"] if roles.keys() == {"leader", "follower"} else 0
 
 
 def pytest_command(python: Path) -> list[str]:

@@ -1,12 +1,10 @@
 """Three nodes in the current network namespace."""
 
-import fcntl
 import os
-import socket
-import struct
 from pathlib import Path
 
 from nodes import PATIENCE_SECONDS, Failure, Node, await_leader, fields, leaders, request, serve_command, wait_until
+from suites import start_loopback
 
 # A node is named by its client port.
 NODES = (7001, 7002, 7003)
@@ -35,9 +33,7 @@ def sentinel_port(node: int) -> int:
 
 class Cluster:
     def __init__(self, folder: Path, has_sentinel_ports: bool = False) -> None:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-            set_flags, up = 0x8914, 1
-            fcntl.ioctl(any_socket, set_flags, struct.pack("16sH14x", b"lo", up))
+        start_loopback()
         self.folder = folder
         self.nodes: dict[int, Node] = {}
         for node in NODES:
