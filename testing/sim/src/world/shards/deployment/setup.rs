@@ -49,7 +49,6 @@ pub(super) struct Setup {
 
 impl Setup {
     pub(super) fn draw(profile: Profile, tape: &mut Tape) -> (Setup, Plan) {
-        let has_only_sidecars = profile == Profile::Sidecars;
         let features = match profile {
             Profile::All => Features::draw(tape),
             Profile::Sidecars => Features::draw_for_sidecars(tape),
@@ -69,21 +68,19 @@ impl Setup {
         });
         let mut setup = Setup {
             features,
-            has_only_sidecars,
+            has_only_sidecars: profile == Profile::Sidecars,
             is_hurried: !profile.is_deployment(),
             has_long_sleep: false,
             unready_client_timeout_ms: 0,
-            shard_count: pick(if features.has(Feature::Shards) {
-                &[2, 2, 3]
-            } else {
-                &[1]
+            shard_count: pick(match features.has(Feature::Shards) {
+                true => &[2, 2, 3],
+                false => &[1],
             }) as usize,
             sizes: [
                 pick(&[1, 3, 3]),
-                pick(if features.has(Feature::Regions) {
-                    &[1, 3, 3]
-                } else {
-                    &[0]
+                pick(match features.has(Feature::Regions) {
+                    true => &[1, 3, 3],
+                    false => &[0],
                 }),
             ]
             .map(|it| it as usize),
@@ -107,22 +104,13 @@ impl Setup {
         {
             setup.shard_count = 1;
         }
-        if has_only_sidecars {
+        if setup.has_only_sidecars {
             (setup.shard_count, setup.sizes) = (1, [pick(&[3, 3, 3, 5]) as usize, 0]);
             setup.has_long_sleep = pick(&[0, 0, 0, 0, 0, 1]) == 1 && !plan.has_group_faults;
             setup.memory_bytes = SPARE_BYTES;
             setup.snapshot_log_bytes = pick(&[4 << 20, 4 << 20, 15_000]);
         }
-        match profile {
-            Profile::Shards => {}
-            Profile::ManyShards => plan.fit_many_shards(),
-            Profile::SlowShards => plan.fit_slowness(),
-            _ => {
-                plan.archive = features.has(Feature::Archive).then_some(archive);
-                plan.spills = features.has(Feature::Spilling);
-                plan.fit_deployment();
-            }
-        }
+        setup.fit_plan(&mut plan, profile, archive);
         (setup, plan)
     }
 
@@ -134,6 +122,19 @@ impl Setup {
     pub(super) fn copy_count(&self) -> Option<usize> {
         let [east, west] = self.sizes;
         (west > 0).then(|| east + west - 1 - (east.min(west) - 1) / 2)
+    }
+
+    fn fit_plan(&self, plan: &mut Plan, profile: Profile, archive: (u64, Option<u64>)) {
+        match profile {
+            Profile::Shards => {}
+            Profile::ManyShards => plan.fit_many_shards(),
+            Profile::SlowShards => plan.fit_slowness(),
+            _ => {
+                plan.archive = self.features.has(Feature::Archive).then_some(archive);
+                plan.spills = self.features.has(Feature::Spilling);
+                plan.fit_deployment();
+            }
+        }
     }
 
     fn fit(&self, swarm: &mut Swarm) {
