@@ -1,8 +1,10 @@
 //! Users in a cluster: the same on every node, also on one that lags, starts or joins.
 
-use crate::common::{Client, World, show};
+use crate::common::{Client, Fate, World, show};
 use gateway::UserNews;
+use group::PeerMessage;
 use kv::users::UsersFile;
+use raft::Message;
 
 const NOAUTH: &str = "-NOAUTH";
 const NO_KEY: &str = "-NOPERM No permissions to access a key";
@@ -176,6 +178,51 @@ fn a_node_that_lags_or_starts_asks_for_no_password_that_was_removed() {
         let greeting = healed(&mut world, greeter, 1);
         assert!(greeting[0].starts_with("[server"), "{greeting:?}");
     }
+}
+
+#[test]
+fn a_node_that_lags_for_long_refuses_nobody_by_its_old_users() {
+    for (lag_ms, expected) in [(1_000, "OK"), (6_000, "-LOADING")] {
+        let (mut world, admin, ann) = with_ann("+@all");
+        expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);
+        world.run_ms(50);
+        world.fate = Box::new(move |_, to, message| match message {
+            PeerMessage::Raft(Message::AppendEntries(it))
+                if to == ann.node && !it.entries.is_empty() =>
+            {
+                Fate::IsLost
+            }
+            _ => Fate::Arrives,
+        });
+        let changes = [
+            ("ACL SETUSER default nopass", "OK"),
+            ("ACL SETUSER ann resetpass >new ~k", "OK"),
+        ];
+        expect(&mut world, admin, &changes);
+        let clients = [world.client(ann.node), world.client(ann.node), ann];
+        world.send(clients[0], &[&["SET", "k", "v"]]);
+        world.send(clients[1], &[&["AUTH", "ann", "new"]]);
+        world.send(ann, &[&["SET", "k", "v"]]);
+        world.run_ms(lag_ms);
+        world.fate = Box::new(|_, _, _| Fate::Arrives);
+        for client in clients {
+            let replies = healed(&mut world, client, 1);
+            assert!(replies[0].starts_with(expected), "{lag_ms}: {replies:?}");
+        }
+    }
+}
+
+#[test]
+fn a_node_that_lags_refuses_no_new_password_during_an_election() {
+    let (mut world, admin, ann) = with_ann("+ping");
+    world.isolate(ann.node);
+    expect(&mut world, admin, &[("ACL SETUSER ann >new", "OK")]);
+    world.kill(admin.node);
+    world.run_until("the leader is missed", |it| {
+        it.replica(ann.node).group().consensus().leader.is_none()
+    });
+    world.send(ann, &[&["AUTH", "ann", "new"]]);
+    assert_eq!(healed(&mut world, ann, 1), ["OK"]);
 }
 
 #[test]

@@ -25,7 +25,7 @@ use crate::node::Node;
 
 use super::{Request, Run, Taken};
 
-/// The longest wait for current users. After it, the applied users decide.
+/// The longest wait for current users, unless the request would be refused. After it, the applied users decide.
 const PATIENCE_US: u64 = 500_000;
 
 const CATCHING_UP: &str =
@@ -95,7 +95,7 @@ impl Node<'_> {
         }
         let is_stranger = !connection.is_authenticated();
         if is_stranger && !logs_in {
-            self.await_users(client, run, spec, args)?;
+            self.await_users(client, run, (spec, args), true)?;
             return Continue(None);
         }
         let denial = (store.users().by_id(connection.login.user())).and_then(|user| {
@@ -114,14 +114,14 @@ impl Node<'_> {
         let is_exposed =
             is_local && !is_harmless && !self.gateway.access.rounds.is_confirmed(round);
         let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
-        let needs_current = denial.is_some()
+        let would_refuse =
+            denial.is_some() || (logs_in && commands::is_wrong_login(self, is_stranger, args));
+        let needs_current = would_refuse
             || (is_admin && (is_exposed || spec.container == "acl" || begins_backup(spec, args)))
-            || (logs_in
-                && (commands::is_wrong_login(self, is_stranger, args)
-                    || self.offers_new_password()))
+            || (logs_in && self.offers_new_password())
             || self.awaits_acl_file();
         if needs_current {
-            self.await_users(client, run, spec, args)?;
+            self.await_users(client, run, (spec, args), would_refuse)?;
         } else if is_exposed
             && self.is_catching_up()
             && self.gateway.now.mono_us < connected_us + PATIENCE_US
@@ -167,7 +167,7 @@ impl Node<'_> {
         let has_password = spec.flags.contains(CommandFlags::NO_AUTH)
             && args.iter().any(|it| it.eq_ignore_ascii_case(b"auth"));
         if !has_password {
-            self.await_users(client, run, spec, args)?;
+            self.await_users(client, run, (spec, args), false)?;
             if !self.log_in_by_certificate(client) {
                 let delay = self.connection(client).login.delay;
                 let is_certain =
@@ -190,12 +190,13 @@ impl Node<'_> {
     }
 
     /// Holds a request until its client has no other in flight, and the users are current or no quorum answers.
+    /// Clients take a refusal for final, so only a node without a quorum refuses by users that may be old.
     fn await_users(
         &mut self,
         client: ClientId,
         run: &mut Run,
-        spec: &CommandSpec,
-        args: &[&[u8]],
+        (spec, args): (&CommandSpec, &[&[u8]]),
+        would_refuse: bool,
     ) -> ControlFlow<Taken> {
         self.await_own_runs(client, run)?;
         let now_us = self.gateway.now.mono_us;
@@ -218,10 +219,14 @@ impl Node<'_> {
         if is_confirmed && !(logs_in && self.offers_new_password()) {
             return Continue(());
         }
+        // A node that is ready without a leader is in an election.
+        let may_learn = (self.group.consensus().leader.is_some() || self.group.is_ready())
+            && self.gateway.busy_error().is_none();
         let refusal = match self.awaits_acl_file() {
             true => Some(AWAITS_FILE),
             false if begins_backup(spec, args) => Some(BACKUP_UNCONFIRMED),
             false if self.is_step_of_stranded_node(spec) => None,
+            false if would_refuse && may_learn => Some(CATCHING_UP),
             false => self.is_catching_up().then_some(CATCHING_UP),
         };
         let patience_us = match refusal {
