@@ -32,7 +32,7 @@ impl Store {
         };
         let waits = self.waiting_gateways().flat_map(|it| self.waits_of(it));
         let mut refused: Vec<_> = waits.map(|(wait, _)| wait).collect();
-        refused.retain(|wait| self.is_wait_refused(*wait));
+        refused.retain(|wait| self.rejection_of_wait(*wait).is_some());
         refused.sort_unstable();
         for record in self.drop_waits(refused, effects) {
             if keeps_parcels {

@@ -104,9 +104,9 @@ impl Store {
         }
     }
 
-    /// Returns true if this shard would refuse the command of a wait now.
-    pub(in crate::store) fn is_wait_refused(&self, wait: WaitId) -> bool {
-        with_record(&self.state, wait, |it| self.wait_refusal(it).is_some()) == Some(true)
+    /// Returns the reason why this shard would refuse the command of a wait now.
+    pub fn rejection_of_wait(&self, wait: WaitId) -> Option<Rejection> {
+        with_record(&self.state, wait, |it| self.wait_refusal(it)).flatten()
     }
 
     fn wait_refusal(&self, record: &Record<'_>) -> Option<Rejection> {

@@ -6,7 +6,7 @@
 //!
 //! | module | property | when |
 //! |---|---|---|
-//! | `owners` | one owner of a slot, one server of a key, hand-over | every committed entry |
+//! | `owners` | one owner of a slot, one server of a key, hand-over, stranded wait | every committed entry |
 //! | `pauses` | a fault explains each error | every relayed reply |
 //! | `keyspace` | whole keyspace, watch | end of the run |
 //! | `queues`, `deliveries`, `users`, `feed`, `bank`, `replacement`, `searches` | the same names | end of the run |

@@ -5,10 +5,11 @@
 //! - **Hand-over.** A key reaches its borrower, and its home again, with the value and the expiries with which it
 //!   left. As with a move, keys that clients change in those two entries are left to the history's judges.
 //! - **Log time.** A key arrives no earlier than it left. After a loss, it does not wait for a time that is far ahead.
+//! - **Stranded wait.** No client goes on waiting at the shard that its key has left, where no push would wake it.
 
 use std::collections::BTreeSet;
 
-use kv::{Store, key_slot};
+use kv::{Rejection, Store, key_slot};
 use shards::Standing;
 use shards::loans::{BEHIND_MS_MAX, Stored as _};
 
@@ -21,6 +22,7 @@ use crate::judges::shards::owners::{
 
 const ONE_SERVER_PROPERTY: &str = "one server";
 const LOG_TIME_PROPERTY: &str = "log time of a loan";
+const STRANDED_WAIT_PROPERTY: &str = "stranded wait";
 
 pub(super) type Keys = BTreeSet<Vec<u8>>;
 
@@ -118,6 +120,7 @@ impl Owners {
         (taken.iter()).for_each(|key| *self.loan_counts.entry(key.clone()).or_default() += 1);
         self.travelled = left.first().or(arrived.first()).cloned();
         self.check_one_server(group)?;
+        check_waits(self.store(group), &left)?;
         for key in left.intersection(&before.leaving) {
             let (left_ms, contents) = (time_ms, Some(before.contents.take(key)));
             self.journeys
@@ -230,4 +233,20 @@ fn read(store: &Store, keys: &Keys) -> Contents {
         true => Contents::default(),
         false => Contents::read(store, |key| keys.contains(key)),
     }
+}
+
+/// Checks that no wait is left behind by keys that have just gone.
+fn check_waits(store: &Store, left: &Keys) -> Result<(), Violation> {
+    let waits = store.waiting_gateways().flat_map(|it| store.waits_of(it));
+    for rejection in waits.filter_map(|(wait, _)| store.rejection_of_wait(wait)) {
+        let is_stranded = left.iter().any(|key| match &rejection {
+            Rejection::Moved { slot, .. } => *slot == key_slot(key),
+            Rejection::Missed(misses) => misses.keys.contains_key(key),
+            _ => false,
+        });
+        require(!is_stranded, STRANDED_WAIT_PROPERTY, || {
+            format!("a client still waits, although its command would get {rejection}")
+        })?;
+    }
+    Ok(())
 }
