@@ -180,20 +180,22 @@ fn a_node_that_lags_or_starts_asks_for_no_password_that_was_removed() {
     }
 }
 
+fn withhold_entries(world: &mut World, node: u64) {
+    world.fate = Box::new(move |_, to, message| match message {
+        PeerMessage::Raft(Message::AppendEntries(it)) if to == node && !it.entries.is_empty() => {
+            Fate::IsLost
+        }
+        _ => Fate::Arrives,
+    });
+}
+
 #[test]
 fn a_node_that_lags_for_long_refuses_nobody_by_its_old_users() {
     for (lag_ms, expected) in [(1_000, "OK"), (6_000, "-LOADING")] {
         let (mut world, admin, ann) = with_ann("+@all");
         expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);
         world.run_ms(50);
-        world.fate = Box::new(move |_, to, message| match message {
-            PeerMessage::Raft(Message::AppendEntries(it))
-                if to == ann.node && !it.entries.is_empty() =>
-            {
-                Fate::IsLost
-            }
-            _ => Fate::Arrives,
-        });
+        withhold_entries(&mut world, ann.node);
         let changes = [
             ("ACL SETUSER default nopass", "OK"),
             ("ACL SETUSER ann resetpass >new ~k", "OK"),
@@ -209,6 +211,25 @@ fn a_node_that_lags_for_long_refuses_nobody_by_its_old_users() {
             let replies = healed(&mut world, client, 1);
             assert!(replies[0].starts_with(expected), "{lag_ms}: {replies:?}");
         }
+    }
+}
+
+#[test]
+fn no_write_follows_a_request_that_it_depends_on_and_that_got_loading() {
+    for first in [&["MULTI"][..], &["WATCH", "n"], &["SELECT", "1"]] {
+        let (mut world, admin, ann) = with_ann("+ping");
+        expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);
+        world.run_ms(50);
+        withhold_entries(&mut world, ann.node);
+        expect(&mut world, admin, &[("ACL SETUSER default nopass", "OK")]);
+        let client = world.client(ann.node);
+        world.send(client, &[first, &["INCR", "n"]]);
+        let replies = world.pipeline_rest(client, 1);
+        assert!(show(&replies[0]).starts_with("-LOADING"), "{replies:?}");
+        world.fate = Box::new(|_, _, _| Fate::Arrives);
+        world.run_ms(1_000);
+        expect(&mut world, admin, &[("EXISTS n", "0")]);
+        assert!(is_closed(&mut world, client), "{first:?}");
     }
 }
 

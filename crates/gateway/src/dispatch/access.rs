@@ -238,9 +238,15 @@ impl Node<'_> {
             self.gateway.connections.stall(client);
             return Break(Taken::No);
         }
-        refusal.map_or(Continue(()), |text| {
-            Break(self.reject(client, run, spec, args, text.into()))
-        })
+        let Some(text) = refusal else {
+            return Continue(());
+        };
+        let taken = self.reject(client, run, spec, args, text.into());
+        // The users may arrive during a pipeline, whose rest would run in another database or outside its transaction.
+        if taken == Taken::Yes && matches!(spec.name, "multi" | "watch" | "select") {
+            self.gateway.connections.quit(client);
+        }
+        Break(taken)
     }
 
     /// A node that was superseded before its first commit has no data, and gets users only by rejoining.
