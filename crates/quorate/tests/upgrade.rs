@@ -136,6 +136,11 @@ fn restart(cluster: &mut Cluster, id: usize, change: impl FnOnce(&mut harness::N
     change(cluster.node_mut(id));
     cluster.node_mut(id).start();
     cluster.await_ready(&[id]);
+    // With shards, a node can relay a read while it still replays its log.
+    poll("the node has caught up", || {
+        let info = cluster.node(id).info()?;
+        (info.fields.get("node_state")? == "ready").then_some(())
+    });
 }
 
 /// Restarts a node while clients of the others write and read. No command may fail.
