@@ -115,6 +115,8 @@ class Debian(Case):
         self.assertEqual(timer.read_text(), "stop")
         machine.install("new")
         self.assertEqual(timer.read_text(), "start")
+        # Until the node has replayed its log, it may still ask for one of the earlier passwords.
+        machine.wait_for_status("Serving")
         self.assertEqual(machine.sh("quorate cli get greeting"), "hello\n")
         self.assertIn("deleting the data", machine.sh("dpkg --no-triggers --purge quorate"))
         self.assertEqual(machine.sh("find /etc /var/lib/quorate* -name 'quorate.*' -o -name wal 2>/dev/null || true"), "")
