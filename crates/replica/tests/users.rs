@@ -169,7 +169,7 @@ fn a_node_that_lags_or_starts_asks_for_no_password_that_was_removed() {
         if restarts {
             world.kill(ann.node);
             world.start(ann.node);
-            world.run_ms(50);
+            world.run_ms(1_000);
         }
         let (reader, greeter) = (world.client(ann.node), world.client(ann.node));
         world.send(reader, &[&["GET", "k"]]);

@@ -219,19 +219,22 @@ impl Node<'_> {
         if is_confirmed && !(logs_in && self.offers_new_password()) {
             return Continue(());
         }
-        // A node that is ready without a leader is in an election.
-        let may_learn = (self.group.consensus().leader.is_some() || self.group.is_ready())
+        // A node that is ready or starting without a leader is in an election.
+        let has_leader = self.group.consensus().leader.is_some();
+        let awaits_news = would_refuse
+            && (has_leader || self.group.is_ready() || self.group.is_starting())
             && self.gateway.busy_error().is_none();
         let refusal = match self.awaits_acl_file() {
             true => Some(AWAITS_FILE),
             false if begins_backup(spec, args) => Some(BACKUP_UNCONFIRMED),
             false if self.is_step_of_stranded_node(spec) => None,
-            false if would_refuse && may_learn => Some(CATCHING_UP),
+            false if awaits_news && has_leader => Some(CATCHING_UP),
             false => self.is_catching_up().then_some(CATCHING_UP),
         };
         let patience_us = match refusal {
             Some(_) => self.gateway.timeout_us(),
-            None if self.group.consensus().leader.is_none() || self.gateway.holds_requests() => 0,
+            None if awaits_news => self.gateway.timeout_us(),
+            None if !has_leader || self.gateway.holds_requests() => 0,
             None => PATIENCE_US,
         };
         if now_us < delay.since_us + patience_us {
