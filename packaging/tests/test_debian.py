@@ -115,7 +115,6 @@ class Debian(Case):
         self.assertEqual(timer.read_text(), "stop")
         machine.install("new")
         self.assertEqual(timer.read_text(), "start")
-        # Until the node has replayed its log, it may still ask for one of the earlier passwords.
         machine.wait_for_status("Serving")
         self.assertEqual(machine.sh("quorate cli get greeting"), "hello\n")
         self.assertIn("deleting the data", machine.sh("dpkg --no-triggers --purge quorate"))
@@ -163,6 +162,8 @@ class Debian(Case):
             quorate status --wait ready; quorate cli config set requirepass lost""")
         machine.wait_for_status("refuses the password")
         machine.sh(*guide("The password is lost", "operating/users.md"))
+        # The edited password file alone lets the status in. The reset would then follow the removal below, and undo it.
+        machine.sh("timeout 90 sh -c 'while [ -e /var/lib/quorate/data/RESET-PASSWORD ]; do sleep 0.2; done'")
         machine.wait_for_status("Serving")
         machine.sh(f"quorate cli config set requirepass ''; cat before.toml >{CONFIG}")
 
