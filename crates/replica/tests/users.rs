@@ -215,6 +215,25 @@ fn a_node_that_lags_for_long_refuses_nobody_by_its_old_users() {
 }
 
 #[test]
+fn a_node_that_lags_for_long_lets_no_retired_password_administer_it() {
+    for (lag_ms, expected) in [(1_000, NOAUTH), (6_000, "-LOADING")] {
+        let (mut world, admin, ann) = with_ann("+@all");
+        expect(&mut world, admin, &[("CONFIG SET requirepass x", "OK")]);
+        world.run_ms(50);
+        withhold_entries(&mut world, ann.node);
+        let retirement = ("ACL SETUSER ann resetpass >new", "OK");
+        expect(&mut world, admin, &[retirement]);
+        let late = visit(&mut world, ann.node, &[("AUTH ann hunter2", "OK")]);
+        expect(&mut world, ann, &[("CONFIG GET timeout", "[timeout")]);
+        world.send(late, &[&["CONFIG", "GET", "timeout"]]);
+        world.run_ms(lag_ms);
+        world.fate = Box::new(|_, _, _| Fate::Arrives);
+        let replies = healed(&mut world, late, 1);
+        assert!(replies[0].starts_with(expected), "{lag_ms}: {replies:?}");
+    }
+}
+
+#[test]
 fn no_write_follows_a_request_that_it_depends_on_and_that_got_loading() {
     for first in [&["MULTI"][..], &["WATCH", "n"], &["SELECT", "1"]] {
         let (mut world, admin, ann) = with_ann("+ping");

@@ -25,7 +25,7 @@ use crate::node::Node;
 
 use super::{Request, Run, Taken};
 
-/// The longest wait for current users, unless the request would be refused. After it, the applied users decide.
+/// The longest wait for current users, if no news are awaited. After it, the applied users decide.
 const PATIENCE_US: u64 = 500_000;
 
 const CATCHING_UP: &str =
@@ -113,7 +113,7 @@ impl Node<'_> {
             || connection.multi().is_some();
         let is_exposed =
             is_local && !is_harmless && !self.gateway.access.rounds.is_confirmed(round);
-        let is_admin = spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members";
+        let is_admin = is_administrative(spec);
         let would_refuse =
             denial.is_some() || (logs_in && commands::is_wrong_login(self, is_stranger, args));
         let needs_current = would_refuse
@@ -190,7 +190,8 @@ impl Node<'_> {
     }
 
     /// Holds a request until its client has no other in flight, and the users are current or no quorum answers.
-    /// Clients take a refusal for final, so only a node without a quorum refuses by users that may be old.
+    /// Clients take a refusal for final, and a provisional login may have used a retired password. So only a node
+    /// without a quorum refuses, or lets such a login administer it, by users that may be old.
     fn await_users(
         &mut self,
         client: ClientId,
@@ -219,11 +220,18 @@ impl Node<'_> {
         if is_confirmed && !(logs_in && self.offers_new_password()) {
             return Continue(());
         }
-        // A node that is ready or starting without a leader is in an election.
         let has_leader = self.group.consensus().leader.is_some();
-        let awaits_news = would_refuse
-            && (has_leader || self.group.is_ready() || self.group.is_starting())
-            && self.gateway.busy_error().is_none();
+        let awaits_news = if would_refuse {
+            // A node that is ready or starting without a leader is in an election.
+            (has_leader || self.group.is_ready() || self.group.is_starting())
+                && self.gateway.busy_error().is_none()
+        } else {
+            let round = self.connection(client).login.round();
+            has_leader
+                && is_administrative(spec)
+                && !self.gateway.access.rounds.is_confirmed(round)
+                && !self.gateway.holds_requests()
+        };
         let refusal = match self.awaits_acl_file() {
             true => Some(AWAITS_FILE),
             false if begins_backup(spec, args) => Some(BACKUP_UNCONFIRMED),
@@ -430,6 +438,11 @@ impl Node<'_> {
         self.gateway.stats.count_rejection(spec.id, &reply);
         self.reply_error(client, run, &reply)
     }
+}
+
+/// `QUORATE MEMBERS` changes nothing, and tools need it at a node that is behind.
+fn is_administrative(spec: &CommandSpec) -> bool {
+    spec.flags.contains(CommandFlags::ADMIN) && spec.name != "members"
 }
 
 /// Only BEGIN needs current users: READ returns the file that the same connection was allowed to select.
