@@ -321,7 +321,9 @@ impl AttachedReplicas {
         piece: &[u8],
         now: Now,
     ) {
-        if let Some(replica) = self.replicas.get_mut(&client).filter(|_| !piece.is_empty()) {
+        if let Some(replica) = self.replicas.get_mut(&client)
+            && !piece.is_empty()
+        {
             (replica.phase, replica.progress_us) = (Phase::Copying, now.mono_us);
             send(connections, client, |out| out.raw(piece));
         }

@@ -444,7 +444,8 @@ fn write(group: &mut Group, command: &Command<'_>, sink: &mut impl Sink) -> Writ
     let store = &group.machine.store;
     let spec = store.commands().by_id(command.id);
     // A paused command was checked when it began.
-    if let Some(spec) = spec.filter(|_| !store.is_paused())
+    if let Some(spec) = spec
+        && !store.is_paused()
         && let Err(denial) = store
             .state()
             .authorize_write(spec, command.db, &command.args)

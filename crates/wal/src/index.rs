@@ -234,7 +234,8 @@ impl GroupIndex {
     /// Returns true if a carry agrees with the index. It may supply the term and stamp of an absent
     /// last entry.
     pub(crate) fn agrees(&mut self, carried: &Carried, has_base: bool) -> bool {
-        if let Some(absent) = self.absent.as_mut().filter(|_| self.runs.is_empty())
+        if let Some(absent) = self.absent.as_mut()
+            && self.runs.is_empty()
             && absent.known.is_none()
             && absent.last == carried.last.index
         {

@@ -327,7 +327,9 @@ impl Cluster {
             node.snapshots_asked += 1;
             node.snapshot = (!node.snapshots_fail).then_some(last);
         }
-        if let Some(report) = needs.report.filter(|_| is_connected) {
+        if let Some(report) = needs.report
+            && is_connected
+        {
             for node in self.nodes.iter_mut().filter(|it| it.role == Role::Follower) {
                 (node.uploader).on_report(self.now_ms, NodeId(at as u64), &report);
             }

@@ -76,7 +76,9 @@ impl Runner<'_> {
         };
         self.skip(1);
         let is_shown = !matches!(&start, Start::Refused(it) if self.sends_relay_elsewhere(it));
-        if let Some(client) = self.client.filter(|_| is_shown) {
+        if let Some(client) = self.client
+            && is_shown
+        {
             self.gateway.watchers.watch_transaction(
                 &mut self.gateway.connections,
                 self.gateway.now,

@@ -430,7 +430,9 @@ fn deliver(
         if !connection.takes_messages() || !receives(connection) {
             continue;
         }
-        if let Some(position) = position.filter(|_| connection.attachment.is_some()) {
+        if let Some(position) = position
+            && connection.attachment.is_some()
+        {
             let notice = notice.get_or_insert_with(|| Notice::Message(position).to_bytes());
             connection.output.push(notice);
         }

@@ -52,7 +52,9 @@ pub fn judge_claim(
 ) -> Result<Standing, Denial> {
     let is_other_start =
         |it: PeerRun| it.directory == hello.directory && it.process != hello.process;
-    if let Some(original) = original.filter(|_| known.is_some_and(is_other_start)) {
+    if let Some(original) = original
+        && known.is_some_and(is_other_start)
+    {
         judge_identity(ours, hello).map_err(Denial::Refuse)?;
         // A directory has a lock, so two processes that live at once have two directories.
         return match original.has_answered {

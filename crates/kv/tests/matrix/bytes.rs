@@ -151,7 +151,9 @@ fn check_write(
     }
     // A snapshot takes much longer than a request.
     let has_grown = fixture.store().data_bytes() > bytes + FREE_BYTES;
-    if let Some(memory) = memory.filter(|_| has_grown || number.is_multiple_of(8)) {
+    if let Some(memory) = memory
+        && (has_grown || number.is_multiple_of(8))
+    {
         check_loading(fixture, memory)?;
     }
     // A replica must be told the elements that a write removes and returns.

@@ -173,7 +173,9 @@ fn delay(archive: &ArchiveInfo) -> Option<Problem> {
             size_text(archive.held_bytes_max)
         );
     }
-    if let Some((_, error)) = archive.error().filter(|_| archive.is_failing()) {
+    if let Some((_, error)) = archive.error()
+        && archive.is_failing()
+    {
         text += &format!(": {error}");
     }
     Some(severity.problem(

@@ -323,7 +323,9 @@ impl Status {
         let Some(leader) = self.leader() else {
             return format!("Not serving: no leader at the moment; {count}");
         };
-        if let Some(hindrance) = self.hindrance().filter(|_| self.slots_down() == 0) {
+        if let Some(hindrance) = self.hindrance()
+            && self.slots_down() == 0
+        {
             return format!(
                 "{hindrance}{}: node {leader} leads; {count}",
                 self.in_shard()

@@ -118,7 +118,9 @@ impl Status {
             lines.push(figures.collect::<Vec<_>>().join(", "));
         }
         lines.retain(|line| !line.is_empty());
-        if let Some(first) = lines.first_mut().filter(|_| self.shard_table().is_some()) {
+        if let Some(first) = lines.first_mut()
+            && self.shard_table().is_some()
+        {
             first.insert_str(0, "all shards: ");
         }
         lines.extend(totals.caveat());

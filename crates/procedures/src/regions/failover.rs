@@ -45,14 +45,17 @@ pub fn run(
         (!problem.contains("NOPERM")).then_some(problem)
     };
     let problems: Option<Vec<String>> = views.iter().map(|it| silence(&it.1)).collect();
-    if let Some(problems) = problems.filter(|_| !nodes.are_unsharded()) {
+    if let Some(problems) = problems
+        && !nodes.are_unsharded()
+    {
         return Err(Failure::running(format!(
             "{}; repeat this command when a node of --cluster answers; nothing was changed",
             problems.join("; ")
         )));
     }
     let failover = take_over_nodes(&mut nodes, arguments.dry_run)?;
-    if let Some((index, _)) = failover.kept.filter(|_| !arguments.dry_run)
+    if let Some((index, _)) = failover.kept
+        && !arguments.dry_run
         && nodes.are_sharded_after(index)
     {
         return Err(Failure::running(
@@ -134,7 +137,9 @@ fn find_nodes<'a>(
 
 /// With `is_partial`, another shard has no old leader.
 fn text_of(arguments: &Arguments, failover: Failover, is_partial: bool) -> String {
-    if let Some(id) = failover.old_leader.filter(|_| !arguments.dry_run) {
+    if let Some(id) = failover.old_leader
+        && !arguments.dry_run
+    {
         return format!(
             "Node {id} still leads, so its region keeps the votes until `quorate switchover`."
         );

@@ -62,7 +62,8 @@ pub(super) fn run(archive: &Archive, filter: &Filter, format: Format) -> Result<
         first = found.into_iter().chain(first).min();
     }
     let address = archive.address();
-    if let Some((log_ms, origin)) = first.filter(|_| archive.has_several_shards())
+    if let Some((log_ms, origin)) = first
+        && archive.has_several_shards()
         && let Some(time_ms) = archive.clocks(origin).time_for(log_ms.saturating_sub(1))
     {
         findings.remark(format!(

@@ -165,7 +165,9 @@ fn addresses(bind: Option<&Line>, port: u16, conversion: &mut Conversion) -> Vec
         text.split_whitespace().partition(|it| it.starts_with('-'));
     if hosts.is_empty() {
         hosts.extend(optional.iter().map(|host| &host[1..]));
-    } else if let Some(line) = bind.filter(|_| !optional.is_empty()) {
+    } else if let Some(line) = bind
+        && !optional.is_empty()
+    {
         let text = format!(
             "The optional {} is left out. Add it to bind if the machine has it.",
             optional.join(" ")

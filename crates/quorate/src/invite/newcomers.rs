@@ -102,7 +102,9 @@ pub(super) fn only_balancer(task: &Task, cluster: &Cluster) -> Result<Outcome, F
     let region = standbys
         .first()
         .and_then(|it| leader.region_of(it.id as u64));
-    if let Some(region) = region.filter(|_| leader.shard_rank() == ShardId::FIRST.0) {
+    if let Some(region) = region
+        && leader.shard_rank() == ShardId::FIRST.0
+    {
         task.balance_region(region, standbys, &mut outcome);
     }
     match outcome.proxies.is_empty() {

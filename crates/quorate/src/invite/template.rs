@@ -253,7 +253,9 @@ fn key_of(variable: &str) -> Option<&'static str> {
 /// Moves those settings from the variables into the file.
 fn take_variables(settings: &mut Settings, environment: &str) {
     for (name, value) in environment::parse(environment) {
-        if let Some(key) = key_of(&name).filter(|_| !name.ends_with("_FILE")) {
+        if let Some(key) = key_of(&name)
+            && !name.ends_with("_FILE")
+        {
             settings.set(key, value);
         }
     }

@@ -88,7 +88,9 @@ impl Machine {
         invitation: &Invitation,
         given: Option<&Path>,
     ) -> Result<PathBuf, Failure> {
-        if let Some(config) = self.config().filter(|_| self.has_settings_of(invitation)) {
+        if let Some(config) = self.config()
+            && self.has_settings_of(invitation)
+        {
             return Ok(config.data_dir);
         }
         let home = Path::new(PACKAGE_HOME);

@@ -70,7 +70,9 @@ impl Walk {
         };
         let names = scan.advance(self.ask(&request)?);
         let page = self.measure(&names.map_err(|reply| self.unexpected(&[reply]))?)?;
-        if let Some(key) = page.keys.first().filter(|_| !self.has_checked_port) {
+        if let Some(key) = page.keys.first()
+            && !self.has_checked_port
+        {
             self.check_port(&key.name)?;
         }
         Ok(Some(page))

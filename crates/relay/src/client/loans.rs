@@ -407,7 +407,9 @@ fn may_hurry(span: &Span, is_key_kept: bool) -> bool {
 pub(super) fn follow_owners<K>(shared: &mut Shared<K>, shard: ShardId, misses: &Misses) {
     for (key, owner) in &misses.keys {
         let slot = key_slot(key);
-        if let Some(owner) = owner.filter(|_| shared.routes.owner(slot) == shard) {
+        if let Some(owner) = *owner
+            && shared.routes.owner(slot) == shard
+        {
             shared.routes.set_owner(slot, owner);
         }
     }

@@ -383,7 +383,9 @@ impl<K: Copy + Ord> Lane<K> {
                 }
                 self.unconfirmed_bytes = 0;
             }
-            if let Some(clock) = outbound.clock.filter(|_| batch.has_parts()) {
+            if let Some(clock) = outbound.clock
+                && batch.has_parts()
+            {
                 let end_us =
                     batch.created_us.max(self.working_us) + place.timeout_us + batch.travel_us();
                 // A late copy makes the log skip all later ones. In a long queue, the oldest would always be late.

@@ -127,7 +127,9 @@ impl World {
                 fixture.remove(key.as_bytes());
             } else {
                 let mut new = random.document(&fixture.definition, &key, fixture.time_ms);
-                if let Some(old) = self.documents.get(&new.key).filter(|_| random.one_in(2)) {
+                if let Some(old) = self.documents.get(&new.key)
+                    && random.one_in(2)
+                {
                     // Only one field changes, or only the time of expiry.
                     let name = &fixture.definition.fields[random.below(8) as usize]
                         .path

@@ -295,7 +295,9 @@ impl EventLoop {
 
     fn obey_signals(&mut self) {
         let asked = self.signals.take();
-        if let Some(tls) = self.dialler.tls.as_ref().filter(|_| asked.reload) {
+        if let Some(tls) = self.dialler.tls.as_ref()
+            && asked.reload
+        {
             tls.reload();
         }
         if !asked.stop || self.stop_us.is_some() {

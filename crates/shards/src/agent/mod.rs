@@ -112,7 +112,8 @@ impl<'a, H: Host> Turn<'a, H> {
         let (mut contact, known) = (self.host.contact(), self.state.contact());
         for member in &mut contact.members {
             let old = known.members.iter().find(|it| it.id == member.id);
-            if let Some(old) = old.filter(|_| member.client_address.is_empty())
+            if let Some(old) = old
+                && member.client_address.is_empty()
                 && contact.history == known.history
                 && self.state.identity() != 0
             {
@@ -377,7 +378,9 @@ impl<C: Default> Agent<C> {
             }
             Body::Catalog(catalog) if is_current => search::learn(turn, &catalog),
             _ => {
-                if let Some(leader) = self.leader.as_mut().filter(|_| is_current) {
+                if let Some(leader) = self.leader.as_mut()
+                    && is_current
+                {
                     leader.receive(turn, message, &self.limits);
                 }
             }

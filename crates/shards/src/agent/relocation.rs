@@ -108,7 +108,8 @@ impl Relocation {
             }
             _ => None,
         };
-        if let Some(proof) = proof.filter(|_| self.term == turn.local.leads_in)
+        if let Some(proof) = proof
+            && self.term == turn.local.leads_in
             && !std::mem::replace(&mut self.is_copy, true)
         {
             tracing::error!(

@@ -218,7 +218,9 @@ impl Connection {
                 || has_timed_out)
             && !self.ends_with_link()
             && self.doubtful_request().is_none();
-        if let Some(link) = self.link.as_ref().filter(|_| bounces) {
+        if let Some(link) = self.link.as_ref()
+            && bounces
+        {
             context.nodes.doubt(link.run);
             let sent = self.requests.iter_mut().take(link.sent.count);
             sent.for_each(|it| it.has_bounced = true);

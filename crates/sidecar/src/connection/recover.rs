@@ -59,7 +59,9 @@ impl Connection {
         };
         let works = |it: &&Link| it.phase >= Phase::Restored && it.controls.is_empty();
         let link = self.link.as_ref().filter(works);
-        if let Some(link) = link.filter(|_| context.nodes.outage_us.is_none()) {
+        if let Some(link) = link
+            && context.nodes.outage_us.is_none()
+        {
             self.troubled_us
                 .take_if(|_| now_us >= link.opened_us + CONNECTING_US);
             return;
@@ -235,7 +237,9 @@ impl Connection {
         let is_blocked = self.blocked_request().is_some()
             || self.stage == Stage::Opaque
             || (awaits_copies && self.has_finished);
-        if let Some(link) = self.link.as_mut().filter(|_| is_blocked) {
+        if let Some(link) = self.link.as_mut()
+            && is_blocked
+        {
             // The node ends the wait, and puts back the elements that it has not sent.
             if link.phase != Phase::Finished && context.sockets.output(link.socket).is_empty() {
                 link.enter(Phase::Finished);
@@ -263,7 +267,9 @@ impl Connection {
         self.end_link(context);
         // Resuming would keep the node from putting back the elements of an abandoned pop.
         let has_pop = self.requests.iter().any(|it| it.blocks && it.number > 0);
-        if let Some(mut session) = self.session.take().filter(|_| !has_pop) {
+        if let Some(mut session) = self.session.take()
+            && !has_pop
+        {
             session.needs_resume = !is_clean;
             context.pool.put(&self.state.login, session);
         }

@@ -89,7 +89,9 @@ impl Connection {
                 || !self.state.watches.is_empty()
                 || self.has_numbered_requests());
         let (state, mut script) = (&self.state, Script::default());
-        if let Some(session) = self.session.as_mut().filter(|_| needs_session) {
+        if let Some(session) = self.session.as_mut()
+            && needs_session
+        {
             script.attach(session, context.nodes.era());
         }
         if state.protocol == Protocol::Resp3 {

@@ -276,7 +276,9 @@ impl Node<'_> {
     ) -> Taken {
         self.survey_shards();
         let mut facts = self.context_facts(client);
-        if let Some(facts) = facts.as_mut().filter(|_| lists_feeds(spec, args)) {
+        if let Some(facts) = facts.as_mut()
+            && lists_feeds(spec, args)
+        {
             // The list is the same in all databases, and later shards have only this one.
             facts.database = 0;
         }

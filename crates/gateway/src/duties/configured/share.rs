@@ -33,7 +33,9 @@ impl Configured {
         let logged = group.store().configured_setting(&MAXMEMORY);
         let history = &mut self.share_history;
         let before = std::mem::replace(&mut history.logged_bytes, logged);
-        if let Some(bytes) = before.filter(|_| before != logged) {
+        if let Some(bytes) = before
+            && before != logged
+        {
             history.former = Some((bytes, now.mono_us));
         }
         let value = match owns_common_state(group) && !self.is_share_suspended(group) {

@@ -159,7 +159,9 @@ impl Clients<ClientId> for Gateway {
                     .relayed_execs
                     .push((client, multi, reply.to_vec()));
             }
-            if let Some(sequel) = relayed.sequel.take().filter(|_| !reply.starts_with(b"-")) {
+            if let Some(sequel) = relayed.sequel.take()
+                && !reply.starts_with(b"-")
+            {
                 connection.begin_run(false);
                 return self.sharded.sequels.push((client, *sequel, reply.to_vec()));
             }

@@ -55,7 +55,9 @@ impl Store {
             keys.map(|it| state.loans.lent.get(it).map(Loan::borrower));
         if keys.iter().all(|key| loans::takes_elements(state, key)) {
             self.put_back(bytes, effects);
-        } else if let Some(borrower) = borrower.filter(|_| borrower == other_borrower) {
+        } else if let Some(borrower) = borrower
+            && Some(borrower) == other_borrower
+        {
             loans::tell(state, borrower, Item::Parcel(bytes.to_vec()));
         } else if slot == other && !state.shards().slots().contains(slot) {
             state.change_shards(|shards| shards.keep_for_owner(slot, bytes.to_vec()));

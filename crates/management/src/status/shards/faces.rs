@@ -116,7 +116,9 @@ impl Status {
 impl ShardTable {
     /// Returns a line for each move, or one that says why there is none.
     pub(super) fn notes(&self) -> Vec<String> {
-        if let Some(pair) = self.uneven_pair().filter(|_| self.is_resting()) {
+        if let Some(pair) = self.uneven_pair()
+            && self.is_resting()
+        {
             return vec![uneven_text(pair)];
         }
         let line = match self.moves.is_empty() {

@@ -61,7 +61,9 @@ impl Source {
             }
             Ok(())
         })?;
-        if let Some(reason) = forbidden.filter(|_| !is_listed) {
+        if let Some(reason) = forbidden
+            && !is_listed
+        {
             tally.omit(format!(
                 "any keys in the hidden databases of {}: {reason}; allow SELECT or INFO, or end the URL with /0",
                 self.origin.address

@@ -74,7 +74,9 @@ impl Changes {
         if open.ticket.is_some_and(|it| it.life != life) {
             return None;
         }
-        if let Some(outcome) = answer.outcome.filter(|_| open.applied.is_none()) {
+        if let Some(outcome) = answer.outcome
+            && open.applied.is_none()
+        {
             let shards = answer.versions.iter().map(|(shard, _)| *shard);
             open.applied = Some((outcome, shards.collect()));
         }

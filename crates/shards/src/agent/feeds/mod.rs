@@ -147,7 +147,9 @@ impl Feeds {
             let collector = stored.progress().collectors.get(feed);
             let collector = collector.filter(|it| it.place.is_served(state) && is_known(feed));
             let is_needed = collector.is_some() && state.roster().is_current(*shard, inlet.life());
-            if let Some(collector) = collector.filter(|_| is_needed) {
+            if let Some(collector) = collector
+                && is_needed
+            {
                 inlet.poll(duty, (*feed, *shard), collector);
             }
             is_needed
