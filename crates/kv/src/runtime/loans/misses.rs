@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use data_encoding::HEXLOWER;
 use shards::loans::Access;
 use shards::{Route, SLOT_COUNT, ShardId, Standing};
 
@@ -70,7 +71,7 @@ impl Misses {
         let mut misses = Misses::default();
         for word in words.split_ascii_whitespace() {
             if let Some(hex) = word.strip_prefix('~') {
-                misses.draws = borsh::from_slice(&from_hex(hex)?).ok()?;
+                misses.draws = borsh::from_slice(&HEXLOWER.decode(hex.as_bytes()).ok()?).ok()?;
                 continue;
             }
             if let Some(weight) = word.strip_prefix('=') {
@@ -82,7 +83,7 @@ impl Misses {
                 misses.needs_first = true;
                 continue;
             };
-            let key = from_hex(hex)?;
+            let key = HEXLOWER.decode(hex.as_bytes()).ok()?;
             if shard == "?" {
                 misses.patterns.insert(key);
                 continue;
@@ -129,15 +130,15 @@ impl Misses {
                 }
                 None => write!(error, " {}:", shard.map_or(0, |it| it.0)),
             };
-            push_hex(&mut error, key);
+            HEXLOWER.encode_append(key, &mut error);
         }
         for pattern in &self.patterns {
             error.push_str(" ?:");
-            push_hex(&mut error, pattern);
+            HEXLOWER.encode_append(pattern, &mut error);
         }
         if !self.draws.is_empty() {
             error.push_str(" ~");
-            push_hex(&mut error, &super::encode(&self.draws));
+            HEXLOWER.encode_append(&super::encode(&self.draws), &mut error);
         }
         error
     }
@@ -201,15 +202,6 @@ impl Misses {
             self.named_bytes += pattern.len() + 8;
         }
     }
-}
-
-fn from_hex(hex: &str) -> Option<Vec<u8>> {
-    let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    (0..hex.len()).step_by(2).map(byte).collect()
-}
-
-fn push_hex(text: &mut String, bytes: &[u8]) {
-    bytes.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
 }
 
 impl Loans {

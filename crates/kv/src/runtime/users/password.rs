@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use sha2::Digest as _;
 use subtle::ConstantTimeEq;
 
@@ -26,9 +27,7 @@ impl Sha256 {
 
     /// Reads exactly 64 digits in lower case.
     pub(super) fn from_hex(text: &[u8]) -> Option<Sha256> {
-        let digit = |byte: &u8| b"0123456789abcdef".iter().position(|digit| digit == byte);
-        let byte = |pair: &[u8]| u8::try_from(digit(&pair[0])? << 4 | digit(pair.get(1)?)?).ok();
-        Sha256::from_bytes(&text.chunks(2).map(byte).collect::<Option<Vec<u8>>>()?)
+        Sha256::from_bytes(&HEXLOWER.decode(text).ok()?)
     }
 
     pub(super) fn as_bytes(&self) -> &[u8] {
@@ -48,8 +47,6 @@ impl PartialEq for Sha256 {
 
 impl fmt::Display for Sha256 {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .iter()
-            .try_for_each(|byte| write!(formatter, "{byte:02x}"))
+        HEXLOWER.encode_write(&self.0, formatter)
     }
 }
