@@ -36,8 +36,7 @@ pub(super) struct Link {
     pub(super) leaving_us: Option<u64>,
     /// The connection's id at the node, until the rest of its state is restored.
     pub(super) client_id: Option<u64>,
-    /// The client's search cursors, which only this node has, and the last time at which it has used one.
-    pub(super) cursors: (BTreeSet<u64>, u64),
+    pub(super) cursors: Cursors,
     pub(super) input: Buffer,
     pub(super) scanner: ReplyScanner,
     /// The position of the message that comes next.
@@ -46,8 +45,22 @@ pub(super) struct Link {
     pub(super) versions: Option<Vec<u64>>,
     /// The reply to `EXEC` if this node has refused a command that the former one had queued.
     pub(super) abort: Option<Vec<u8>>,
-    /// The confirmations that the first request has got, and the number that it lacks.
-    pub(super) confirmations: (Vec<Vec<u8>>, usize),
+    pub(super) confirmations: Confirmations,
+}
+
+/// The client's search cursors, which only the link's node has.
+#[derive(Debug, Default)]
+pub(super) struct Cursors {
+    pub(super) ids: BTreeSet<u64>,
+    /// The last time at which the client has used one.
+    pub(super) used_us: u64,
+}
+
+/// The confirmations of subscriptions that the first request has got.
+#[derive(Debug, Default)]
+pub(super) struct Confirmations {
+    pub(super) frames: Vec<Vec<u8>>,
+    pub(super) lacking_count: usize,
 }
 
 /// A link passes these phases in their order.
@@ -118,13 +131,13 @@ impl Link {
             has_logged: false,
             leaving_us: None,
             client_id: None,
-            cursors: Default::default(),
+            cursors: Cursors::default(),
             input: Buffer::default(),
             scanner: ReplyScanner::over(1),
             position: None,
             versions: None,
             abort: None,
-            confirmations: Default::default(),
+            confirmations: Confirmations::default(),
         }
     }
 

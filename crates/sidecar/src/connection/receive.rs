@@ -233,19 +233,20 @@ impl Connection {
     /// can send them all again.
     fn confirm(&mut self, topic: Topic, is_start: bool, frame: &[u8], context: &mut Context) {
         let Some(link) = &mut self.link else { return };
-        let (confirmations, lacking_count) = &mut link.confirmations;
-        if confirmations.is_empty() {
-            *lacking_count = match arguments(&self.input[..self.requests[0].length]).len() - 1 {
-                0 => self.state.names(topic).len().max(1),
-                count => count,
-            };
+        let pending = &mut link.confirmations;
+        if pending.frames.is_empty() {
+            pending.lacking_count =
+                match arguments(&self.input[..self.requests[0].length]).len() - 1 {
+                    0 => self.state.names(topic).len().max(1),
+                    count => count,
+                };
         }
-        confirmations.push(frame.to_vec());
-        *lacking_count -= 1;
-        if *lacking_count > 0 {
+        pending.frames.push(frame.to_vec());
+        pending.lacking_count -= 1;
+        if pending.lacking_count > 0 {
             return;
         }
-        let confirmations = std::mem::take(confirmations);
+        let confirmations = std::mem::take(&mut pending.frames);
         let (start, end) = words_of(topic);
         for frame in &confirmations {
             let mut words = frames::words(frame);
@@ -263,7 +264,7 @@ impl Connection {
     /// Follows a reply that opens, continues or ends a search cursor.
     fn note_cursor(&mut self, frame: &[u8], context: &Context) {
         let Some(link) = &mut self.link else { return };
-        let (ids, used_us) = &mut link.cursors;
+        let ids = &mut link.cursors.ids;
         let args = arguments(&self.input[..self.requests[0].length]);
         if args[0].eq_ignore_ascii_case(b"ft.cursor")
             && let Some(id) = args.get(3).and_then(|it| resp::parse_i64(it))
@@ -274,7 +275,7 @@ impl Connection {
         if ids.len() > CURSORS_MAX {
             ids.pop_first();
         }
-        *used_us = context.now_us;
+        link.cursors.used_us = context.now_us;
     }
 
     /// A session belongs to one user.

@@ -37,9 +37,9 @@ impl Connection {
     pub(crate) fn tick(&mut self, context: &mut Context) {
         let now_us = context.now_us;
         if let Some(link) = &mut self.link
-            && now_us >= link.cursors.1 + CURSOR_US
+            && now_us >= link.cursors.used_us + CURSOR_US
         {
-            link.cursors.0.clear();
+            link.cursors.ids.clear();
         }
         match self.stage {
             Stage::Closing(until_us) if now_us >= until_us => return self.close(context),
@@ -303,7 +303,7 @@ impl Connection {
         let keeps_watches = self.session.is_some() && self.state.knows_watched_versions();
         self.ends_with_link()
             || !(self.state.watches.is_empty() || keeps_watches)
-            || (self.link.as_ref()).is_some_and(|it| !it.cursors.0.is_empty())
+            || (self.link.as_ref()).is_some_and(|it| !it.cursors.ids.is_empty())
     }
 
     /// Returns true if another node cannot continue the connection. A lost watch only aborts a transaction.
