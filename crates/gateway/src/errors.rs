@@ -113,6 +113,10 @@ pub(crate) fn is_reply_too_large(error: &[u8]) -> bool {
         .any(|it| error.starts_with(reply_too_large(*it).as_bytes()))
 }
 
+/// The reply of a new shard to a command that it needs users for. Tools recognize such a shard by it.
+pub const SHARD_LACKS_USERS: &str = "LOADING this shard does not have the cluster's users yet, nothing was done; it gets \
+    them from the first shard after \"quorate add-shard\"";
+
 /// The reply while a script runs for longer than busy-reply-threshold.
 pub(crate) const BUSY_SCRIPT: &str =
     "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";

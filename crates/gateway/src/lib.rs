@@ -102,7 +102,7 @@ pub use connection::Orders;
 pub use connection::blocked::Deferred;
 pub use connection::output_limits::{Backlog, OutputLimits};
 pub use duties::kept_bytes_max;
-pub use errors::Failure;
+pub use errors::{Failure, SHARD_LACKS_USERS};
 pub use metrics::{Figure, Metrics};
 pub use migration::{MigrateAnswer, MigrateError, MigrateRequest};
 pub use node::{Gateway, GroupRequest, Node};

@@ -126,7 +126,7 @@ fn lacks_users(address: &Address, console: &dyn Console) -> bool {
     );
     reply.is_ok_and(|it| {
         it.as_error()
-            .is_some_and(|it| it.starts_with(b"LOADING this shard"))
+            .is_some_and(|it| it == gateway::SHARD_LACKS_USERS.as_bytes())
     })
 }
 

@@ -69,7 +69,10 @@ pub use channel::{Context, Packet, Place};
 pub use endpoint::{
     Activity, Endpoint, Log, ReplyRoom, Sessions, Verdict, cover_note, listing_note,
 };
-pub use job::{Operation, PipelineOrder, is_split, migrates_keys, spans_shards};
+pub use job::{
+    MIGRATED_KEY_CHANGED, Operation, PipelineOrder, TARGET_REFUSED_KEY, is_split, migrates_keys,
+    spans_shards,
+};
 pub use lane::PopEvent;
 pub use relay::{Clients, Counts, Relay};
 pub use replies::{SCRIPT_ERROR, split_array};

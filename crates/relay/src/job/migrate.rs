@@ -9,6 +9,12 @@ use kv::{CommandSpec, ShardRule, key_slot};
 use super::join::failure_of;
 use super::{Job, Join, Kind, Part, Target};
 
+/// Begins the error of a MIGRATE whose target has refused a key.
+pub const TARGET_REFUSED_KEY: &str = "ERR Target instance replied with error";
+
+/// Begins the error of a MIGRATE whose key has changed during its transfer.
+pub const MIGRATED_KEY_CHANGED: &str = "ERR another command changed";
+
 const NO_KEY: &[u8] = b"+NOKEY\r\n";
 
 /// Returns true for a MIGRATE with a list of keys.
@@ -48,8 +54,12 @@ pub(super) fn job(spec: &CommandSpec, args: &[&[u8]]) -> Job {
 pub(super) fn reply(parts: &[Part]) -> Vec<u8> {
     let replies = || parts.iter().map(Part::reply).filter(|it| *it != NO_KEY);
     // These errors concern single keys, so they do not claim that the others have stayed.
-    let is_of_key =
-        |it: &&[u8]| it.starts_with(b"-ERR Target") || it.starts_with(b"-ERR another command");
+    let is_of_key = |reply: &&[u8]| {
+        let error = reply.strip_prefix(b"-").unwrap_or_default();
+        [TARGET_REFUSED_KEY, MIGRATED_KEY_CHANGED]
+            .iter()
+            .any(|it| error.starts_with(it.as_bytes()))
+    };
     let others = replies().filter(|it| !is_of_key(it));
     let has_moved = replies().any(|it| is_of_key(&it));
     failure_of(others, true, has_moved).unwrap_or_else(|| {

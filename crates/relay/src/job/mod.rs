@@ -37,7 +37,7 @@ pub(crate) use self::exists::Exists;
 pub(crate) use self::gather::Gather;
 pub(crate) use self::join::Join;
 pub(crate) use self::joint::{JointRead, Next};
-pub use self::migrate::migrates_keys;
+pub use self::migrate::{MIGRATED_KEY_CHANGED, TARGET_REFUSED_KEY, migrates_keys};
 pub use self::rank::PipelineOrder;
 pub(crate) use self::rank::{Rank, slots_of};
 pub(crate) use self::span::Span;

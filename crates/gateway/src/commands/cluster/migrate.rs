@@ -16,6 +16,7 @@ use group::entry::command::{encoded_length, push_command};
 use kv::export::Payload;
 use kv::row::{access, keys, keys_after};
 use kv::{MIGRATE_DELETE, MIGRATE_READ};
+use relay::{MIGRATED_KEY_CHANGED, TARGET_REFUSED_KEY};
 
 use crate::commands::prelude::*;
 use crate::connection::blocked::{Awaited, Blocked, MigratedKey, Migration, MigrationStep};
@@ -297,7 +298,7 @@ fn final_reply(migration: &Migration, replies: &[Vec<u8>]) -> Result<&'static st
     let changed = results().filter(|(_, reply)| reply.starts_with(b":0"));
     if let Some(keys) = name_keys(changed.map(|(key, _)| key)) {
         problems.push(format!(
-            "ERR another command changed {keys} meanwhile: the current data stays here, and the target has an \
+            "{MIGRATED_KEY_CHANGED} {keys} meanwhile: the current data stays here, and the target has an \
              older copy; repeat MIGRATE with REPLACE, or delete that copy"
         ));
     }
@@ -336,6 +337,6 @@ fn error_text(error: MigrateError) -> String {
         MigrateError::Read(reason) => {
             format!("IOERR error or timeout reading to target instance ({reason}); {IN_DOUBT}")
         }
-        MigrateError::Refused(error) => format!("ERR Target instance replied with error: {error}"),
+        MigrateError::Refused(error) => format!("{TARGET_REFUSED_KEY}: {error}"),
     }
 }

@@ -25,9 +25,6 @@ const GUARDED: CommandFlags = CommandFlags::ADMIN
     .union(CommandFlags::NOSCRIPT)
     .union(CommandFlags::PUBSUB);
 
-const LACKS_USERS: &str = "LOADING this shard does not have the cluster's users yet, nothing was done; it gets \
-    them from the first shard after \"quorate add-shard\"";
-
 const IN_TRANSACTION: &str = "ERR a transaction cannot change users, functions or settings in a sharded \
     cluster, because it cannot wait for the other shards; send the command alone";
 
@@ -73,7 +70,7 @@ impl Node<'_> {
             return None;
         }
         let refusal = match () {
-            () if is_refused => Some(LACKS_USERS.to_owned()),
+            () if is_refused => Some(crate::errors::SHARD_LACKS_USERS.to_owned()),
             () if self.connection(client).multi().is_some() => Some(IN_TRANSACTION.to_owned()),
             () if state.standing() != Standing::Open => Some(NOT_OPEN.to_owned()),
             () => self.size_error(encoded_length(args.iter().copied()) + WRAPPING_BYTES),
