@@ -111,6 +111,67 @@ fn a_minority_with_old_data_says_why_it_does_not_serve() {
 }
 
 #[test]
+fn an_operator_logs_in_below_the_floor() {
+    let mut world = with_old_data(|_| {});
+    let new_password = ["CONFIG", "SET", "requirepass", "hunter2"];
+    assert_eq!(ask(&mut world, 1, &new_password), "OK");
+    let admin = world.client(1);
+    assert_eq!(world.show(admin, &["AUTH", "hunter2"]), "OK");
+    assert_eq!(world.show(admin, &["INCR", "n"]), "3");
+    world.run_ms(100);
+    upgrade_together(&mut world, &[1]);
+    world.run_ms(2_000);
+    let client = world.client(1);
+    for (request, part) in [
+        (&["INFO", "raft"], "-NOAUTH"),
+        (&["AUTH", "wrong"], "-WRONGPASS"),
+        (&["AUTH", "hunter2"], "OK"),
+        (&["INFO", "raft"], "feature_level:4"),
+    ] {
+        let reply = world.show(client, request);
+        assert!(reply.contains(part), "{request:?}: {reply}");
+    }
+}
+
+#[test]
+fn old_data_rises_in_the_middle_of_a_replacement_and_ends_it() {
+    let mut world = with_old_data(|_| {});
+    world.crash(3);
+    world.run_ms(500);
+    let leader = world.leader();
+    let replace = ["QUORATE", "REPLACE", "3", "127.0.0.1:8004"];
+    assert_eq!(ask(&mut world, leader, &replace), "4");
+    world.run_ms(100);
+    // The next change of members is the joint one. It reaches every log, and stays uncommitted.
+    let mut is_joint = false;
+    world.fate = Box::new(move |_, to, message| match message {
+        PeerMessage::Raft(Message::AppendEntries(append)) if to < 3 => {
+            is_joint |= (append.entries.iter()).any(|it| it.kind == EntryKind::Membership);
+            Fate::Arrives
+        }
+        PeerMessage::Raft(Message::AppendEntriesResponse(_)) if is_joint => Fate::IsLost,
+        _ => Fate::Arrives,
+    });
+    world.join();
+    let ids = [1, 2, 4];
+    world.run_until("all are in the joint membership", |world| {
+        (ids.iter()).all(|id| world.replica(*id).raft().conf().is_joint())
+    });
+
+    upgrade_together(&mut world, &ids);
+    world.fate = Box::new(|_, _, _| Fate::Arrives);
+    world.run_until("the replacement has ended", |world| {
+        (ids.iter()).all(|id| {
+            let replica = world.replica(*id);
+            let conf = replica.raft().conf();
+            !conf.is_joint() && conf.voters.iter().map(|it| it.0).eq(ids) && replica.is_ready()
+        })
+    });
+    assert!(level(&mut world, 4) >= OLDEST_SERVED);
+    assert_eq!(ask(&mut world, 4, &["INCR", "n"]), "3");
+}
+
+#[test]
 fn no_batch_precedes_the_rise() {
     let mut world = with_old_data(|_| {});
     let old_end = world.replica(1).raft().last_index();
