@@ -105,6 +105,19 @@ fn session_commands_answer_as_without_shards() {
 }
 
 #[test]
+fn a_pipelined_transaction_with_a_local_command_keeps_the_order_of_replies() {
+    let mut shards = Shards::resting(3, 1);
+    let (keys, plain): ([String; 3], _) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));
+    for key in keys {
+        for (local, reply) in [("UNWATCH", "OK"), ("PING", "PONG"), ("SELECT 0", "OK")] {
+            let text = format!("SET {key} 1;MULTI;INCR {key};{local};EXEC;INCR {key};GET {key}");
+            let expected = format!("OK;OK;QUEUED;QUEUED;[2 {reply}];3;3");
+            assert_eq!(plain.ask(&mut shards, &text), expected, "{text}");
+        }
+    }
+}
+
+#[test]
 fn only_a_transaction_without_keys_subscribes_or_changes_the_protocol() {
     let mut shards = Shards::resting(3, 1);
     let ([a, b, c], plain) = (keys(&mut shards, "k"), Plain::new(&mut shards, 1));

@@ -127,7 +127,7 @@ pub(super) fn pipelining(
                 && request.operation.is_write()
                 && connection.watches().is_empty()
                 && (connection.multi())
-                    .is_some_and(|it| !(it.has_session || it.has_script || it.solo))
+                    .is_some_and(|it| !(it.has_local_commands() || it.has_script || it.solo))
                 && commands
                     .iter()
                     .all(|(spec, _)| names_keys(spec) && !is_bound(spec));

@@ -369,10 +369,9 @@ impl Node<'_> {
         match kind(spec.id) {
             Kind::Exec => {
                 let (multi, _) = connection.end_transaction();
-                let mut reader = Reader::new(&multi.commands);
-                let has_others =
-                    std::iter::from_fn(|| reader.command().ok()).any(|it| !is_on_data(it.id));
-                connection.relayed_mut().exec = has_others.then(|| Box::new(multi));
+                // The next reply of the relay is completed with these commands, so it must be this one.
+                debug_assert!(runs_alone || !multi.has_local_commands());
+                connection.relayed_mut().exec = multi.has_local_commands().then(|| Box::new(multi));
             }
             // The relay has the versions. This connection needs the keys to find the transaction's slot.
             Kind::Watch => {
