@@ -292,6 +292,20 @@ fn a_whole_transaction_may_be_pipelined() {
 }
 
 #[test]
+fn a_transaction_queues_a_subcommand_that_is_called_reset() {
+    let mut world = World::ready(1);
+    let client = world.client(1);
+    let requests: &[&[&str]] = &[
+        &["MULTI"],
+        &["SLOWLOG", "RESET"],
+        &["LATENCY", "RESET"],
+        &["EXEC"],
+    ];
+    let replies = Vec::from_iter(world.pipeline(client, requests).iter().map(show));
+    assert_eq!(replies, ["OK", "QUEUED", "QUEUED", "[OK 0]"]);
+}
+
+#[test]
 fn a_message_published_anywhere_reaches_subscribers_everywhere() {
     let mut world = World::ready(3);
     let subscribers: Vec<_> = (1..=3).map(|node| world.client(node)).collect();

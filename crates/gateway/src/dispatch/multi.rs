@@ -214,5 +214,5 @@ impl Node<'_> {
 /// Returns true if the command runs at once inside MULTI, instead of being queued.
 pub(super) fn leaves_queue(spec: &CommandSpec, kind: Kind) -> bool {
     matches!(kind, Kind::Exec | Kind::Discard | Kind::Multi)
-        || matches!(spec.name, "quit" | "reset")
+        || matches!((spec.container, spec.name), ("", "quit" | "reset"))
 }
