@@ -98,6 +98,16 @@ fn check(condition: Condition) {
 }
 
 #[test]
+fn an_operator_can_administer_a_node_whose_disk_hangs_or_is_full() {
+    for condition in [Condition::HungDisk, Condition::BehindOnFullDisk] {
+        let (mut world, node, _) = cluster_with(condition);
+        let client = world.client(node);
+        let reply = world.show(client, &["CONFIG", "GET", "timeout"]);
+        assert_eq!(reply, "[timeout 0]", "{condition:?}");
+    }
+}
+
+#[test]
 fn a_node_that_has_stepped_aside_follows_the_table() {
     check(Condition::Aside);
 }

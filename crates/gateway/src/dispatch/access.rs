@@ -190,8 +190,10 @@ impl Node<'_> {
     }
 
     /// Holds a request until its client has no other in flight, and the users are current or no quorum answers.
-    /// Clients take a refusal for final, and a provisional login may have used a retired password. So only a node
-    /// without a quorum refuses, or lets such a login administer it, by users that may be old.
+    /// Clients take a refusal for final, so only a node without a quorum refuses by users that may be old.
+    ///
+    /// A provisional login may have used a retired password. It administers only a node that needs its operator to
+    /// become current: one without a quorum, or with a state such as a full disk.
     fn await_users(
         &mut self,
         client: ClientId,
@@ -231,6 +233,7 @@ impl Node<'_> {
                 && is_administrative(spec)
                 && !self.gateway.access.rounds.is_confirmed(round)
                 && !self.gateway.holds_requests()
+                && self.group.conditions_allow(|it| it.state.is_none())
         };
         let refusal = match self.awaits_acl_file() {
             true => Some(AWAITS_FILE),
