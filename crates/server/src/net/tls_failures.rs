@@ -109,7 +109,7 @@ pub(crate) fn tls_error_in_words(error: &rustls::Error) -> String {
     let error = match error {
         rustls::Error::InvalidCertificate(error) => error,
         rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch) => {
-            return "the key belongs to another certificate: give the two files that were made together".into();
+            return "the key belongs to another certificate: give the two files that were made together, with the key's own certificate first in its chain".into();
         }
         other => return other.to_string(),
     };

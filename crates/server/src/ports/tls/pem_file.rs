@@ -49,7 +49,7 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
             "the file is in PKCS#12 form: convert it to PEM with `openssl pkcs12 -nodes`"
         }
         [0x30, ..] => {
-            "the file is in DER form: convert it to PEM with `openssl x509` or `openssl pkey`, and `-inform der`"
+            "the file is in DER form: convert it to PEM with `openssl x509`, `openssl pkey` or `openssl pkcs7 -print_certs`, and `-inform der`"
         }
         _ => "the file, or a part of it, is in UTF-16 or binary: save it as PEM in UTF-8",
     }))
