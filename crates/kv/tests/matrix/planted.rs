@@ -34,7 +34,7 @@ fn lpush_with_free_memory(context: &mut WriteContext<'_>, args: &[&[u8]], out: &
 }
 
 fn llen_with_free_work(context: &ReadContext<'_>, args: &[&[u8]], out: &mut Encoder<'_>) {
-    black_box((0..20_000_u64).map(black_box).sum::<u64>());
+    black_box((0..200_000_u64).map(black_box).sum::<u64>());
     match real(args[0]).handler {
         Handler::Read(handler) => handler(context, args, out),
         _ => panic!("no read"),
