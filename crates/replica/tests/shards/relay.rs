@@ -59,6 +59,22 @@ fn a_split_command_joins_its_parts_and_is_uncertain_if_one_fails() {
 }
 
 #[test]
+fn a_write_that_got_uncertain_does_not_follow_a_later_one_when_the_cut_heals() {
+    let mut shards = Shards::resting(2, 1);
+    let (far, near) = (Plain::new(&mut shards, 1), Plain::new(&mut shards, 2));
+    let key = key_of(&mut shards, 2);
+    assert_eq!(far.ask(&mut shards, &format!("SET {key} first")), "OK");
+    shards.cut.insert((1, 2));
+    let reply = far.ask(&mut shards, &format!("SET {key} late"));
+    assert!(reply.starts_with("-UNCERTAIN"), "{reply}");
+    assert_eq!(near.ask(&mut shards, &format!("SET {key} last")), "OK");
+    shards.cut.clear();
+    // A lane keeps its order, so this write follows any copy of the earlier one.
+    let reply = far.ask(&mut shards, &format!("APPEND {key} !;GET {key}"));
+    assert_eq!(reply, "5;last!");
+}
+
+#[test]
 fn transactions_run_whole_and_watches_hold() {
     let mut shards = Shards::resting(2, 1);
     let (plain, other) = (Plain::new(&mut shards, 1), Plain::new(&mut shards, 2));

@@ -161,8 +161,12 @@ impl Cluster {
 
     /// Cuts or clogs the links between two groups, one way or both.
     pub(super) fn cut_apart(&mut self, one: usize, other: usize, dice: &mut Dice) {
-        let lasts_us = dice.between(100_000, 1_500_000);
+        let mut lasts_us = dice.between(100_000, 1_500_000);
         let (is_clog, is_one_way) = (dice.percent(50), dice.percent(50));
+        // Some cuts outlast every `request-timeout`, so a relay gives up on a shard that serves others.
+        if !is_clog && dice.percent(10) {
+            lasts_us += 5_000_000;
+        }
         let until_us = self.now_us + lasts_us;
         for ends in [(one, other), (other, one)]
             .into_iter()
@@ -171,7 +175,7 @@ impl Cluster {
             let link = self.links.0.entry(ends).or_default();
             match is_clog {
                 true => link.last_arrival_us = link.last_arrival_us.max(until_us),
-                false => link.cut_until_us = until_us,
+                false => link.cut_until_us = link.cut_until_us.max(until_us),
             }
         }
         self.struck(FaultClass::ShardsCut, || {
