@@ -212,7 +212,11 @@ fn join(args: &[&[u8]]) -> Result<MemberChange, String> {
         return Err("ERR the token is a hexadecimal number, and not 0".to_owned());
     };
     let (mut replaces, mut is_learner) = (None, false);
-    let mut levels = None;
+    // A node that names no levels knows only the first, so the leader refuses it.
+    let mut levels = Some(FeatureLevels {
+        least: 1,
+        newest: 1,
+    });
     let mut options = &args[4..];
     while let [option, rest @ ..] = options {
         options = match rest {
@@ -357,7 +361,10 @@ mod tests {
                 replaces: Some(NodeId(2)),
                 is_learner: false,
                 is_join: true,
-                levels: None,
+                levels: Some(FeatureLevels {
+                    least: 1,
+                    newest: 1
+                }),
             })
         );
         let levels = |line| match parse(line) {
