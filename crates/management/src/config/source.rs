@@ -179,7 +179,7 @@ fn read_file<T: Table>(path: &Path) -> Result<Vec<Result<Given<T>, ConfigError>>
             value: String::new(),
             origin: origin.clone(),
             expected: format!(
-                "not a value: write {} = {}",
+                "not a value: write {} = \"{}\"",
                 setting.key, setting.value_name
             ),
         })?;

@@ -396,7 +396,7 @@ fn a_file_is_refused_with_its_line() {
     assert!(twice.starts_with("FILE:3: not TOML: "), "{twice}");
     assert_eq!(
         refusal(load(Some("tick = 1.5"), &[], &[])),
-        "FILE:1: tick = \"\" is not a value: write tick = DURATION"
+        "FILE:1: tick = \"\" is not a value: write tick = \"DURATION\""
     );
     let nowhere = PathBuf::from("/nowhere/at/all.toml");
     let missing = Config::load(Some(&nowhere), |_| None, &[]);
