@@ -64,9 +64,9 @@ impl World {
                 return false;
             };
             let (conf, group) = (process.replica.raft().conf(), process.replica.group());
-            let is_alike = |it: &&Node| {
-                conf.contains(it.id) && conf.is_voter(it.id) == conf.is_voter(self.nodes[node].id)
-            };
+            // A new learner is no standby until the log has its region, so a failover would not count it.
+            let role = |it: &Node| (conf.is_voter(it.id), group.is_standby(it.id));
+            let is_alike = |it: &&Node| conf.contains(it.id) && role(it) == role(&self.nodes[node]);
             !conf.is_joint()
                 && !group.has_two_branches()
                 && near.clone().filter(is_alike).count() >= 3
