@@ -112,6 +112,8 @@ class Run:
 
         def turn(server: tail.Server, _seed: int) -> tails.Turn:
             with awake(server.system):
+                # A node holds its writes for a moment after a freeze. This one ends with that moment.
+                server.client.call("DEL", "thawed")
                 return steal.attempts(lambda: server.steady(server.system.name), lambda it: it["stolen_percent"], limits)[0]
 
         with contextlib.ExitStack() as stack:
