@@ -290,6 +290,7 @@ impl Host for GroupHost<'_> {
         Local {
             leads_in: (raft.is_leader() && raft.has_applied_current_term()).then(|| raft.term().0),
             is_current: group.is_current() && raft.has_applied_current_term() && is_listed,
+            fixed_bytes: store.fixed_bytes(),
             figures: Figures {
                 time_ms: time_ms.map_or(0, |time_ms| time_ms.max(store.time_ms())),
                 key_count,

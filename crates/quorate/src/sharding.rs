@@ -8,12 +8,12 @@ use procedures::{
     sharding::{self, Addition, Control},
 };
 use serde_json::json;
-use server::config::Address;
+use server::{config::Address, status::Status};
 use shards::ShardId;
 
 use crate::{
     failure::Failure, init::plan, login::Login, outcome::Format, shard_check::refuse_if_unfit,
-    target::ClusterArguments,
+    status::survey, target::ClusterArguments,
 };
 
 /// Arguments of `quorate add-shard`.
@@ -63,6 +63,13 @@ pub(crate) struct RemoveArguments {
 pub(crate) fn add(arguments: &AddArguments) -> Result<ExitCode, Failure> {
     let (seeds, login) = arguments.cluster.resolve()?;
     let mut control = Control::find(&seeds, &login, arguments.replace == Some(ShardId::FIRST.0))?;
+    if arguments.replace.is_none()
+        && let Some(text) = Status::new(survey(&seeds, &login))
+            .database_sizes()
+            .movable_text()
+    {
+        eprintln!("quorate: {text}");
+    }
     if !arguments.force && !control.view()?.is_sharded() {
         refuse_if_unfit(&seeds, &login)?;
     }

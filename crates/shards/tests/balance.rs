@@ -64,6 +64,21 @@ fn a_leaving_shard_gives_away_a_slot_of_any_size() {
 }
 
 #[test]
+fn data_that_cannot_move_costs_the_first_shard_at_most_half_of_its_share() {
+    for (fixed_mib, first_mib) in [(0, 128), (32, 112), (10_000, 64)] {
+        let mut model = Model::new(1, spread(256, 1 << 20));
+        model.groups[0].fixed_bytes = fixed_mib << 20;
+        model.add();
+        model.rest();
+        let mib = model.groups[0].disk.keys.values().sum::<u64>() >> 20;
+        assert!(
+            mib.abs_diff(first_mib) <= 12,
+            "{mib} MiB stay beside {fixed_mib}"
+        );
+    }
+}
+
+#[test]
 fn a_full_shard_gets_nothing() {
     let mut model = Model::new(1, spread(64, 100_000));
     model.add();

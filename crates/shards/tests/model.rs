@@ -35,6 +35,8 @@ pub struct Group {
     pub is_current: bool,
     pub clock_off_ms: u64,
     pub room_bytes: u64,
+    /// The size of its other databases.
+    pub fixed_bytes: u64,
     pub level: u32,
     pub term: u64,
     pub time_ms: u64,
@@ -59,7 +61,7 @@ impl Host for Group {
         let figures = Figures {
             time_ms: self.time_ms,
             key_count: self.disk.keys.len() as u64,
-            bytes: self.disk.keys.values().sum(),
+            bytes: self.disk.keys.values().sum::<u64>() + self.fixed_bytes,
             room_bytes: self.room_bytes,
             level: self.level,
             level_max: self.level,
@@ -70,6 +72,7 @@ impl Host for Group {
             leads_in,
             is_current: self.is_current,
             figures,
+            fixed_bytes: self.fixed_bytes,
         }
     }
 
@@ -357,6 +360,7 @@ impl Model {
             is_current: true,
             clock_off_ms: 0,
             room_bytes: u64::MAX,
+            fixed_bytes: 0,
             address: index.to_string(),
             level: levels::OLDEST_SERVED,
             term: 1,

@@ -42,6 +42,35 @@ record! {
     "max" cache_bytes_max: u64 = store.setting(&kv::CACHE_MAXMEMORY);
 }
 
+/// The bytes of each database, by its number.
+#[derive(Clone, Debug, Default)]
+pub struct DatabaseSizes(pub BTreeMap<u64, u64>);
+
+impl DatabaseSizes {
+    /// Says how much of the data can move to other shards. Returns `None` if there is no data.
+    pub fn movable_text(&self) -> Option<String> {
+        let total = self
+            .0
+            .values()
+            .fold(0, |sum: u64, it| sum.saturating_add(*it));
+        let movable = self.0.get(&0).copied().unwrap_or(0);
+        let fixed = self
+            .0
+            .range(1..)
+            .map(|(number, bytes)| format!("database {number} has {}", size_text(*bytes)));
+        let fixed = Vec::from_iter(fixed).join(", ");
+        let percent = (u128::from(movable) * 100).checked_div(total.into())?;
+        let (movable, total) = (size_text(movable), size_text(total));
+        Some(match fixed.is_empty() {
+            true => format!("all {total} of data can spread over shards"),
+            false => format!(
+                "{movable} of {total} ({percent} %) can spread over shards. Only database 0 does, and the others \
+                 stay in the first shard: {fixed}"
+            ),
+        })
+    }
+}
+
 impl DatabaseReport {
     pub(super) fn all(store: &Store) -> impl Iterator<Item = DatabaseReport> {
         let evicts = store.setting_text(&kv::MAXMEMORY_POLICY) != "noeviction";
@@ -172,6 +201,12 @@ impl Status {
             })
         });
         databases.collect()
+    }
+
+    /// Returns the size of each database that has data. It is empty if the nodes do not report that.
+    pub fn database_sizes(&self) -> DatabaseSizes {
+        let databases = self.databases().into_iter().filter(|it| it.bytes > 0);
+        DatabaseSizes(databases.map(|it| (it.number, it.bytes)).collect())
     }
 
     fn databases(&self) -> Vec<DatabaseReport> {

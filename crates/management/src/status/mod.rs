@@ -65,6 +65,7 @@ use std::time::UNIX_EPOCH;
 use group::RegionRole;
 
 pub use self::certificates::{CertificateReport, CertificatesInUse, PortCertificate, Validity};
+pub use self::databases::DatabaseSizes;
 pub use self::health::time_text;
 use self::load::Load;
 pub use self::node_info::{LongScript, MemberInfo, NodeInfo};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::{cmp::Reverse, fmt, time::Duration};
 
 use serde_json::{Value, json};
+use server::status::DatabaseSizes;
 
 use super::example::Excerpt;
 use super::verdict::Verdict;
@@ -61,6 +62,7 @@ struct Tally {
 #[derive(Debug, Default)]
 pub(super) struct Report {
     feature_level: u64,
+    sizes: DatabaseSizes,
     findings: BTreeMap<Finding, Tally>,
     /// The commands with keys, by database.
     commands: BTreeMap<u8, u64>,
@@ -80,6 +82,13 @@ impl Report {
         Report {
             feature_level,
             ..Report::default()
+        }
+    }
+
+    pub(super) fn with_sizes(self, sizes: &DatabaseSizes) -> Report {
+        Report {
+            sizes: sizes.clone(),
+            ..self
         }
     }
 
@@ -191,6 +200,7 @@ impl Report {
             self.counts()
         ));
         lines.extend(self.crossing_share().map(|it| it + "."));
+        lines.extend(self.sizes.movable_text().map(|it| format!("Data: {it}.")));
         lines.push(self.conclusion().to_owned());
         lines.join("\n")
     }
@@ -230,6 +240,7 @@ impl Report {
             "seconds": self.duration.as_secs(),
             "commands": self.command_count(),
             "commands_by_database": self.commands,
+            "bytes_by_database": self.sizes.0,
             "refused": self.refused_count,
             "split": self.split_count,
             "crossing": self.crossing_count,

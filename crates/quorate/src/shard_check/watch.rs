@@ -9,7 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use server::{config::Address, status::Status};
+use server::{
+    config::Address,
+    status::{DatabaseSizes, Status},
+};
 
 use super::{
     judge::{Judge, take_replicas},
@@ -35,6 +38,7 @@ pub(super) struct Nodes<'a> {
     members: Vec<(String, Option<Address>)>,
     login: &'a Login,
     feature_level: u64,
+    sizes: DatabaseSizes,
 }
 
 /// A connection that streams a node's commands.
@@ -68,6 +72,7 @@ impl<'a> Nodes<'a> {
             members,
             login,
             feature_level,
+            sizes: Status::new(rows).database_sizes(),
         }))
     }
 
@@ -77,7 +82,10 @@ impl<'a> Nodes<'a> {
         let count = monitors.iter().flatten().count();
         let (all, seconds) = (monitors.len(), duration.as_secs());
         eprintln!("quorate: watching the commands of {count} of {all} nodes for {duration:?}");
-        let (report, started) = (Mutex::new(Report::new(self.feature_level)), Instant::now());
+        let (report, started) = (
+            Mutex::new(Report::new(self.feature_level).with_sizes(&self.sizes)),
+            Instant::now(),
+        );
         thread::scope(|scope| {
             for ((name, address), monitor) in self.members.iter().zip(monitors) {
                 let report = &report;

@@ -12,7 +12,7 @@ mod published;
 pub use management::status::{
     Absence, LongScript, MemberInfo, NodeInfo, Row, Status, aligned, grouped, uneven_text,
 };
-pub use management::status::{CertificatesInUse, PortCertificate};
+pub use management::status::{CertificatesInUse, DatabaseSizes, PortCertificate};
 pub(crate) use management::status::{ShardInfo, ShardTable, page};
 
 pub(crate) use self::probes::Observer;

@@ -80,6 +80,8 @@ pub struct Local {
     /// True if the node knows a leader, has applied all entries of earlier terms, and is listed at its address.
     pub is_current: bool,
     pub figures: Figures,
+    /// The part of its bytes that belongs to no slot, and so cannot move.
+    pub fixed_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -105,14 +105,27 @@ impl Store {
                 )
             },
         );
-        let fixed_cache_bytes = match self.state.is_cache(0) {
-            true => 0,
-            false => self.cache_bytes(),
-        };
+
         (
             key_count,
-            bytes.saturating_sub(self.state.loans.borrowed_bytes() + fixed_cache_bytes),
+            bytes.saturating_sub(self.state.loans.borrowed_bytes() + self.fixed_cache_bytes()),
         )
+    }
+
+    /// Returns the part of that size that lies outside database 0, and so stays in the first shard.
+    pub fn fixed_bytes(&self) -> u64 {
+        let others = self.state.numbered().iter().skip(1);
+        let bytes: u64 = others
+            .map(|it| it.keys().count().at_level(self.feature_level()))
+            .sum();
+        bytes.saturating_sub(self.fixed_cache_bytes())
+    }
+
+    fn fixed_cache_bytes(&self) -> u64 {
+        match self.state.is_cache(0) {
+            true => 0,
+            false => self.cache_bytes(),
+        }
     }
 
     /// Returns the digest of the keys that are arriving or have departed.

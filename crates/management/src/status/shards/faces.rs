@@ -137,8 +137,12 @@ impl ShardTable {
 /// Describes resting shards that are not balanced. The argument is from [`shards::uneven_pair`].
 pub fn uneven_text(pair: [(ShardId, u64); 2]) -> String {
     let [(small, least), (large, most)] = pair.map(|(number, bytes)| (number, size_text(bytes)));
+    let databases = match large {
+        ShardId::FIRST => "its databases 1 to 15 cannot move, ",
+        _ => "",
+    };
     format!(
-        "the slots rest, but shard {large} holds {most} and shard {small} only {least}: a few slots hold \
+        "the slots rest, but shard {large} holds {most} and shard {small} only {least}: {databases}a few slots hold \
          most keys, or a shard lacks room"
     )
 }
