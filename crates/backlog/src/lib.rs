@@ -58,6 +58,26 @@ impl<T: Item> Queue<T> {
         self.items.push_back(item);
     }
 
+    /// Adds an item at its place. It replaces one with the same position.
+    #[inline]
+    pub fn insert(&mut self, item: T) {
+        if self
+            .items
+            .back()
+            .is_none_or(|it| it.position() < item.position())
+        {
+            return self.push(item);
+        }
+        self.bytes += item.bytes();
+        match self
+            .items
+            .binary_search_by_key(&item.position(), T::position)
+        {
+            Ok(place) => self.bytes -= std::mem::replace(&mut self.items[place], item).bytes(),
+            Err(place) => self.items.insert(place, item),
+        }
+    }
+
     /// Takes the oldest item if no reader wants it any more.
     #[inline]
     pub fn pop_front_if(&mut self, is_unwanted: impl FnOnce(&T) -> bool) -> Option<T> {

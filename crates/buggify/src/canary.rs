@@ -661,6 +661,16 @@ canaries! {
     KeptReplyIgnored = 105;
     /// A sidecar that gives up says that a write in flight has not run.
     SentWriteCalledRefused = 105;
+    /// A fence returns the outcomes of a branch, and leaves its generation as it is.
+    UnfencedBranch = 105;
+    /// A relay uses a branch that its session does not list.
+    UnlistedBranch = 105;
+    /// A branch keeps a redirect or a miss as the outcome of its request.
+    MissCountsAsRun = 105;
+    /// A relay returns the element of a branch's pop, although another node hands out its kept reply.
+    BranchPopEntersReceipt = 105;
+    /// A resumed subscriber gets only those messages of another shard that its new node's listener still delivers.
+    FarMessagesSkipped = 105;
 }
 
 impl Canary {

@@ -314,9 +314,7 @@ impl Connection {
             && self.capture.is_none()
             && !self.input.is_discarding();
         if may_repeat {
-            let mut request = Vec::new();
-            resp::encode_request(&mut request, args);
-            self.input.push_front(request);
+            self.start_again(args);
             self.audited = None;
         }
         may_repeat
@@ -390,12 +388,24 @@ impl Connection {
     /// Returns the attachment if the request that starts next has a number.
     #[inline]
     pub(crate) fn numbering(&self) -> Option<&Attachment> {
-        (self.attachment.as_deref()).filter(|it| !it.numbers.is_empty())
+        (self.attachment.as_deref()).filter(|it| it.number().is_some())
     }
 
-    /// Counts a request that has started.
-    pub(crate) fn use_number(&mut self) {
-        (self.attachment.iter_mut()).for_each(|it| _ = it.numbers.next());
+    /// Makes the last request the next one again, with its number.
+    fn start_again(&mut self, args: &[impl AsRef<[u8]>]) {
+        let mut request = Vec::new();
+        resp::encode_request(&mut request, args);
+        self.input.push_front(request);
+        if let Some(attachment) = &mut self.attachment {
+            attachment.starts_again = true;
+        }
+    }
+
+    /// Returns true if its sidecar gets the positions of its messages. One of release 0.8.0 knows only those of one log.
+    /// Without them, it leaves a subscriber at its node for as long as possible.
+    #[inline]
+    pub(crate) fn hears_positions(&self, is_sharded: bool) -> bool {
+        self.attachment.is_some() && (self.has_sidecar || !is_sharded)
     }
 
     /// Returns false if the client is closing, or waits for a replay of its messages.

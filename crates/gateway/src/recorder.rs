@@ -27,6 +27,10 @@ pub struct Recorder {
     /// True if the current record's reply is incomplete, and true if that record has a write.
     pub(crate) is_cut: bool,
     pub(crate) has_write: bool,
+    /// True if the current record has had no effect, and its relay will send it again.
+    pub(crate) is_void: bool,
+    /// The place of the current record of a relayed batch in its session, and the number of that session's user.
+    pub(crate) request: Option<(Numbered, u64)>,
     /// The steps of the reads of the open transaction.
     transaction: Option<u64>,
 }
@@ -59,6 +63,7 @@ impl Recorder {
         }
         (self.owner, self.command_start) = (Owner::Nobody, 0);
         (self.is_cut, self.has_write, self.transaction) = (false, false, None);
+        (self.is_void, self.request) = (false, None);
     }
 
     /// Begins the reply to a transaction of `count` commands. Returns true if that completes the record.
@@ -69,6 +74,7 @@ impl Recorder {
             count,
         );
         self.transaction = matches!(start, Start::Runs).then_some(0);
+        self.is_void = matches!(start, Start::Refused(it) if it.is_elsewhere());
         self.end_command()
     }
 
@@ -166,6 +172,7 @@ impl Recorder {
             self.fail_record(reply_too_large(has_write).as_bytes());
         }
         self.ends.push(self.out.len() as u64);
+        self.is_void = false;
         (self.command_start, self.transaction) = (self.out.len(), None);
     }
 
@@ -195,7 +202,7 @@ impl Recorder {
         self.fail_command(error);
     }
 
-    fn record_start(&self) -> usize {
+    pub(crate) fn record_start(&self) -> usize {
         self.ends.last().map_or(0, |end| *end as usize)
     }
 }

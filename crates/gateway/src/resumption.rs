@@ -10,10 +10,11 @@
 //! | `@sidecar MAJOR MINOR PATCH SENTINEL` | names the sidecar's version, and with 1 says that it has a Sentinel port; it needs no login | `OK` |
 //! | `@open SECRET` | opens a session of the connection's user, through the log | its id |
 //! | `@resume ID SECRET GENERATION` | fences all earlier generations, through the log | `OK` |
-//! | `@attach ID SECRET GENERATION [ERA]` | makes it the connection's session, unless the node is in another era | `OK` |
+//! | `@attach ID SECRET GENERATION [ERA [DOUBT]]` | makes it the connection's session, unless the node is in another era | `OK` |
 //! | `@number FIRST ACKNOWLEDGED COUNT` | numbers the next requests | none |
 //! | `@versions VERSION…` | gives the next `WATCH` these versions | none |
 //! | `@hold` | delivers no messages until `@replay` | none |
+//! | `@streams AGE SHARD_AGE POSITION…` | gives `@replay` the microseconds since the first subscription to channels and to shard channels, and each [`StreamPosition`] | none |
 //! | `@replay INDEX ORDINAL SKIPPED` | sends the messages from a [`Position`] on | `OK` |
 //! | `@detach` | ends the attachment | `OK` |
 //! | `@link 1`, `@link 0` | says that a sidecar reads the replies, or that it stops and lifts the deadline | none |
@@ -22,6 +23,9 @@
 //!
 //! Every replica keeps the reply to a numbered request. If that request arrives again after
 //! `@resume`, it gets the kept reply instead of running.
+//!
+//! With shards, `@attach` first fences the session's branches, and collects the outcomes from number `DOUBT` on. That is
+//! the oldest request that an earlier link has had, or 0 if there is none. Without it, any request is in doubt.
 //!
 //! A request must start before its deadline, and a numbered one must also enter the log before it.
 //!
@@ -44,6 +48,7 @@ pub const ATTACH: &[u8] = b"@attach";
 pub const NUMBER: &[u8] = b"@number";
 pub const VERSIONS: &[u8] = b"@versions";
 pub const HOLD: &[u8] = b"@hold";
+pub const STREAMS: &[u8] = b"@streams";
 pub const REPLAY: &[u8] = b"@replay";
 pub const DETACH: &[u8] = b"@detach";
 pub const LINK: &[u8] = b"@link";
@@ -73,18 +78,21 @@ pub enum Condition {
     TooManyClients,
     /// The node closes a connection that has not logged in.
     LateLogin,
+    /// Another shard has not answered the node's relay, and would not answer another one.
+    FarShard,
     /// The node lacks a control, although the one that answered `@state` at its address has it.
     OtherRelease,
 }
 
 impl Condition {
     /// The starts of the errors. Nodes and sidecars of different releases meet, so none may change.
-    const CODES: [(Condition, &str); 6] = [
+    const CODES: [(Condition, &str); 7] = [
         (Condition::Behind, "-DISKFULL this node is behind"),
         (Condition::BelowLevel, "-NOSESSION the cluster is below"),
         (Condition::Expired, "-NOSESSION the session has expired"),
         (Condition::TooManyClients, "-ERR max number of clients"),
         (Condition::LateLogin, "-NOAUTH Authentication took"),
+        (Condition::FarShard, "-UNCERTAIN shard "),
         (Condition::OtherRelease, "-ERR unknown command '@link'"),
     ];
 
@@ -98,13 +106,27 @@ impl Condition {
 /// The reason why a cluster opens no sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
+    /// A shard is below [`levels::BRANCHES`].
     Shards,
+    /// The node's shard is removed, or has not reopened after a failover.
+    NotOpen,
+}
+
+impl Obstacle {
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Obstacle::Shards => "the cluster has shards, and has not finished its upgrade",
+            Obstacle::NotOpen => "the sidecar's nodes belong to a shard that is closed or removed",
+        }
+    }
 }
 
 impl Display for Obstacle {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
+            // Sidecars of release 0.8.0 know only this text.
             Obstacle::Shards => "the cluster has shards",
+            Obstacle::NotOpen => "the node's shard is closed or removed",
         })
     }
 }
@@ -115,7 +137,9 @@ impl Value for Obstacle {
     }
 
     fn parse(text: &str) -> Option<Obstacle> {
-        Some(Obstacle::Shards).filter(|it| it.text() == text)
+        [Obstacle::Shards, Obstacle::NotOpen]
+            .into_iter()
+            .find(|it| it.text() == text)
     }
 }
 
@@ -126,6 +150,59 @@ pub struct Position {
     pub ordinal: u64,
 }
 
+impl Position {
+    /// In another shard's messages, the ordinal is the offset within the entry.
+    pub(crate) fn of_far(position: shards::MessagePosition) -> Position {
+        Position {
+            index: position.index,
+            ordinal: position.offset,
+        }
+    }
+}
+
+/// A subscriber's place in the messages of another shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamPosition {
+    pub stream: u64,
+    pub position: Position,
+    /// The number of messages that the subscriber has got at that position.
+    pub skipped: u64,
+}
+
+impl StreamPosition {
+    pub fn numbers(&self) -> [u64; 4] {
+        [
+            self.stream,
+            self.position.index,
+            self.position.ordinal,
+            self.skipped,
+        ]
+    }
+
+    /// Returns `None` if the last one is not complete.
+    pub(crate) fn of_numbers(numbers: &[u64]) -> Option<Vec<StreamPosition>> {
+        let (groups, []) = numbers.as_chunks() else {
+            return None;
+        };
+        let positions = groups
+            .iter()
+            .map(|&[stream, index, ordinal, skipped]| StreamPosition {
+                stream,
+                position: Position { index, ordinal },
+                skipped,
+            });
+        Some(positions.collect())
+    }
+}
+
+/// The arguments of `@streams`.
+#[derive(Debug)]
+pub(crate) struct Streams {
+    /// Those of shard channels are the second.
+    pub(crate) ages_us: [u64; 2],
+    pub(crate) positions: Vec<StreamPosition>,
+}
+
 /// A line for the sidecar, such as `@m 812 0`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
@@ -134,6 +211,12 @@ pub enum Notice {
     Message(Position),
     /// The client has all its messages before this position.
     Reached(Position),
+    /// The next message has this position in a stream of another shard.
+    FarMessage(u64, Position),
+    /// The client has all its messages before these positions. They replace the earlier ones of all streams.
+    Streams(Vec<StreamPosition>),
+    /// No node has messages that the client has missed, and the connection closes.
+    Missed,
     /// The versions of the keys of the `WATCH` that is answered next.
     Versions(Vec<u64>),
     /// The ids after which the waiting `XREAD` reads.
@@ -147,6 +230,14 @@ pub enum Notice {
 }
 
 impl Notice {
+    pub(crate) fn ids(ids: &[Vec<u8>]) -> Notice {
+        Notice::Ids(
+            ids.iter()
+                .map(|it| String::from_utf8_lossy(it).into_owned())
+                .collect(),
+        )
+    }
+
     pub fn write(&self, out: &mut Vec<u8>) {
         fn line<T: Display>(word: &str, values: &[T]) -> String {
             values.iter().fold(format!("@{word}"), |mut line, it| {
@@ -157,6 +248,12 @@ impl Notice {
         let line = match self {
             Notice::Message(it) => line("m", &[it.index, it.ordinal]),
             Notice::Reached(it) => line("p", &[it.index, it.ordinal]),
+            Notice::FarMessage(stream, it) => line("f", &[it.index, it.ordinal, *stream]),
+            Notice::Streams(all) => line(
+                "streams",
+                &Vec::from_iter(all.iter().flat_map(StreamPosition::numbers)),
+            ),
+            Notice::Missed => "@missed".to_owned(),
             Notice::Versions(versions) => line("versions", versions),
             Notice::Ids(ids) => line("ids", ids),
             Notice::Lost => "@lost".to_owned(),
@@ -185,6 +282,14 @@ impl Notice {
         Some(match word {
             "@m" => Notice::Message(position()?),
             "@p" => Notice::Reached(position()?),
+            "@f" => {
+                let position = position()?;
+                Notice::FarMessage(numbers.next()??, position)
+            }
+            "@streams" => Notice::Streams(StreamPosition::of_numbers(
+                &numbers.collect::<Option<Vec<_>>>()?,
+            )?),
+            "@missed" => Notice::Missed,
             "@versions" => Notice::Versions(numbers.collect::<Option<_>>()?),
             "@ids" => Notice::Ids(words.map(str::to_owned).collect()),
             "@lost" => Notice::Lost,
@@ -214,6 +319,13 @@ pub(crate) struct Attachment {
     pub(crate) era: u32,
     /// The number of the last write that had run before. Requests up to it are repetitions.
     pub(crate) last: u64,
+    /// With shards, the outcomes of those requests. Any of them may have run without those before it.
+    pub(crate) outcomes: Option<relay::Outcomes>,
+    /// True once the relay has the session.
+    pub(crate) is_adopted: bool,
+    /// The number of the last request that has started, or 0, and true if that request starts again next.
+    pub(crate) started: u64,
+    pub(crate) starts_again: bool,
     /// The numbers of the next requests.
     pub(crate) numbers: std::ops::Range<u64>,
     pub(crate) acknowledged: u64,
@@ -223,6 +335,8 @@ pub(crate) struct Attachment {
     pub(crate) versions: Vec<u64>,
     /// True from `@hold` until `@replay`.
     pub(crate) is_held: bool,
+    /// The positions for the next `@replay`.
+    pub(crate) streams: Option<Streams>,
     /// The last position that the client was told to have reached.
     pub(crate) reached: Position,
     /// The time of the last note that renews the session.
@@ -233,7 +347,21 @@ impl Attachment {
     /// Returns the number of the request that starts next, if it has one.
     #[inline]
     pub(crate) fn number(&self) -> Option<u64> {
-        self.numbers.clone().next()
+        match self.starts_again {
+            true => Some(self.started).filter(|it| *it > 0),
+            false => self.numbers.clone().next(),
+        }
+    }
+
+    /// Counts a request that has started.
+    #[inline]
+    pub(crate) fn use_number(&mut self) {
+        if !std::mem::take(&mut self.starts_again) {
+            self.started = self.numbers.next().unwrap_or(0);
+        }
+        if let Some(outcomes) = &mut self.outcomes {
+            outcomes.forget_before(self.started + 1);
+        }
     }
 
     /// Returns that number if the request may have run before.

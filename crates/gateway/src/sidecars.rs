@@ -6,8 +6,9 @@
 pub(crate) mod kept;
 
 use group::Group;
-use kv::{SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
+use kv::{Branch, SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
 use raft::{Entry, LogIndex};
+use shards::{Overview, Standing};
 
 use crate::client::ClientId;
 use crate::connection::Connections;
@@ -34,6 +35,10 @@ const RENEWED_PER_NOTE: usize = 1_024;
 pub(crate) struct Sidecars {
     pub(crate) kept: KeptReplies,
     pub(crate) recorder: Recorder,
+    /// True if another shard was below [`levels::BRANCHES`] when it was last heard.
+    has_old_shard: bool,
+    /// The branches that the relay must renew.
+    pub(crate) renewals: Vec<Branch>,
     /// The index and the time of the log's last entry at this node's start.
     start: (LogIndex, u64),
 }
@@ -43,10 +48,38 @@ impl Sidecars {
         Sidecars {
             kept: KeptReplies::default(),
             recorder: Recorder::default(),
+            has_old_shard: false,
+            renewals: Vec::new(),
             start: (
                 group.raft().status().last.index,
                 group.raft().last_time_ms(),
             ),
+        }
+    }
+
+    /// Learns the levels of the other shards.
+    pub(crate) fn follow_overview(&mut self, overview: &Overview) {
+        let is_old = |it: &shards::ShardView| it.is_heard() && it.level < levels::BRANCHES;
+        self.has_old_shard = overview.shards.iter().any(is_old);
+    }
+
+    /// Returns the reason why this node offers no sessions.
+    #[inline]
+    pub(crate) fn obstacle(&self, group: &Group) -> Option<Obstacle> {
+        let store = group.store();
+        match store.shards().standing() {
+            _ if !store.shards().is_sharded() => None,
+            _ if !store.has_branches() || self.has_old_shard => Some(Obstacle::Shards),
+            Standing::Open => None,
+            _ => Some(Obstacle::NotOpen),
+        }
+    }
+
+    /// Follows each renewal of a session, because a listed branch that has expired fails a resumption.
+    pub(crate) fn renew_branches(&mut self, group: &Group, session: u64) {
+        if group.store().has_branches() {
+            let branches = group.store().branches(session).into_iter();
+            (self.renewals).extend(branches.filter(|it| it.through == Branch::OPEN));
         }
     }
 
@@ -105,7 +138,7 @@ impl Keeping<'_> {
         self.sidecars.kept.retain(|id| store.session(id).is_some());
         self.connections.account.kept_bytes = self.sidecars.kept.bytes();
         self.tell_positions();
-        if session_obstacle(self.group).is_none()
+        if self.sidecars.obstacle(self.group).is_none()
             && self.group.raft().leader().is_some()
             && !is_stopping
         {
@@ -118,12 +151,13 @@ impl Keeping<'_> {
         let Some(position) = self.backlog.tell() else {
             return;
         };
+        let is_sharded = self.group.store().shards().is_sharded();
         let clients = self.connections.select(|it| {
             let is_behind = it
                 .attachment
                 .as_ref()
                 .is_some_and(|it| it.reached < position);
-            is_behind && it.is_subscribed() && it.takes_messages()
+            is_behind && it.hears_positions(is_sharded) && it.is_subscribed() && it.takes_messages()
         });
         let notice = Notice::Reached(position).to_bytes();
         for client in clients {
@@ -155,7 +189,7 @@ impl Keeping<'_> {
     /// Renews the session that a client has just attached. Connections that last only for a moment
     /// escape the periodic check.
     pub(crate) fn renew_if_due(&mut self, client: ClientId, session: u64, until_ms: u64) {
-        if until_ms < self.group.due_ms() + DUE_MS && session_obstacle(self.group).is_none() {
+        if until_ms < self.group.due_ms() + DUE_MS && self.sidecars.obstacle(self.group).is_none() {
             self.renew([(client, session)].into_iter());
         }
     }
@@ -165,6 +199,7 @@ impl Keeping<'_> {
         let ids = sessions.map(|(client, id)| {
             let attachment = self.connections.connected(client).attachment.iter_mut();
             attachment.for_each(|it| it.renewed_us = now_us);
+            self.sidecars.renew_branches(self.group, id);
             id
         });
         let args = SessionNote::Renew(ids.collect()).to_args();
@@ -173,9 +208,4 @@ impl Keeping<'_> {
         self.outbox
             .push_own(WAIT_NOTE, args.iter().map(Vec::as_slice));
     }
-}
-
-/// Returns the reason why this cluster offers no sessions.
-pub(crate) fn session_obstacle(group: &Group) -> Option<Obstacle> {
-    (group.store().shards().is_sharded()).then_some(Obstacle::Shards)
 }

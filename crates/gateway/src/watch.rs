@@ -4,6 +4,7 @@
 //! first checks whether anybody watches, so other clients pay only for that check.
 
 pub(crate) mod backlog;
+pub(crate) mod far;
 mod monitor;
 pub(crate) mod pubsub;
 pub(crate) mod reported;

@@ -354,16 +354,19 @@ fn admit_request(
     batch: &mut BatchReader<'_>,
     sink: &mut impl Sink,
 ) -> Result<bool, MalformedCommand> {
-    // The lost entries may have resumed the session, and told its client that this request has not run.
-    let is_forked = group.machine.feature_level() >= levels::SESSION_FORKS
-        && (group.machine.roster).has_fork_after(Store::opening_index(numbered.id.session));
+    let is_forked = is_forked(group, numbered.id.session);
     let store = &mut group.machine.store;
     let (spec, writes) = match record {
         Record::Command(command) => (store.commands().by_id(command.id), 0),
         Record::Transaction { writes, .. } => (None, *writes),
     };
     let is_read = spec.is_some_and(|it| matches!(it.handler, Handler::Read(_)));
-    if !is_forked && let Some(session) = store.begin_request(numbered.id, is_read) {
+    // Its keys may have left, and later requests of its pipeline must not run before it. Its sidecar sends them all again.
+    let is_overtaken = store.has_branches() && !numbered.knows_shards;
+    if !is_forked
+        && !is_overtaken
+        && let Some(session) = store.begin_request(numbered.id, is_read)
+    {
         sink.begin_request(numbered, &session);
         return Ok(true);
     }
@@ -372,6 +375,13 @@ fn admit_request(
     }
     sink.refuse_request(group);
     Ok(false)
+}
+
+/// Returns true if a failover has ended a session. The lost entries may have resumed it, and told its client that a
+/// request has not run.
+fn is_forked(group: &Group, session: u64) -> bool {
+    group.machine.feature_level() >= levels::SESSION_FORKS
+        && (group.machine.roster).has_fork_after(Store::opening_index(session))
 }
 
 /// Prefetches the keys of the next writes. Returns the offset at which to do so again.
@@ -521,6 +531,9 @@ fn apply_wait_note(
     if group.machine.feature_level() >= levels::SESSIONS
         && let Some(note) = SessionNote::of_args(&command.args)
     {
+        if matches!(note, SessionNote::Fence { session, .. } if is_forked(group, session)) {
+            return out.error("NOSESSION a failover has ended the session");
+        }
         let (store, mut effects) = with_effects(group, observer);
         return store.apply_session_note(note, &mut effects, out);
     }

@@ -121,6 +121,7 @@ pub use store::{SESSION_LIFE_MS, SESSIONS_PER_USER_MAX, Section, SectionBuilder}
 pub use syntax::{BeginSearch, FindKeys, KeyFlags, KeySpec};
 pub use syntax::{glob, number};
 pub use system::scripts::{Digest as ScriptDigest, digest_of, digest_of_source};
+pub use system::{Branch, ClientSession, RequestId, SessionNote};
 pub use system::{
     CACHE_DATABASES, CACHE_MAXMEMORY, CACHE_POLICY, COMMAND_BYTES_MAX, COMMAND_STEPS_MAX,
     CONFIGURED_PREFIX, CONFIRM_BLOCKING_POPS, DATABASE_COUNT, HeatChange, LFU_DECAY_TIME,
@@ -131,7 +132,6 @@ pub use system::{
 };
 pub use system::{CLOCK_LAG_MAX, LineChange, Lines, PLAIN_MODE, SPILL};
 pub use system::{COUNTED_NAME_BYTES_MAX, SubscriberCount, Topic};
-pub use system::{ClientSession, RequestId, SessionNote};
 pub use system::{STREAM_IDMP_DURATION, STREAM_IDMP_MAXSIZE};
 
 /// Writes the data as an RDB file. See [`export::Export`].

@@ -308,3 +308,6 @@ pub const MIXED_REPLIES: u32 = 11;
 
 /// The log gives one node at a time the turn to restart.
 pub const RESTART_TURNS: u32 = 11;
+
+/// A cluster with shards has sessions, each with a branch in the shards that it uses.
+pub const BRANCHES: u32 = 11;

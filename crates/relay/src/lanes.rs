@@ -1,16 +1,19 @@
 //! This node's lanes, one for each shard that its clients write to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::command::push_command;
 use group::entry::relayed::{RELAY_BIT, Style};
-use kv::{SHARD_LOAN, WaitId, WaitNote};
+use kv::{SHARD_LOAN, SessionNote, Store, WAIT_NOTE, WaitId, WaitNote};
 use shards::{ShardId, Status};
 
 use crate::channel::Place;
 use crate::gateways::Gateways;
 use crate::lane::{Lane, Outcomes, Ticket};
 use crate::wire::Offer;
+
+/// The most branches that one note renews. It is half of the lowest `max-entry-size`.
+const RENEWED_PER_NOTE: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct Lanes<K> {
@@ -20,6 +23,8 @@ pub(crate) struct Lanes<K> {
     pub(crate) out: Outcomes<K>,
     /// The notes that return elements of shards that are gone. The first shard passes them to the new owners.
     orphans: Vec<WaitNote>,
+    /// The branches that are due for renewal, by the identity of their shard.
+    pub(crate) renewals: BTreeMap<u64, BTreeSet<u64>>,
 }
 
 impl<K: Copy + Ord> Lanes<K> {
@@ -29,6 +34,7 @@ impl<K: Copy + Ord> Lanes<K> {
             open: BTreeMap::new(),
             out: Outcomes::default(),
             orphans: Vec::new(),
+            renewals: BTreeMap::new(),
         }
     }
 
@@ -68,6 +74,27 @@ impl<K: Copy + Ord> Lanes<K> {
         let lane = self.open.get_mut(&shard).expect("the lane is open");
         let records = lane.add(ticket, (Style::default(), false), entry.len() + 32, now_us);
         push_command(records, SHARD_LOAN.id, 0, [&[][..], entry].into_iter());
+    }
+
+    /// Adds a note about a session to the lane of a shard, which must be open.
+    pub(crate) fn push_session_note(
+        &mut self,
+        shard: ShardId,
+        ticket: Ticket<K>,
+        note: &SessionNote,
+        now_us: u64,
+    ) {
+        let (lane, args) = (
+            self.open.get_mut(&shard).expect("the lane is open"),
+            note.to_args(),
+        );
+        let records = lane.add(
+            ticket,
+            (Style::default(), false),
+            args[1].len() + 32,
+            now_us,
+        );
+        push_command(records, WAIT_NOTE, 0, args.iter().map(Vec::as_slice));
     }
 
     /// Returns the shard and the wait of a blocked client.
@@ -126,14 +153,34 @@ impl<K: Copy + Ord> Lanes<K> {
             && let Some(lane) = self.open.get_mut(&ShardId::FIRST)
         {
             for note in self.orphans.drain(..) {
-                // The pop's position means nothing in another log.
-                if let WaitNote::Return(_, elements) = note {
+                // The pop's position means nothing in another log. Only a pop's branch knows whether a sidecar has it.
+                if let WaitNote::Return(_, elements) = note
+                    && Store::number_of_pop(&elements).is_none()
+                {
                     lane.push_note(WaitNote::Return(None, elements));
                 }
             }
         }
+        self.send_renewals(place, far);
         for lane in self.open.values_mut() {
             lane.tick(place, far, &mut self.out);
+        }
+    }
+
+    fn send_renewals(&mut self, place: &Place<'_>, far: &mut Gateways) {
+        for (identity, branches) in std::mem::take(&mut self.renewals) {
+            let Some(shard) = shard_of_identity(place, identity) else {
+                continue;
+            };
+            let is_open = self.try_open(place, far, shard);
+            match self.open.get_mut(&shard).filter(|_| is_open) {
+                Some(lane) => {
+                    for part in Vec::from_iter(branches).chunks(RENEWED_PER_NOTE) {
+                        lane.renew_branches(part.to_vec(), place.now_us);
+                    }
+                }
+                None => _ = self.renewals.insert(identity, branches),
+            }
         }
     }
 }
@@ -142,6 +189,12 @@ impl<K: Copy + Ord> Lanes<K> {
 fn is_listed(place: &Place<'_>, shard: ShardId, identity: u64) -> bool {
     let listed = place.state.roster().get(shard);
     listed.is_some_and(|it| it.identity == identity && it.status != Status::Removed)
+}
+
+/// Returns the shard that is part of the cluster with this identity.
+pub(crate) fn shard_of_identity(place: &Place<'_>, identity: u64) -> Option<ShardId> {
+    let mut shards = place.state.roster().shards();
+    shards.find_map(|(number, it)| (it.identity == identity).then_some(number))
 }
 
 fn was_removed(place: &Place<'_>, identity: u64) -> bool {

@@ -18,6 +18,8 @@
 //!   A read that treats each key separately asks their shards instead, and then has them confirm their replies.
 //! - **Exactly once.** A lane sends a batch again through another node, and the log applies it once. Waits and
 //!   watches belong to the relay. So the death of any other node is a pause, while each shard has its majority.
+//! - **Sidecars.** Their numbered requests run in a *branch* of their session in each shard. Another node can fence
+//!   those, and learns their [`Outcomes`]. So the death of this node is a pause too.
 //! - **Bounds.** Each client has a window of requests, and each inner connection one of replies. So a slow client
 //!   or shard holds up nobody else. Large replies to reads wait at their shard until the client has read earlier ones.
 //!
@@ -36,7 +38,7 @@
 //! | `job/` | cuts one request into parts for the shards, and joins their replies |
 //! | `lanes`, `lane/` | the batches and waits of each shard, and the node that takes them |
 //! | `endpoint/` | the far ends of other nodes' inner connections and lanes |
-//! | `reports` | the replies that every replica keeps |
+//! | `reports`, `outcomes` | the replies that every replica keeps for relays; those that a resumed session collects |
 //! | `gateways` | the channels to other nodes, and the choice of one for reads |
 //! | `routes`, `heard`, `lent`, `scripts` | the believed owner of each slot; the shards that answer; the keys that are probably lent or in use; the sources of recent scripts |
 //! | `successors` | guesses the next keys of a script that numbers them |
@@ -54,6 +56,7 @@ mod job;
 mod lane;
 mod lanes;
 mod lent;
+mod outcomes;
 mod relay;
 mod replies;
 mod reports;
@@ -74,9 +77,9 @@ pub use job::{
     spans_shards,
 };
 pub use lane::PopEvent;
-pub use relay::{Clients, Counts, Relay};
-pub use replies::{SCRIPT_ERROR, split_array};
+pub use outcomes::{Fate, Outcome, Outcomes};
+pub use relay::{Clients, Counts, News, Relay};
+pub use replies::{NO_BRANCH, SCRIPT_ERROR, split_array};
 pub use reports::{FORGOTTEN_US, KEPT_BYTES_MAX, Reports};
-pub use request::Pipelining;
-pub use request::Request;
+pub use request::{Numbering, Pipelining, Request, Session};
 pub use tracking::{Changes, TrackedKeys, Tracking};

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv::{PopId, UnblockReply, WaitNote};
+use kv::{Branch, PopId, UnblockReply, WaitNote};
 use shards::{Overview, ShardId};
 
 use crate::channel::{self, Context, Control, Frame, Packet, Place};
-use crate::client::{Client, Shared};
+use crate::client::{Client, ClosedBranches, Shared};
 use crate::gateways::{Ended, Gateways, row_of};
 use crate::heard::HeardShards;
 use crate::job::Job;
 use crate::lane::PopEvent;
-use crate::lanes::Lanes;
+use crate::lanes::{Lanes, shard_of_identity};
 use crate::lent::LentKeys;
-use crate::request::{Pipelining, Request};
+use crate::outcomes::Outcomes;
+use crate::request::{Pipelining, Request, Session};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
 use crate::successors::Successors;
@@ -38,6 +39,9 @@ pub trait Clients<K> {
     /// Notes that a shard has begun the wait of a client's blocking command, and so sees all later writes.
     fn note_blocked(&mut self, _client: K) {}
 
+    /// Takes news that a sidecar needs before its client's next reply.
+    fn note_news(&mut self, _client: K, _news: News) {}
+
     /// Returns true if a client must read its replies before it gets more.
     fn is_behind(&self, client: K) -> bool;
 
@@ -60,6 +64,17 @@ pub trait Clients<K> {
 
     /// Disconnects a client once its output is written.
     fn close(&mut self, client: K);
+}
+
+/// The facts by which another node can continue a sidecar's client.
+#[derive(Debug)]
+pub enum News {
+    /// The versions of the keys of its WATCH.
+    Versions(Vec<u64>),
+    /// The ids after which its waiting XREAD reads.
+    Ids(Vec<Vec<u8>>),
+    /// The answer of one branch to its fence.
+    Outcomes(Outcomes),
 }
 
 /// A relay's figures for monitoring.
@@ -134,6 +149,8 @@ impl<K: Copy + Ord> Relay<K> {
                 chain_count: 0,
                 scripts: Scripts::default(),
                 lanes: Lanes::new(node, incarnation),
+                closed: ClosedBranches::default(),
+                news: Vec::new(),
                 redirect_count: 0,
                 crossing_count: 0,
                 miss_count: 0,
@@ -280,6 +297,52 @@ impl<K: Copy + Ord> Relay<K> {
             self.unchecked.insert(row);
         }
         true
+    }
+
+    /// Takes the session of an idle client, with the branches that it lists.
+    pub fn adopt(&mut self, place: &Place<'_>, key: K, session: Session, listed: &[Branch]) {
+        let (_, client) = self
+            .clients
+            .find_or_insert(key, |row| Client::new(key, row));
+        client.adopt((&mut self.shared, place), session, listed);
+    }
+
+    /// Starts a request of an idle client that fences some branches of its session. Their outcomes come as [`News`],
+    /// and the reply is OK if all have come. Returns false if the shard of a branch is gone.
+    pub fn start_fences(
+        &mut self,
+        place: &Place<'_>,
+        (key, context): (K, Context),
+        session: &Session,
+        branches: &[Branch],
+    ) -> bool {
+        let shards = branches
+            .iter()
+            .map(|it| Some((shard_of_identity(place, it.identity)?, *it)));
+        let Some(branches) = shards.collect::<Option<Vec<_>>>() else {
+            return false;
+        };
+        self.start_alone(
+            place,
+            key,
+            (context, false),
+            Client::<K>::fences(session, &branches),
+        );
+        true
+    }
+
+    /// Keeps a branch from expiring.
+    pub fn renew(&mut self, branch: &Branch) {
+        let renewals = self.shared.lanes.renewals.entry(branch.identity);
+        renewals.or_default().insert(branch.id);
+    }
+
+    /// Closes the branches that could fail a resumption without need. Call it about once a second.
+    pub fn close_branches(&mut self, place: &Place<'_>) {
+        self.shared.closed.forget_expired(place.now_us);
+        for client in self.clients.values_mut() {
+            client.close_branches(&mut self.shared, place);
+        }
     }
 
     /// Takes the options of an idle client's CLIENT TRACKING. `is_reversed` is true if CLIENT CACHING concerns
@@ -486,6 +549,7 @@ impl<K: Copy + Ord> Relay<K> {
                 Frame::Control(Control::Resolved(args)) => {
                     client.resolve(connection, &args);
                     shared.lanes.out.blocked.push(key);
+                    shared.news.push((key, News::Ids(ids_of(args))));
                 }
                 Frame::Control(Control::Changed(changes)) => client.note_changes(changes),
                 Frame::Control(_) => {}
@@ -526,6 +590,9 @@ impl<K: Copy + Ord> Relay<K> {
                 self.keep_listening(place);
                 self.leave_unfit_nodes(place);
             }
+        }
+        for (key, news) in self.shared.news.drain(..) {
+            sessions.note_news(key, news);
         }
         for key in self.shared.lanes.out.blocked.drain(..) {
             sessions.note_blocked(key);
@@ -698,4 +765,12 @@ impl<K: Copy + Ord> Relay<K> {
             }
         }
     }
+}
+
+/// Returns the ids of an XREAD. They are the second half of the words behind `STREAMS`.
+fn ids_of(mut args: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    let streams = args
+        .iter()
+        .skip_while(|it| !it.eq_ignore_ascii_case(b"streams"));
+    args.split_off(args.len() - streams.count() / 2)
 }

@@ -5,6 +5,11 @@ use resp::{ReplyParser, ReplyScanner, Value};
 /// Replaces the `-` of an error that a script may have made up. The relay passes it on, whatever its text says.
 pub const SCRIPT_ERROR: u8 = b'^';
 
+/// The reply to a numbered record whose branch has expired, or has a later generation.
+pub const NO_BRANCH: &[u8] = b"-NOBRANCH\r\n";
+
+pub(crate) const OK: &[u8] = b"+OK\r\n";
+
 /// The replies to a [confirmation](crate::channel::Control::Confirm).
 pub(crate) const CONFIRMED: &[u8] = b":1\r\n";
 pub(crate) const CHANGED: &[u8] = b":0\r\n";

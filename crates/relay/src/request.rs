@@ -22,8 +22,33 @@ pub struct Request<'a> {
     pub own_watches: &'a [Watch],
     /// `None` if the client has the context of its last request, as it must while that is in flight.
     pub context: Option<Context>,
+    /// Present if it has a number in the client's [`Session`].
+    pub numbering: Option<Numbering>,
     /// Finds a script in this node's own shard.
     pub source_of: &'a dyn Fn(&ScriptDigest) -> Option<Vec<u8>>,
+}
+
+/// The replicated session of a sidecar's client, in this node's shard.
+#[derive(Clone, Copy, Debug)]
+pub struct Session {
+    pub id: u64,
+    pub user: u64,
+    pub secret: u64,
+    pub generation: u32,
+    /// The lowest number whose request an earlier link may have run, or 0.
+    pub first_doubt: u64,
+    /// True if its sidecar resumes it before it uses another node, which could miss that a branch is closed.
+    pub may_close: bool,
+}
+
+/// The place of a request in its session.
+#[derive(Clone, Copy, Debug)]
+pub struct Numbering {
+    pub number: u64,
+    /// The sidecar has all replies up to this number.
+    pub acknowledged: u64,
+    /// False if this node will add to the shard's reply.
+    pub is_kept: bool,
 }
 
 /// The place of a request among the others of its client.

@@ -81,7 +81,9 @@ mod terms;
 mod verdict;
 
 pub use agent::{Agent, Chunk, Host, Limits, Local, Output, Request, SlotSize};
-pub use broadcast::{Broadcast, Published};
+pub use broadcast::{
+    Broadcast, FarMessage, Fetched, Position as MessagePosition, Published, Received, Wanted,
+};
 pub use cut::{CutStep, Cutter, Share, shares};
 pub use map::SlotMap;
 pub use message::Figures;

@@ -56,6 +56,8 @@ pub(crate) struct Nodes {
     retried_us: u64,
     /// The reason why the cluster opens no sessions.
     pub(crate) obstacle: Option<Obstacle>,
+    /// The number of shards, if sessions have branches.
+    pub(crate) shard_count: Option<u64>,
     /// True if the cluster follows a Redis, as the last node that served has said.
     pub(crate) is_following: Option<bool>,
     /// The probes tell this to the nodes, where a cutover looks for it.
@@ -116,6 +118,7 @@ impl Nodes {
             outage_us: Some(now_us),
             retried_us: now_us,
             obstacle: None,
+            shard_count: None,
             is_following: None,
             has_sentinel_port,
             has_warned_of_mode: false,
@@ -229,6 +232,7 @@ impl Nodes {
         self.note_obstacle(state.as_ref());
         if let Some(state) = state {
             self.is_following = Some(state.is_following);
+            self.shard_count = state.shard_count;
             self.note_mode(&state);
             self.follow_members(&state, sockets);
         } else {
@@ -399,8 +403,9 @@ impl Nodes {
         if obstacle != self.obstacle {
             match obstacle {
                 Some(obstacle) => tracing::warn!(
-                    "{obstacle}, so a node's failure makes the writes in flight UNCERTAIN, and \
-                     disconnects their clients and all subscribers"
+                    "{}, so a node's failure makes the writes in flight UNCERTAIN, and \
+                     disconnects their clients and all subscribers",
+                    obstacle.explanation()
                 ),
                 None => tracing::info!(
                     "the cluster has sessions now, so a node's failure is only a pause"

@@ -18,6 +18,10 @@ pub(crate) struct Request {
     pub(crate) arrived_us: u64,
     /// True if it may wait for keys.
     pub(crate) blocks: bool,
+    /// True for a command on one key, which one shard can answer from its log.
+    pub(crate) is_narrow: bool,
+    /// True if it joins a transaction.
+    pub(crate) is_queued: bool,
     /// True if its reply may be the only copy of some data.
     pub(crate) pops: bool,
     /// True if `CLIENT REPLY` silences its reply. The node always sends one, so that the sidecar
@@ -160,6 +164,8 @@ impl Classifier {
             effect: Effect::None,
             number: 0,
             arrived_us: now_us,
+            is_narrow: false,
+            is_queued: false,
             blocks: false,
             pops: false,
             is_silent: self.replies != Replies::On,
@@ -210,6 +216,8 @@ impl Classifier {
         let may_block = spec.flags.contains(CommandFlags::BLOCKING);
         request.blocks = may_block && timeout_place(args).is_some();
         request.pops = spec.may_pop();
+        request.is_narrow =
+            spec.first_key > 0 && (spec.first_key == spec.last_key || args.len() == 2);
         (request.class, request.effect) = match spec.handler {
             Handler::Write(_) if !spec.is_data_write() => (Class::Once, Effect::None),
             Handler::Write(_) if request.blocks && spec.name != "xreadgroup" => {
@@ -283,7 +291,7 @@ impl Classifier {
                     request.class
                 };
                 self.transaction = Some(class.max(own));
-                request.blocks = false;
+                (request.blocks, request.is_queued) = (false, true);
                 match request.effect {
                     Effect::Pop | Effect::ReadNewEntries | Effect::Wait => {
                         request.effect = Effect::None

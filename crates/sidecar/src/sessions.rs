@@ -19,6 +19,8 @@ pub(crate) struct Session {
     pub(crate) next_number: u64,
     /// True if an earlier link may have left something behind that only `@resume` settles.
     pub(crate) needs_resume: bool,
+    /// The run of the node that has had it last, and the number of shards then.
+    pub(crate) place: (u64, Option<u64>),
     /// The last time at which a link had it.
     pub(crate) linked_us: u64,
 }

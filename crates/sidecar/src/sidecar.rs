@@ -297,7 +297,7 @@ impl Sidecar {
         let nodes = &self.context.nodes;
         Status {
             is_ready: nodes.outage_us.is_none(),
-            obstacle: nodes.obstacle.map(|it| it.to_string()),
+            obstacle: nodes.obstacle.map(|it| it.explanation().to_owned()),
             nodes: nodes.status(now_us),
             client_count: self.client_count(),
             buffered_bytes: self.buffered_bytes(),

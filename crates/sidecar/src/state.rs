@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gateway::resumption::Position;
+use gateway::resumption::{Position, StreamPosition};
 use kv::Topic;
 use resp::Protocol;
 
@@ -36,6 +36,10 @@ pub(crate) struct State {
     subscriptions: [BTreeSet<Vec<u8>>; 3],
     /// The position of the next messages, and the number that the client has got there.
     pub(crate) position: Option<(Position, u64)>,
+    /// The same for each stream of another shard.
+    pub(crate) streams: Vec<StreamPosition>,
+    /// The times since which it has subscriptions to channels or patterns, and to shard channels.
+    pub(crate) subscribed_us: [u64; 2],
     /// True once a write was answered.
     pub(crate) has_written: bool,
     watch_bytes: usize,
@@ -102,7 +106,20 @@ impl State {
     }
 
     /// Follows a confirmation that a subscription has begun or ended.
-    pub(crate) fn confirm(&mut self, topic: Topic, name: &[u8], is_subscribed: bool) {
+    pub(crate) fn confirm(
+        &mut self,
+        topic: Topic,
+        name: &[u8],
+        is_subscribed: bool,
+        arrived_us: u64,
+    ) {
+        let is_sharded = topic == Topic::ShardChannel;
+        let mut alike = TOPICS
+            .into_iter()
+            .filter(|it| (*it == Topic::ShardChannel) == is_sharded);
+        if alike.all(|it| self.names(it).is_empty()) {
+            self.subscribed_us[usize::from(is_sharded)] = arrived_us;
+        }
         let names = &mut self.subscriptions[place(topic)];
         if is_subscribed && names.insert(name.to_vec()) {
             self.subscription_bytes += name.len() + NAME_BYTES;
@@ -117,6 +134,20 @@ impl State {
         match &mut self.position {
             Some((last, count)) if *last == position => *count += 1,
             last => *last = Some((position, 1)),
+        }
+    }
+
+    /// Counts a message of another shard.
+    pub(crate) fn note_far_message(&mut self, stream: u64, position: Position) {
+        let new = StreamPosition {
+            stream,
+            position,
+            skipped: 1,
+        };
+        match self.streams.iter_mut().find(|it| it.stream == stream) {
+            Some(known) if known.position == position => known.skipped += 1,
+            Some(known) => *known = new,
+            None => self.streams.push(new),
         }
     }
 

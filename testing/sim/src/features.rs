@@ -89,10 +89,10 @@ impl Features {
         )
     }
 
-    /// Draws the few features of the profile `sidecars`. Its runs end the promise with a shard only now and then.
+    /// Draws the few features of the profile `sidecars`.
     pub fn draw_for_sidecars(tape: &mut Tape) -> Features {
         use Feature::{Held, Leases, Shards, Sidecars, Users};
-        let percents = [(Users, 60), (Leases, 40), (Held, 10), (Shards, 8)];
+        let percents = [(Users, 60), (Leases, 40), (Held, 10), (Shards, 50)];
         let is_drawn = |(it, percent): &(Feature, u64)| {
             tape.chance(Site::new(SiteKind::Feature, *it as usize), percent * 10_000)
         };

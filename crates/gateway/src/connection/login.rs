@@ -95,10 +95,8 @@ impl Connection {
     /// Ends the run of a wait without a reply, and makes its request the next one again. XREAD passes the
     /// form that has an id for each `$`.
     pub(crate) fn repeat_blocking_request(&mut self, resolved: Option<Vec<Vec<u8>>>) {
-        let mut request = Vec::new();
-        let args = resolved.as_ref().unwrap_or(&self.login.blocking_request);
-        resp::encode_request(&mut request, args);
-        self.input.push_front(request);
+        let args = resolved.unwrap_or_else(|| self.login.blocking_request.clone());
+        self.start_again(&args);
         self.end_run();
     }
 

@@ -19,6 +19,8 @@ pub(crate) struct Relayed {
     pub(crate) is_sole_command: bool,
     /// The sequel of the request at the relay, which runs alone.
     pub(crate) sequel: Option<Box<Sequel>>,
+    /// True if the request at the relay is an `@attach` that fences branches.
+    pub(crate) is_fencing: bool,
     /// True if the relay has options of this client's CLIENT TRACKING.
     pub(crate) is_tracked: bool,
     /// The facts of the context that the relay has, if they are known.

@@ -75,7 +75,7 @@ impl Node<'_> {
             return Partial::Stalled;
         }
         self.connection(client).drop_transaction();
-        self.connection(client).use_number();
+        self.count_started(client, Taken::Yes);
         self.gateway.stats.count_error(&text);
         Partial::Skip(parser.begin_discarding())
     }

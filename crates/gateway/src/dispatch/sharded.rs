@@ -2,6 +2,7 @@
 //!
 //! `routing` judges each request first, and `relay` takes those of plain clients.
 
+mod branches;
 mod caching;
 mod common;
 mod feeds;

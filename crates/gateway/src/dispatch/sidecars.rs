@@ -3,6 +3,7 @@
 use group::entry::batch::{HEADER_LENGTH, Numbered};
 use group::entry::command::{Reader, encoded_length, push_command};
 use kv::{CommandSpec, RequestId, SessionNote, Store, WAIT_NOTE};
+use relay::Fate;
 use resp::{Encoder, Protocol};
 
 use super::multi::leaves_queue;
@@ -15,9 +16,9 @@ use crate::connection::Multi;
 use crate::connection::account::FREE_BYTES;
 use crate::node::Node;
 use crate::report::written;
-use crate::resumption::{self as words, Attachment, Deadline, Notice, Position, REFUSAL};
-use crate::sidecars::kept::Fate;
-use crate::sidecars::session_obstacle;
+use crate::resumption::{
+    self as words, Attachment, Deadline, Notice, Position, REFUSAL, StreamPosition, Streams,
+};
 
 const REPLY_LOST: &str = "UNCERTAIN the node that had the command has failed, and this node does not \
     have its reply; the command may or may not have taken effect";
@@ -53,7 +54,9 @@ impl Node<'_> {
         let era = self.group.raft().term().era();
         let connection = self.connection(client);
         let Some(attachment) = connection.numbering() else {
-            return self.start(client, run, args);
+            let taken = self.restore_watch(client, run, args);
+            let taken = taken.unwrap_or_else(|| self.start(client, run, args));
+            return self.count_started(client, taken);
         };
         if attachment.era != era {
             self.gateway.connections.close(client);
@@ -62,21 +65,22 @@ impl Node<'_> {
         if !connection.is_authenticated() || connection.login.user() != attachment.user {
             return self.lose_session(client, run);
         }
-        let (id, generation) = (attachment.session, attachment.generation);
-        let repeated = attachment.repeated_number().map(|it| (id, it));
-        // With shards, the log gets no number, so this node must refuse the late requests of a link
-        // that was given up. It knows all such links, because no session is resumed any more.
-        let store = self.group.store();
-        if store.shards().is_sharded()
-            && (store.session(id)).is_none_or(|it| it.generation != generation)
-        {
+        let repeated = attachment.repeated_number();
+        if self.gateway.sidecars.obstacle(self.group).is_some() {
             return self.lose_session(client, run);
         }
         let taken = repeated
             .and_then(|it| self.answer_again(client, run, args, it))
             .unwrap_or_else(|| self.start(client, run, args));
-        if taken == Taken::Yes {
-            self.connection(client).use_number();
+        self.count_started(client, taken)
+    }
+
+    #[inline]
+    pub(super) fn count_started(&mut self, client: ClientId, taken: Taken) -> Taken {
+        if taken == Taken::Yes
+            && let Some(attachment) = &mut self.connection(client).attachment
+        {
+            attachment.use_number();
         }
         taken
     }
@@ -86,7 +90,6 @@ impl Node<'_> {
     pub(super) fn is_numbered(&self, client: ClientId) -> bool {
         let connection = self.gateway.connections.find(client);
         connection.is_some_and(|it| it.numbering().is_some())
-            && !self.group.store().shards().is_sharded()
     }
 
     /// Returns true if the request that starts now is settled already, as in a transaction that has run.
@@ -101,7 +104,6 @@ impl Node<'_> {
         if let Some(connection) = self.gateway.connections.find_mut(client)
             && let Some(attachment) = &mut connection.attachment
             && let Some(number) = attachment.number()
-            && !self.group.store().shards().is_sharded()
         {
             attachment.logged = number;
             let numbered = Numbered {
@@ -111,8 +113,10 @@ impl Node<'_> {
                     number,
                     protocol: connection.protocol,
                 },
-                acknowledged: attachment.acknowledged,
+                acknowledged: attachment.acknowledged.min(number - 1),
                 is_kept,
+                slot: None,
+                knows_shards: self.group.store().has_branches(),
             };
             numbered.push(self.gateway.outbox.gathering().records());
         }
@@ -188,7 +192,10 @@ impl Node<'_> {
                     attachment.acknowledged = acknowledged;
                     return Some(Taken::Yes);
                 }
-                (words::VERSIONS | words::HOLD | words::DETACH | words::REPLAY, _) => {
+                (
+                    words::VERSIONS | words::STREAMS | words::HOLD | words::DETACH | words::REPLAY,
+                    _,
+                ) => {
                     return self.start_attached_control(client, run, args[0], &numbers);
                 }
                 _ => {}
@@ -205,13 +212,15 @@ impl Node<'_> {
                 generation: generation.try_into().ok()?,
             },
             // A failover may have dropped writes and messages that the session's client has seen.
-            (words::ATTACH, &[_, _, _, era])
+            (words::ATTACH, &[_, _, _, era, ..])
                 if era != u64::from(self.group.raft().term().era()) =>
             {
                 return Some(self.lose_session(client, run));
             }
-            (words::ATTACH, &[session, secret, generation] | &[session, secret, generation, _]) => {
-                return Some(self.attach(client, run, [session, secret, generation]));
+            (words::ATTACH, &[session, secret, generation, ref rest @ ..]) if rest.len() <= 2 => {
+                // Only a resumption follows a link that has left requests behind.
+                let first_doubt = rest.get(1).copied().unwrap_or(generation.min(1));
+                return Some(self.attach(client, run, [session, secret, generation, first_doubt]));
             }
             _ => return None,
         };
@@ -232,6 +241,13 @@ impl Node<'_> {
         let attachment = connection.attachment.as_mut()?;
         match (name, numbers) {
             (words::VERSIONS, versions) => attachment.versions = versions.to_vec(),
+            (words::STREAMS, &[age_us, shard_age_us, ref positions @ ..]) if attachment.is_held => {
+                let positions = StreamPosition::of_numbers(positions)?;
+                attachment.streams = Some(Streams {
+                    ages_us: [age_us, shard_age_us],
+                    positions,
+                });
+            }
             (words::HOLD, []) => attachment.is_held = true,
             (words::DETACH, []) if !attachment.is_held => {
                 connection.attachment = None;
@@ -264,7 +280,7 @@ impl Node<'_> {
             return self.reply_error(client, run, error.as_bytes());
         }
         // A node that lags may not have applied the rise of the level yet.
-        if let Some(obstacle) = session_obstacle(self.group) {
+        if let Some(obstacle) = self.gateway.sidecars.obstacle(self.group) {
             return match self.is_catching_up() {
                 true => self.wait_for_room(client, run),
                 false => self.reply_error(client, run, format!("{REFUSAL} {obstacle}").as_bytes()),
@@ -285,6 +301,17 @@ impl Node<'_> {
         gathering.plan.write(client);
         push_command(gathering.records(), WAIT_NOTE, 0, args);
         self.connection(client).run_alone();
+        if let SessionNote::Resume {
+            session, secret, ..
+        } = *note
+            && self
+                .group
+                .store()
+                .session(session)
+                .is_some_and(|it| it.secret == secret)
+        {
+            self.gateway.sidecars.renew_branches(self.group, session);
+        }
         Taken::Yes
     }
 
@@ -292,7 +319,7 @@ impl Node<'_> {
         &mut self,
         client: ClientId,
         run: &mut Run,
-        [id, secret, generation]: [u64; 3],
+        [id, secret, generation, first_doubt]: [u64; 4],
     ) -> Taken {
         if !self.is_alone(client, run) {
             return Taken::No;
@@ -311,16 +338,22 @@ impl Node<'_> {
             user,
             era,
             last: state.last,
+            outcomes: None,
+            is_adopted: false,
+            started: 0,
+            starts_again: false,
             numbers: 0..0,
             acknowledged: 0,
             logged: 0,
             versions: Vec::new(),
             is_held: false,
+            streams: None,
             reached: Position::default(),
             renewed_us: 0,
         }));
         self.keeping().renew_if_due(client, id, state.until_ms);
-        self.reply_literal(client, run, b"+OK\r\n")
+        let taken = self.collect_outcomes(client, run, first_doubt);
+        taken.unwrap_or_else(|| self.reply_literal(client, run, b"+OK\r\n"))
     }
 
     /// Drops a request that its sidecar may have given up. A sidecar that still waits sends it again.
@@ -331,12 +364,12 @@ impl Node<'_> {
         let connection = self.connection(client);
         connection.deadline = Some(Deadline::Missed);
         if let Some(attachment) = &mut connection.attachment {
-            attachment.numbers = 0..0;
+            (attachment.numbers, attachment.starts_again) = (0..0, false);
         }
         self.reply_literal(client, run, &Notice::Late.to_bytes())
     }
 
-    fn lose_session(&mut self, client: ClientId, run: &Run) -> Taken {
+    pub(super) fn lose_session(&mut self, client: ClientId, run: &Run) -> Taken {
         if !self.is_alone(client, run) {
             return Taken::No;
         }
@@ -351,7 +384,7 @@ impl Node<'_> {
         client: ClientId,
         run: &mut Run,
         args: &[&[u8]],
-        (id, number): (u64, u64),
+        number: u64,
     ) -> Option<Taken> {
         let spec = find_command(args).ok()?;
         let (kind, multi) = (
@@ -368,7 +401,12 @@ impl Node<'_> {
         let is_denied = (is_exec && multi.is_none_or(|it| it.is_denied))
             || self.lacks_rights(client, spec, args);
         let has_local_commands = is_exec && multi.is_some_and(Multi::has_local_commands);
-        let taken = match (self.gateway.sidecars.kept.fate(id, number), is_denied) {
+        let attachment = self.gateway.connections.find(client)?.attachment.as_ref()?;
+        let fate = match &attachment.outcomes {
+            Some(outcomes) => outcomes.fate(number, self.ordering_slot(client, spec, args))?,
+            None => self.gateway.sidecars.kept.fate(attachment.session, number),
+        };
+        let taken = match (fate, is_denied) {
             (Fate::Refused, _) if is_denied || is_aborted => return None,
             (Fate::Refused, _) => self.reply_error(client, run, NEVER_RAN.as_bytes()),
             (Fate::Unknown, _) => self.reply_error(client, run, REPLY_LOST.as_bytes()),
@@ -380,7 +418,7 @@ impl Node<'_> {
                 if has_local_commands {
                     return Some(self.complete_kept_exec(client, run, &reply));
                 }
-                self.reply_literal(client, run, &reply)
+                self.acknowledge(client, run, &reply)
             }
         };
         if is_exec && taken == Taken::Yes {
@@ -400,7 +438,12 @@ impl Node<'_> {
     }
 
     /// Returns true if the user may not run a request, or a command of its transaction.
-    fn lacks_rights(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+    pub(super) fn lacks_rights(
+        &self,
+        client: ClientId,
+        spec: &CommandSpec,
+        args: &[&[u8]],
+    ) -> bool {
         let (store, connection) = (self.group.store(), self.gateway.connections.find(client));
         let user = connection.and_then(|it| store.users().by_id(it.login.user()));
         let Some((connection, user)) = connection.zip(user) else {
@@ -431,13 +474,13 @@ impl Node<'_> {
         let mut bytes = Vec::new();
         let messages = &mut Encoder::limited(&mut bytes, connection.protocol, bytes_max);
         let pubsub = &gateway.watchers.pubsub;
-        let is_known =
-            !is_sharded && from.is_some_and(|it| pubsub.replay(connection, it, skipped, messages));
+        let is_known = from.is_some_and(|it| pubsub.replay(connection, it, skipped, messages));
         let is_whole = is_known && !messages.is_cut();
         if is_known && !is_whole && !has_room {
             gateway.blocked.held.push(place, gateway.now.mono_us);
             return Taken::No;
         }
+        let is_whole = is_whole && (!is_sharded || self.resume_streams(client));
         self.reply_now(client, None, |node, out| {
             if !is_whole {
                 return out.error(format!("{REFUSAL} this node lacks the missed messages"));

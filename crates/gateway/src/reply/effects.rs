@@ -84,6 +84,7 @@ impl Observer for Gateway {
         node.users_changed();
         self.access.has_changed = true;
         self.watchers.pubsub.backlog.forget();
+        self.sharded.hide_published(group.store().applied());
         // Every replica finds these effects, and finds them again at each start. Only the batch's sender records them.
         let changes = group.store().state().take_user_changes();
         if self.audit.is_own_batch() {
@@ -236,7 +237,7 @@ impl Effects for Delivery<'_> {
     }
 
     fn request_answered(&mut self, id: RequestId, user: u64, reply: &[u8]) {
-        self.kept.keep(id, user, Some(reply));
+        self.kept.keep((id, None), user, Some(reply));
     }
 
     fn key_left(&mut self, key: &[u8]) {

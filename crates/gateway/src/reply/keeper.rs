@@ -84,7 +84,7 @@ impl<'a, S: Answerer> Keeper<'a, S> {
             // A command that waits has no reply yet.
             if !(is_whole && recorder.out.is_empty()) {
                 let kept = &mut gateway.sidecars.kept;
-                kept.keep(numbered.id, user, is_whole.then_some(&recorder.out));
+                kept.keep((numbered.id, None), user, is_whole.then_some(&recorder.out));
                 kept.trim(gateway.connections.account.sessions_bytes_max());
             }
             recorder.clear();
@@ -187,6 +187,7 @@ impl<S: Answerer> Sink for Keeper<'_, S> {
                 Some(bytes) => self.recorder.extend(bytes),
                 None => is_cut = false,
             }
+
             if let WriteOutcome::Stopped(rejection) = outcome {
                 self.recorder.fail_command(rejection.to_string().as_bytes());
                 self.recorder.stop_transaction(rejection);

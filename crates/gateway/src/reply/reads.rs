@@ -423,9 +423,7 @@ impl<'a> Runner<'a> {
         if let Some(client) = self.client {
             self.out.truncate(self.begun.length);
             if self.connection().is_some_and(|it| it.attachment.is_some()) {
-                let ids = wait.args[wait.key_places.end..].iter();
-                let ids = ids.map(|it| String::from_utf8_lossy(it).into_owned());
-                Notice::Ids(ids.collect()).write(&mut self.out);
+                Notice::ids(&wait.args[wait.key_places.end..]).write(&mut self.out);
             }
             let now_us = self.gateway.now.mono_us;
             self.gateway.blocked.begin_read_wait(

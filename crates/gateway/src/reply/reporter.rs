@@ -1,14 +1,16 @@
 //! Makes the replies to a relayed batch. Every replica does that, so that any of them can send them.
 //!
+//! It also keeps the replies to the records of sidecars for their branches, as the [keeper](super::keeper) does.
 //! The node that has logged the batch also counts its commands, and shows them to its monitors.
 
+use group::entry::batch::Numbered;
 use group::entry::command::Command;
 use group::{Group, Sink, Start};
 use kv::routing::{self, Need};
 use kv::users::Denial;
 use kv::{
-    CommandFlags, CommandSpec, ReadOutcome, Rejection, SHARD_LOAN, ShardRule, Store, WAIT_NOTE,
-    WriteOutcome,
+    ClientSession, CommandFlags, CommandSpec, ReadOutcome, Rejection, SHARD_LOAN, SessionNote,
+    ShardRule, Store, WAIT_NOTE, WriteOutcome,
 };
 use resp::Encoder;
 use shards::{SlotSet, Standing};
@@ -104,6 +106,11 @@ impl<'a> Reporter<'a> {
             && is_script_error(store, command, rejection);
         // The relay sends a command that has missed again, and it counts then.
         let has_missed = rejection.is_some_and(Rejection::is_elsewhere);
+        if recorder.request.is_some() && !recorder.is_in_transaction() {
+            // A note stands for a pop that was withheld or withdrawn. The relay supplies a missing script.
+            let lacks_script = !is_of_script && reply.starts_with(b"-NOSCRIPT");
+            recorder.is_void = has_missed || lacks_script || command.id == WAIT_NOTE;
+        }
         if let Some((client, arrived_us)) = recorder.lane() {
             if ![WAIT_NOTE, SHARD_LOAN.id].contains(&command.id)
                 && !has_missed
@@ -141,9 +148,54 @@ impl<'a> Reporter<'a> {
     }
 
     fn end_record(&mut self) {
+        if let Some((numbered, user)) = self.recorder.request.take() {
+            self.keep(&numbered, user);
+        }
         self.recorder.end_record();
         self.gateway.sharded.reports.end_record();
         self.gateway.watchers.note_relayed_writer(None);
+    }
+
+    /// Keeps the outcome of a session's record, unless it waits or has had no effect.
+    fn keep(&mut self, numbered: &Numbered, user: u64) {
+        let (recorder, gateway) = (&self.recorder, &mut *self.gateway);
+        let (mut reply, account) = (
+            &recorder.out[recorder.record_start()..],
+            &gateway.connections.account,
+        );
+        if recorder.is_void || (reply.is_empty() && !recorder.is_cut) {
+            return;
+        }
+        let is_whole =
+            numbered.is_kept && !recorder.is_cut && reply.len() <= account.kept_bytes_max() / 2;
+        let unmarked;
+        if let [relay::SCRIPT_ERROR, text @ ..] = reply {
+            unmarked = [b"-", text].concat();
+            reply = &unmarked;
+        }
+        let kept = &mut gateway.sidecars.kept;
+        kept.keep(
+            (numbered.id, numbered.slot),
+            user,
+            is_whole.then_some(reply),
+        );
+        kept.trim(account.sessions_bytes_max());
+    }
+
+    /// Replaces the OK of a fence with the outcomes of its branch.
+    #[cold]
+    fn note_outcomes(&mut self, store: &Store, command: &Command<'_>) {
+        let recorder = &mut self.recorder;
+        if let Some(SessionNote::Fence {
+            session: id, first, ..
+        }) = SessionNote::of_args(&command.args)
+            && recorder.out.get(recorder.command_start) == Some(&b'+')
+            && let Some(session) = store.session(id)
+        {
+            let outcomes = self.gateway.sidecars.kept.outcomes(id, session, first);
+            recorder.drop_command();
+            recorder.extend(&outcomes.to_reply());
+        }
     }
 
     /// Adds the slots that a flush of database 0 has covered.
@@ -198,6 +250,16 @@ impl Sink for Reporter<'_> {
     fn begin_record(&mut self, origin: &[u8]) {
         let lane = self.client();
         self.gateway.audit.begin_record(lane, origin);
+    }
+
+    fn begin_request(&mut self, numbered: &Numbered, session: &ClientSession) {
+        self.gateway.sidecars.kept.begin(numbered, session);
+        self.recorder.request = Some((*numbered, session.user));
+    }
+
+    fn refuse_request(&mut self, _: &Group) {
+        self.recorder.out.extend_from_slice(relay::NO_BRANCH);
+        self.end_record();
     }
 
     fn begin_transaction(&mut self, start: Start, count: u32) {
@@ -289,9 +351,13 @@ impl Sink for Reporter<'_> {
         if let WriteOutcome::Stopped(rejection) = outcome
             && self.recorder.stop_transaction(rejection)
         {
+            self.recorder.is_void = rejection.is_elsewhere();
             return self.end_transaction(group);
         }
-        self.note_cover(store, command);
+        match command.id {
+            WAIT_NOTE => self.note_outcomes(store, command),
+            _ => self.note_cover(store, command),
+        }
         self.end_command();
     }
 }

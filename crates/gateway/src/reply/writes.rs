@@ -105,9 +105,18 @@ impl Sink for Runner<'_> {
             return;
         }
         let client = self.client;
+        let attachment = self.connection().and_then(|it| it.attachment.as_ref());
+        let is_current = attachment.is_some_and(|own| {
+            (group.store().session(own.session)).is_some_and(|it| it.generation == own.generation)
+        });
         self.leave();
-        if let Some(client) = client {
-            self.gateway.connections.close_with(client, &Notice::Lost);
+        match client {
+            // The first shard was added meanwhile, or a region has failed over. A resumption tells which.
+            Some(client) if is_current && group.store().has_branches() => {
+                self.gateway.connections.close(client)
+            }
+            Some(client) => self.gateway.connections.close_with(client, &Notice::Lost),
+            None => {}
         }
         if self.plan.steps[self.step] == Step::Write {
             return self.end_logged_command(group);

@@ -3,20 +3,22 @@
 use group::Group;
 use kv::Store;
 use raft::Random;
-use shards::{Broadcast, Published};
+use shards::{Broadcast, FarMessage, Fetched, Published, State};
 
 use super::{GroupHost, Sharded};
 use crate::connection::Connections;
 use crate::watch::Watchers;
+use crate::watch::far::Stream;
+use crate::watch::pubsub::PubSub;
 
 /// The two streams of messages. That of SPUBLISH is `true`.
 const STREAMS: [bool; 2] = [false, true];
 
 impl Sharded {
-    /// Delivers the messages of other shards, and sends this shard's.
+    /// Delivers the messages of other shards, and sends this shard's. Their positions need `has_sessions`.
     pub(crate) fn run_broadcast(
         &mut self,
-        group: &Group,
+        (group, has_sessions): (&Group, bool),
         (watchers, connections): (&mut Watchers, &mut Connections),
         now_us: u64,
     ) {
@@ -27,16 +29,79 @@ impl Sharded {
             let broadcast = self.broadcast(sharded);
             broadcast.hold(held_us);
             broadcast.serve(state, group.is_current() && group.keeps_up(), now_us);
-            let deliver = |channel: &[u8], message: &[u8]| {
-                pubsub.pass_on(connections, sharded, channel, message);
-            };
-            if !pubsub.has_listeners(sharded) {
+            let has_listeners = pubsub.has_listeners(sharded);
+            let deliver =
+                |message: FarMessage<'_>| pubsub.pass_on(connections, sharded, message, false);
+            if !has_listeners {
                 broadcast.stop_listening();
-            } else if !broadcast.listen(state, now_us, deliver) {
+            } else if !broadcast.listen((state, has_sessions), now_us, deliver) {
                 pubsub.disconnect_listeners(connections, sharded);
             }
         }
+        if group.store().session_count() > 0 {
+            self.follow_positions(state, (pubsub, connections), now_us);
+        }
         (self.links).extend(self.agent.take_broadcast(&GroupHost(group)));
+    }
+
+    /// Notes the listeners' positions, and fetches the messages before them that resumed subscribers lack.
+    fn follow_positions(
+        &mut self,
+        state: &State,
+        (pubsub, connections): (&mut PubSub, &mut Connections),
+        now_us: u64,
+    ) {
+        let positions =
+            self.agent
+                .broadcasts()
+                .into_iter()
+                .zip(STREAMS)
+                .flat_map(|(broadcast, sharded)| {
+                    (broadcast.positions(state))
+                        .map(move |(identity, it)| (Stream { sharded, identity }, it))
+                });
+        pubsub.far.set_positions(positions);
+        let behind = pubsub.far.behind();
+        for sharded in STREAMS {
+            (self.broadcast(sharded))
+                .retain_fetches(|identity| behind.contains(&Stream { sharded, identity }));
+        }
+        for stream in behind {
+            let (Stream { sharded, identity }, far) = (stream, &mut pubsub.far);
+            match (self.broadcast(sharded)).fetch(
+                state,
+                identity,
+                || far.wanted(stream, now_us),
+                now_us,
+            ) {
+                Some(Fetched::Messages { to, mut messages }) => {
+                    messages.drain(|position, channel, text| {
+                        pubsub.pass_on(
+                            connections,
+                            sharded,
+                            FarMessage {
+                                identity,
+                                position,
+                                channel,
+                                text,
+                            },
+                            true,
+                        );
+                    });
+                    pubsub.far.end_fetch(stream, to);
+                }
+                Some(Fetched::Lost(before)) => far.lose(stream, before, connections),
+                None => {}
+            }
+        }
+        pubsub.far.tell(connections, now_us);
+    }
+
+    /// Keeps the messages up to an entry that has changed the users from being replayed.
+    pub(crate) fn hide_published(&mut self, index: u64) {
+        for sharded in STREAMS {
+            self.broadcast(sharded).note_users_changed(index);
+        }
     }
 
     /// Keeps the messages of a complete entry of a sharded cluster for the other shards.

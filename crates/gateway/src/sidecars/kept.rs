@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use backlog::{Holding, Item, Owners, Queue};
 use group::entry::batch::Numbered;
 use kv::{ClientSession, RequestId};
+use relay::{Fate, Outcome, Outcomes};
 use smallvec::SmallVec;
 
 /// The size of a kept reply, without its bytes.
@@ -35,6 +36,7 @@ struct Kept {
 #[derive(Debug)]
 struct Reply {
     number: u64,
+    slot: Option<u16>,
     /// `None` if it could not be kept.
     bytes: Option<SmallVec<u8, 24>>,
 }
@@ -49,15 +51,6 @@ struct Candidate {
     place: Option<usize>,
 }
 
-/// The fate of a request whose number is not above its session's last.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Fate<'a> {
-    Answered(&'a [u8]),
-    /// It has not reached the log, although a later one has.
-    Refused,
-    Unknown,
-}
-
 impl KeptReplies {
     /// Begins a request that runs, and frees the replies that it acknowledges.
     pub(crate) fn begin(&mut self, numbered: &Numbered, session: &ClientSession) {
@@ -69,7 +62,7 @@ impl KeptReplies {
             let is_acknowledged = |it: &Reply| it.number <= numbered.acknowledged;
             while replies.pop_front_if(is_acknowledged).is_some() {}
             // These belong to reads that run again, and to a pop that was taken back.
-            let is_repeated = |it: &Reply| it.number >= numbered.id.number;
+            let is_repeated = |it: &Reply| it.number >= numbered.id.number.max(session.last + 1);
             while replies.pop_back_if(is_repeated).is_some() {}
             if replies.items().is_empty() && replies.items().capacity() > 8 * IDLE_CAPACITY {
                 replies.shrink_to(IDLE_CAPACITY);
@@ -78,10 +71,22 @@ impl KeptReplies {
     }
 
     /// Keeps the reply to a user's request, or notes with `None` that it has none.
-    pub(crate) fn keep(&mut self, id: RequestId, user: u64, reply: Option<&[u8]>) {
+    pub(crate) fn keep(
+        &mut self,
+        (id, slot): (RequestId, Option<u16>),
+        user: u64,
+        reply: Option<&[u8]>,
+    ) {
         let (number, bytes) = (id.number, reply.map(SmallVec::from));
-        let (reply, new) = (Reply { number, bytes }, || Kept::new(user, number - 1));
-        (self.sessions).change(id.session, new, |it| it.replies.push(reply));
+        let (reply, new) = (
+            Reply {
+                number,
+                slot,
+                bytes,
+            },
+            || Kept::new(user, number - 1),
+        );
+        (self.sessions).change(id.session, new, |it| it.replies.insert(reply));
     }
 
     /// Frees replies if they exceed the limit. The user with the most gives up its large and old
@@ -100,6 +105,7 @@ impl KeptReplies {
         self.sessions.retain(|id, _| exists(id));
     }
 
+    /// Returns the fate of a request whose number is not above its session's last, in a cluster without shards.
     pub(crate) fn fate(&self, session: u64, number: u64) -> Fate<'_> {
         let Some(kept) = self.sessions.holdings().get(&session) else {
             return Fate::Unknown;
@@ -109,6 +115,29 @@ impl KeptReplies {
             Ok(at) => (replies[at].bytes.as_deref()).map_or(Fate::Unknown, Fate::Answered),
             Err(_) if number <= kept.replies.lost() => Fate::Unknown,
             Err(_) => Fate::Refused,
+        }
+    }
+
+    /// Returns the outcomes of a fenced session's requests from number `first` on.
+    pub(crate) fn outcomes(&self, id: u64, session: &ClientSession, first: u64) -> Outcomes {
+        let (kept, last) = (self.sessions.holdings().get(&id), session.last);
+        let replies = kept.iter().flat_map(|it| it.replies.items());
+        let requests = replies
+            .filter(|it| (first..=last).contains(&it.number))
+            .map(|it| {
+                let reply = it.bytes.as_deref().map(<[u8]>::to_vec);
+                (
+                    it.number,
+                    Outcome {
+                        slot: it.slot,
+                        reply,
+                    },
+                )
+            });
+        Outcomes {
+            last,
+            unknown_through: kept.map_or(last, |it| it.replies.lost().min(last)),
+            requests: requests.collect(),
         }
     }
 
@@ -224,14 +253,17 @@ mod tests {
             until_ms: 0,
             wait: None,
             returned: (0, 0),
+            opened_ms: 0,
         };
         let numbered = Numbered {
             id,
             acknowledged,
             is_kept: true,
+            slot: None,
+            knows_shards: false,
         };
         kept.begin(&numbered, &state);
-        kept.keep(id, user, Some(reply));
+        kept.keep((id, None), user, Some(reply));
     }
 
     #[test]

@@ -85,7 +85,12 @@ impl Node<'_> {
         if self.group.store().shards().is_sharded() {
             let gateway = &mut *self.gateway;
             let clients = (&mut gateway.watchers, &mut gateway.connections);
-            (gateway.sharded).run_broadcast(self.group, clients, gateway.now.mono_us);
+            let has_sessions = gateway.sidecars.obstacle(self.group).is_none();
+            (gateway.sharded).run_broadcast(
+                (self.group, has_sessions),
+                clients,
+                gateway.now.mono_us,
+            );
         }
     }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv::glob;
 use resp::{Encoder, Protocol};
-use shards::{Published, SlotSet};
+use shards::{FarMessage, Published, SlotSet};
 
 use crate::client::ClientId;
 use crate::connection::account::Message;
@@ -18,6 +18,7 @@ use crate::connection::{Connection, Connections};
 use crate::resumption::{Notice, Position};
 use crate::watch::backlog::Backlog;
 
+use super::far::{Cursor, FarStreams, Stream};
 use super::reported::Reported;
 use super::subscribing::Subscribing;
 
@@ -34,6 +35,7 @@ pub(crate) struct PubSub {
     pub(crate) reported: Reported,
     pub(crate) subscribing: Subscribing,
     pub(crate) backlog: Backlog,
+    pub(crate) far: FarStreams,
     /// The subscriptions to shard channels on the ordinary port. They follow all shards.
     ordinary_shard_count: usize,
     /// The subscribed channels and patterns that a keyspace event could match.
@@ -153,7 +155,8 @@ impl PubSub {
         message: (&[u8], &[u8]),
         position: Option<Position>,
     ) -> i64 {
-        self.publish_to(connections, sharded, message, (true, position))
+        let notice = position.map(Notice::Message);
+        self.publish_to(connections, sharded, message, notice.as_ref(), |_, _| true)
     }
 
     /// Encodes a subscriber's messages from a position on, as [`PubSub::publish`] would have sent
@@ -204,31 +207,59 @@ impl PubSub {
     }
 
     /// Tells a sidecar the position at which the subscriptions of its client change.
-    pub(crate) fn mark_change(&self, connection: &Connection, out: &mut Encoder<'_>) {
-        if connection.attachment.as_ref().is_some_and(|it| !it.is_held)
+    pub(crate) fn mark_change(
+        &self,
+        client: ClientId,
+        connection: &Connection,
+        out: &mut Encoder<'_>,
+    ) {
+        if connection.takes_messages()
+            && connection.hears_positions(self.is_sharded())
             && let Some(position) = self.backlog.next()
         {
             out.raw(&Notice::Reached(position).to_bytes());
+            if self.is_sharded() {
+                out.raw(&self.far.notice(client).to_bytes());
+            }
         }
     }
 
     /// Delivers a message of another shard. A cluster client subscribes to keyspace events and shard channels
     /// at their own shard.
     pub(crate) fn pass_on(
-        &self,
+        &mut self,
         connections: &mut Connections,
         sharded: bool,
-        channel: &[u8],
-        message: &[u8],
+        message: FarMessage<'_>,
+        is_fetched: bool,
     ) {
-        let is_event = after_event_prefix(channel).is_some();
-        let reaches_direct = !sharded && !is_event;
+        let FarMessage {
+            identity,
+            position,
+            channel,
+            text,
+        } = message;
+        let reaches_direct = !sharded && after_event_prefix(channel).is_none();
+        let (stream, mut far) = (Stream { sharded, identity }, std::mem::take(&mut self.far));
+        let mut cursors = far.begin_message(stream, &message, connections);
+        let receives = |client, connection: &Connection| {
+            let cursor = cursors.as_mut().and_then(|it| it.get_mut(&client));
+            (reaches_direct || !connection.is_direct())
+                && Cursor::takes(cursor, position, is_fetched)
+        };
+        let notice = Notice::FarMessage(stream.id(), Position::of_far(position));
         self.publish_to(
             connections,
             sharded,
-            (channel, message),
-            (reaches_direct, None),
+            (channel, text),
+            Some(&notice),
+            receives,
         );
+        self.far = far;
+    }
+
+    fn is_sharded(&self) -> bool {
+        self.published[0].is_some()
     }
 
     fn publish_to(
@@ -236,7 +267,8 @@ impl PubSub {
         connections: &mut Connections,
         sharded: bool,
         (channel, message): (&[u8], &[u8]),
-        (reaches_direct, position): (bool, Option<Position>),
+        notice: Option<&Notice>,
+        mut receives: impl FnMut(ClientId, &Connection) -> bool,
     ) -> i64 {
         // No user may send the clients of a Sentinel, with their passwords, to another address.
         if channel == super::sentinel::SWITCH_MASTER.as_bytes() {
@@ -249,17 +281,17 @@ impl PubSub {
         // The body is the same in both protocols and for all patterns, so all subscribers can share it.
         let mut body = None;
         let database = event_database(channel);
-        let receives = |connection: &Connection| {
-            (reaches_direct || !connection.is_direct())
-                && database.is_none_or(|it| connection.may_learn_of(it))
+        let mut receives = |client, connection: &Connection| {
+            database.is_none_or(|it| connection.may_learn_of(it)) && receives(client, connection)
         };
+        let notice = notice.map(|it| (it, self.is_sharded()));
         let mut deliver = |clients, head: &[&[u8]]| {
             let body = body.get_or_insert_with(|| {
                 let mut bytes = Vec::new();
                 Encoder::new(&mut bytes, Protocol::Resp2).bulk(message);
                 Message::new(bytes)
             });
-            deliver(connections, clients, (position, head), body, receives)
+            deliver(connections, clients, (notice, head), body, &mut receives)
         };
         let mut delivered = 0;
         if let Some(clients) = listeners.get(channel) {
@@ -414,12 +446,13 @@ pub(crate) fn confirm(out: &mut Encoder<'_>, word: &[u8], name: Option<&[u8]>, c
 
 /// Appends a message to the output of each client: the words of `head`, and then the `body`. The head is
 /// encoded at most once per protocol, however many clients get it.
+/// Sidecars get the notice before it, which comes with true in a cluster with shards.
 fn deliver(
     connections: &mut Connections,
     clients: &BTreeSet<ClientId>,
-    (position, head): (Option<Position>, &[&[u8]]),
+    (position, head): (Option<(&Notice, bool)>, &[&[u8]]),
     body: &mut Message,
-    receives: impl Fn(&Connection) -> bool,
+    mut receives: impl FnMut(ClientId, &Connection) -> bool,
 ) -> i64 {
     let (mut resp2, mut resp3, mut notice) = (None, None, None);
     let mut delivered = 0;
@@ -427,13 +460,13 @@ fn deliver(
         let Some(connection) = connections.find_mut(client) else {
             continue;
         };
-        if !connection.takes_messages() || !receives(connection) {
+        if !connection.takes_messages() || !receives(client, connection) {
             continue;
         }
-        if let Some(position) = position
-            && connection.attachment.is_some()
+        if let Some((position, is_sharded)) = position
+            && connection.hears_positions(is_sharded)
         {
-            let notice = notice.get_or_insert_with(|| Notice::Message(position).to_bytes());
+            let notice = notice.get_or_insert_with(|| position.to_bytes());
             connection.output.push(notice);
         }
         let encoded = match connection.protocol {

@@ -13,7 +13,9 @@
 //! From feature level 7, the [draws](kv::routing::Draws) of its scripts may follow within that length.
 //!
 //! From feature level 10, a record of a client session begins with its [`Numbered`]:
-//! `u16 0xFFF8 | request id | u32 distance to the acknowledged number | u8 1 if the reply is kept`.
+//! `u16 0xFFF8 | request id | u32 distance to the acknowledged number | u8 flags | u16 slot`.
+//! The flag 1 says that the reply is kept. From level 11, the flag 2 says that the slot is present, and the flag 4 that
+//! the sender knows of the shards.
 //!
 //! A member's batch contains only writes. The reads between them run only at the gateway (see
 //! the gateway's plans), so they cost the other replicas nothing. A [relayed](super::relayed) batch has both.
@@ -42,6 +44,11 @@ const LISTED: u16 = 0xFFF9;
 
 /// The id that marks the next record as a request of a session.
 const NUMBERED: u16 = 0xFFF8;
+
+/// The flags of a [`Numbered`].
+const IS_KEPT: u8 = 1;
+const HAS_SLOT: u8 = 2;
+const KNOWS_SHARDS: u8 = 4;
 
 pub const HEADER_LENGTH: usize = 25;
 
@@ -72,11 +79,16 @@ pub struct Numbered {
     pub id: RequestId,
     /// The client has all replies up to this number. Invariant: below the number of `id`.
     pub acknowledged: u64,
-    /// False for a transaction whose reply only its gateway can make.
+    /// False for a request whose reply only its gateway can make.
     pub is_kept: bool,
+    /// Present if the request may run before the earlier ones of other slots.
+    pub slot: Option<u16>,
+    /// True if its node has routed it as a request of a cluster with shards.
+    pub knows_shards: bool,
 }
 
 impl Numbered {
+    /// The length without a slot.
     pub const LENGTH: usize = 2 + RequestId::LENGTH + 5;
 
     /// Appends the mark of the next record. It comes before the caller.
@@ -86,17 +98,28 @@ impl Numbered {
         out.extend_from_slice(&NUMBERED.to_le_bytes());
         self.id.encode(out);
         out.extend_from_slice(&distance.to_le_bytes());
-        out.push(self.is_kept.into());
+        let flags = [
+            (self.is_kept, IS_KEPT),
+            (self.slot.is_some(), HAS_SLOT),
+            (self.knows_shards, KNOWS_SHARDS),
+        ];
+        out.push(flags.iter().filter(|it| it.0).map(|it| it.1).sum());
+        if let Some(slot) = self.slot {
+            out.extend_from_slice(&slot.to_le_bytes());
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Numbered, MalformedCommand> {
         let at = reader.position();
         let id = RequestId::decode(reader.take(RequestId::LENGTH)?);
         let id = id.ok_or(MalformedCommand { at })?;
+        let (distance, flags) = (reader.u32()?, reader.u8()?);
         Ok(Numbered {
             id,
-            acknowledged: id.number.saturating_sub(reader.u32()?.max(1).into()),
-            is_kept: reader.u8()? == 1,
+            acknowledged: id.number.saturating_sub(distance.max(1).into()),
+            is_kept: flags & IS_KEPT != 0,
+            knows_shards: flags & KNOWS_SHARDS != 0,
+            slot: (flags & HAS_SLOT != 0).then(|| reader.u16()).transpose()?,
         })
     }
 }

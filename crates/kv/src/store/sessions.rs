@@ -6,6 +6,11 @@
 //!   elements, and takes its number back, so that the request can run again.
 //! - An id is a position in the log, so an expired session never returns.
 //!
+//! With shards, a session lists a [`Branch`] for each other shard that it uses. A branch is an ordinary session of
+//! that shard. A request can come to a shard after later ones, or come again after a miss, so there any number
+//! passes. The numbers of batches prevent a second execution within a generation. Across generations, a node does that:
+//! it fences all listed branches, and learns from them which requests have run.
+//!
 //! The replies are no part of the state. Each gateway keeps them beside it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +19,7 @@ use resp::Encoder;
 
 use super::Store;
 use crate::runtime::{Effects, VERSION_OPERATION_BITS, WaitEvent};
-use crate::system::{ClientSession, Record, RequestId, SessionNote, WaitId, tables};
+use crate::system::{Branch, ClientSession, Record, RequestId, SessionNote, WaitId, tables};
 
 /// The time for which a session outlasts its opening, or its last renewal.
 pub const SESSION_LIFE_MS: u64 = 120_000;
@@ -25,8 +30,13 @@ pub const SESSIONS_PER_USER_MAX: usize = 65_536;
 /// The most sessions that expire in one entry. Later entries end the rest.
 const ENDED_PER_ENTRY_MAX: usize = 1_000;
 
+/// The most branches of one session. A shard has more than one only while replies are unacknowledged.
+const BRANCHES_MAX: usize = 4_096;
+
 const TOO_MANY: &str = "NOSESSION this user has the most sessions that a cluster allows";
-const SHARDED: &str = "NOSESSION a cluster with shards has no sessions";
+const SHARDED: &str =
+    "NOSESSION a cluster with shards has no sessions before its upgrade is finished";
+const TOO_WIDE: &str = "NOSESSION the session has the most branches that a cluster allows";
 const UNKNOWN: &str = "NOSESSION the session has expired, or belongs to another client";
 const CROWDED: &str = "TRYAGAIN the entry has too many commands to name a session";
 
@@ -46,18 +56,25 @@ pub(super) struct SessionIndex {
 
 impl Store {
     /// Begins a record of a batch. Returns the state that its session had before, or `None` if the
-    /// record must not run. A read changes no session.
+    /// record must not run. Without shards, a read changes no session.
     pub fn begin_request(&mut self, id: RequestId, is_read: bool) -> Option<ClientSession> {
         if self.sessions.unstored != Some(id.session) {
             self.store_last_request();
         }
+        let has_branches = self.has_branches();
         let session = self.sessions.records.get_mut(&id.session)?;
         let before = *session;
-        if id.generation != session.generation || id.number <= session.last {
+        let is_admitted = match has_branches {
+            // A resumption without requests in doubt fences no branch. Its first record does that.
+            true => id.generation >= session.generation,
+            false => id.generation == session.generation && id.number > session.last,
+        };
+        if !is_admitted {
             return None;
         }
-        if !is_read {
-            (session.last, session.wait) = (id.number, None);
+        if has_branches || !is_read {
+            session.generation = id.generation;
+            (session.last, session.wait) = (session.last.max(id.number), None);
             self.sessions.unstored = Some(id.session);
         }
         Some(before)
@@ -85,8 +102,7 @@ impl Store {
     ) {
         self.state.count_operations(1);
         match note {
-            // The relay numbers no requests of sessions. Those in the log are still judged.
-            _ if self.shards().is_sharded() => out.error(SHARDED),
+            _ if self.shards().is_sharded() && !self.has_branches() => out.error(SHARDED),
             SessionNote::Open { user, secret } => self.open_session(user, secret, out),
             SessionNote::Resume {
                 session,
@@ -105,12 +121,47 @@ impl Store {
             SessionNote::Renew(sessions) => {
                 sessions.into_iter().for_each(|it| self.renew_session(it))
             }
+            SessionNote::List {
+                session,
+                generation,
+                acknowledged,
+                branch,
+            } => match self.session(session) {
+                Some(it) if it.generation == generation => {
+                    self.list_branch(session, branch, acknowledged, out)
+                }
+                _ => out.error(UNKNOWN),
+            },
+            SessionNote::Fence {
+                session,
+                secret,
+                generation,
+                ..
+            } => match self.session(session) {
+                Some(it) if it.secret == secret && it.generation <= generation => {
+                    self.resume_session(session, generation, effects);
+                    out.ok();
+                }
+                _ => out.error(UNKNOWN),
+            },
         }
     }
 
     #[inline]
     pub fn session(&self, id: u64) -> Option<&ClientSession> {
         self.sessions.records.get(&id)
+    }
+
+    /// Returns true if this is a shard whose sessions follow the rules for branches.
+    #[inline]
+    pub fn has_branches(&self) -> bool {
+        self.shards().is_sharded() && self.feature_level() >= levels::BRANCHES
+    }
+
+    /// Returns the branches that a session lists.
+    pub fn branches(&self, session: u64) -> Vec<Branch> {
+        let bytes = tables::BRANCHES.get(self.state.system(), &session);
+        Branch::decode_all(&bytes.unwrap_or_default())
     }
 
     #[inline]
@@ -142,6 +193,9 @@ impl Store {
                 Some(&(until_ms, id)) if until_ms <= self.time_ms() => {
                     self.sessions.remove(id);
                     self.store_session(id);
+                    if self.has_branches() {
+                        self.state.set_record(&tables::BRANCHES, &id, None);
+                    }
                 }
                 _ => break,
             }
@@ -160,7 +214,7 @@ impl Store {
         }
     }
 
-    /// Hands the reply of a session's wait to every replica.
+    /// Hands the reply of a session's wait to every replica. It is empty if the request must go to another shard.
     pub(super) fn answer_session_wait(
         &mut self,
         (id, wait): (RequestId, WaitId),
@@ -170,7 +224,9 @@ impl Store {
         if let Some(session) = self.sessions.records.get_mut(&id.session)
             && session.wait.take_if(|it| *it == wait).is_some()
         {
-            effects.request_answered(id, session.user, reply);
+            if !reply.is_empty() {
+                effects.request_answered(id, session.user, reply);
+            }
             self.store_session(id.session);
         }
     }
@@ -221,10 +277,31 @@ impl Store {
             until_ms: self.time_ms() + SESSION_LIFE_MS,
             wait: None,
             returned: (0, 0),
+            opened_ms: self.time_ms() * u64::from(self.feature_level() >= levels::BRANCHES),
         };
         self.sessions.insert(id, session);
         self.store_session(id);
         out.integer(id.cast_signed());
+    }
+
+    fn list_branch(
+        &mut self,
+        session: u64,
+        branch: Branch,
+        acknowledged: u64,
+        out: &mut Encoder<'_>,
+    ) {
+        let mut branches = self.branches(session);
+        branches.retain(|it| (it.identity, it.id) != (branch.identity, branch.id));
+        branches.push(branch);
+        branches.retain(|it| it.through > acknowledged);
+        if branches.len() > BRANCHES_MAX {
+            return out.error(TOO_WIDE);
+        }
+        let bytes = Branch::encode_all(&branches);
+        let bytes = (!bytes.is_empty()).then_some(&bytes[..]);
+        self.state.set_record(&tables::BRANCHES, &session, bytes);
+        out.ok();
     }
 
     fn resume_session(&mut self, id: u64, generation: u32, effects: &mut dyn Effects) {

@@ -39,7 +39,7 @@ pub(crate) use self::scripts::{
     digest_of_source, encode_library, parse_first_line, read_first_line, refusal, set_level,
     source_of,
 };
-pub use self::session::{ClientSession, RequestId, SessionNote};
+pub use self::session::{Branch, ClientSession, RequestId, SessionNote};
 pub(crate) use self::settings::SettingValues;
 pub use self::settings::{
     CACHE_DATABASES, CACHE_MAXMEMORY, CACHE_POLICY, CLOCK_LAG_MAX, COMMAND_BYTES_MAX,

@@ -1,6 +1,7 @@
 //! The records of client sessions, and the ids of their requests. All numbers are little-endian.
 
 use resp::Protocol;
+use smallvec::SmallVec;
 
 use super::fields::Fields;
 use super::wait::WaitId;
@@ -58,7 +59,7 @@ pub struct ClientSession {
     pub secret: u64,
     /// Only requests of this generation run.
     pub generation: u32,
-    /// The number of the last write that has run.
+    /// The number of the last write that has run. With shards, it is the highest number of any record.
     pub last: u64,
     /// The log time at which the session ends, unless it is renewed.
     pub until_ms: u64,
@@ -66,6 +67,8 @@ pub struct ClientSession {
     pub wait: Option<WaitId>,
     /// The generation and the number of the last pop whose elements have gone back.
     pub returned: (u32, u64),
+    /// The log time of its opening, or 0 if that was below [`levels::BRANCHES`].
+    pub opened_ms: u64,
 }
 
 impl ClientSession {
@@ -83,11 +86,12 @@ impl ClientSession {
         self.returned == (pop.generation, pop.number)
     }
 
-    /// Eight `u64`: `user | secret | generation | last | until_ms | wait or 0 | returned generation | returned number`
-    pub(crate) fn encode(&self) -> [[u8; 8]; 8] {
+    /// Eight `u64`: `user | secret | generation | last | until_ms | wait or 0 | returned generation | returned number`.
+    /// `opened_ms` follows, unless it is 0.
+    pub(crate) fn encode(&self) -> SmallVec<[u8; 8], 9> {
         let wait = self.wait.map_or(0, |it| it.0);
         let generation = self.generation.into();
-        [
+        let words = [
             self.user,
             self.secret,
             generation,
@@ -96,8 +100,9 @@ impl ClientSession {
             wait,
             self.returned.0.into(),
             self.returned.1,
-        ]
-        .map(u64::to_le_bytes)
+        ];
+        let opened_ms = (self.opened_ms > 0).then_some(self.opened_ms);
+        (words.into_iter().chain(opened_ms).map(u64::to_le_bytes)).collect()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<ClientSession> {
@@ -110,7 +115,42 @@ impl ClientSession {
             until_ms: fields.u64()?,
             wait: Some(WaitId(fields.u64()?)).filter(|it| it.0 > 0),
             returned: (fields.u64()?.try_into().ok()?, fields.u64()?),
+            opened_ms: fields.u64().unwrap_or(0),
         })
+    }
+}
+
+/// A session in another shard, which runs the requests that a session of this shard relays there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Branch {
+    /// The identity of that shard, which names one life of its log.
+    pub identity: u64,
+    pub id: u64,
+    /// No request with a higher number goes to the branch. It is [`Branch::OPEN`] while the branch is in use.
+    pub through: u64,
+}
+
+impl Branch {
+    pub const OPEN: u64 = u64::MAX;
+
+    /// `(u64 identity | u64 id | u64 through)*`
+    pub(crate) fn encode_all(branches: &[Branch]) -> Vec<u8> {
+        let words = branches
+            .iter()
+            .flat_map(|it| [it.identity, it.id, it.through]);
+        words.flat_map(u64::to_le_bytes).collect()
+    }
+
+    pub(crate) fn decode_all(bytes: &[u8]) -> Vec<Branch> {
+        let mut fields = Fields(bytes);
+        let next = || {
+            Some(Branch {
+                identity: fields.u64()?,
+                id: fields.u64()?,
+                through: fields.u64()?,
+            })
+        };
+        std::iter::from_fn(next).collect()
     }
 }
 
@@ -129,6 +169,22 @@ pub enum SessionNote {
     },
     /// Keeps sessions that have a connection from expiring.
     Renew(Vec<u64>),
+    /// Adds a branch to a session in its current generation, or changes it. Drops the branches whose requests are all
+    /// `acknowledged`.
+    List {
+        session: u64,
+        generation: u32,
+        acknowledged: u64,
+        branch: Branch,
+    },
+    /// Resumes a branch, which may have this generation already. A node replaces the reply with the outcomes of the
+    /// requests from number `first` on.
+    Fence {
+        session: u64,
+        secret: u64,
+        generation: u32,
+        first: u64,
+    },
 }
 
 impl SessionNote {
@@ -143,6 +199,33 @@ impl SessionNote {
                 generation,
             } => (11, &[session, user, secret, generation.into()][..]),
             SessionNote::Renew(ref sessions) => (12, &sessions[..]),
+            SessionNote::List {
+                session,
+                generation,
+                acknowledged,
+                branch:
+                    Branch {
+                        identity,
+                        id,
+                        through,
+                    },
+            } => (
+                13,
+                &[
+                    session,
+                    generation.into(),
+                    acknowledged,
+                    identity,
+                    id,
+                    through,
+                ][..],
+            ),
+            SessionNote::Fence {
+                session,
+                secret,
+                generation,
+                first,
+            } => (14, &[session, secret, generation.into(), first][..]),
         };
         let bytes = numbers.iter().flat_map(|it| it.to_le_bytes());
         [vec![kind], bytes.collect()]
@@ -166,6 +249,24 @@ impl SessionNote {
                 generation: generation.try_into().ok()?,
             },
             (12, _) => SessionNote::Renew(numbers),
+            (13, &[session, generation, acknowledged, identity, id, through]) => {
+                SessionNote::List {
+                    session,
+                    generation: generation.try_into().ok()?,
+                    acknowledged,
+                    branch: Branch {
+                        identity,
+                        id,
+                        through,
+                    },
+                }
+            }
+            (14, &[session, secret, generation, first]) => SessionNote::Fence {
+                session,
+                secret,
+                generation: generation.try_into().ok()?,
+                first,
+            },
             _ => return None,
         })
     }

@@ -160,6 +160,8 @@ pub(crate) const DROPPED_WAITS: Table<Gateway, WaitId, [u8]> = Table::new("dropp
 pub(crate) const SUBSCRIBERS: Table<Gateway, [u8], u64> = Table::new("subscribers:");
 /// The state of each [client session](super::ClientSession), by its id.
 pub(crate) const SESSIONS: Table<Gateway, u64, [u8]> = Table::new("session:");
+/// The [branches](super::Branch) of each session that has any.
+pub(crate) const BRANCHES: Table<Gateway, u64, [u8]> = Table::new("branches:");
 /// The parts of each node's unfinished bulk write.
 pub(crate) const PARTS: Table<Gateway, u64, [u8]> = Table::new("parts:");
 /// The node that has the turn to restart, and the log time at which that turn ends.

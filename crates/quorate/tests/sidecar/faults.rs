@@ -224,7 +224,7 @@ fn check_degraded(cluster: &mut Cluster, reason: &str) {
 }
 
 #[test]
-fn with_shards_connections_carry_over_and_the_sidecar_says_what_it_cannot_promise() {
-    let mut shards = Shards::of(2, &Plan::of(1));
+fn with_shards_of_an_unfinished_upgrade_the_sidecar_says_what_it_cannot_promise() {
+    let mut shards = Shards::of(2, &Plan::of(1).set("feature-level-max", "10"));
     check_degraded(shards.group_mut(1), "the cluster has shards");
 }

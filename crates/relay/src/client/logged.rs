@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 use crate::channel::Place;
 use crate::job::{Attempt, Kind, Path};
 use crate::lane::{Answer, Failure, Ticket};
+use crate::relay::News;
 use crate::replies::{self, SCRIPT_ERROR, contents, elements};
 
 use super::pipeline::At;
@@ -38,6 +39,8 @@ impl<K: Copy + Ord> Client<K> {
             || self.jobs[at.0].is_chained
             || listed.is_some();
         let chain = has_chain.then(|| self.chain(shared));
+        let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
+        let numbered = self.numbered(lane.identity(), at.0);
         let watches = match kind {
             Kind::Transaction { has_watches: true } => &self.watches[..],
             _ => &[],
@@ -56,9 +59,12 @@ impl<K: Copy + Ord> Client<K> {
             _ => None,
         };
         let bytes = bytes + origin.map_or(0, |it| HEAD_BYTES + it.len());
-        let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
+        let bytes = bytes + numbered.map_or(0, |_| HEAD_BYTES);
         let may_pop = matches!(kind, Kind::Blocking(..));
         let records = lane.add(ticket, (style, may_pop), bytes, place.now_us);
+        if let Some(numbered) = numbered {
+            numbered.push(records);
+        }
         chain.into_iter().for_each(|it| push_chain(records, it));
         listed.into_iter().for_each(|it| push_listed(records, &it));
         match origin {
@@ -73,7 +79,7 @@ impl<K: Copy + Ord> Client<K> {
                     push_request(records, request, database);
                 }
             }
-            Kind::Unblock => {
+            Kind::Unblock | Kind::Fence => {
                 let args = Vec::from_iter(elements(request).map(contents));
                 push_command(records, WAIT_NOTE, 0, args.into_iter());
             }
@@ -103,6 +109,7 @@ impl<K: Copy + Ord> Client<K> {
             Ticket::Return(_, pair) => {
                 return self.take_return_answer((shared, place), pair, answer);
             }
+            Ticket::Branch(_, ticket) => return self.take_branch_answer(shard, ticket, &answer),
             Ticket::Note(_) => None,
         };
         let Some(at) = at else { return };
@@ -132,6 +139,18 @@ impl<K: Copy + Ord> Client<K> {
         assert_eq!(self.jobs.path(at), Path::Lane(shard));
         let is_write = self.jobs[at.0].is_write;
         match answer {
+            Answer::Reply(reply, _)
+                if self.jobs[at.0].number > 0 && reply == replies::NO_BRANCH =>
+            {
+                self.lose_branch(shared, place, shard);
+                self.bounce(at, 0);
+            }
+            Answer::Reply(reply, index) if self.jobs[at.0].kind == Kind::Fence => {
+                // WAIT then covers the writes of earlier links.
+                self.note_written(shared, shard, index);
+                let reply = self.take_outcomes(shared, &reply);
+                self.jobs.finish(at, reply);
+            }
             Answer::Reply(reply, index) => {
                 if is_write {
                     self.note_written(shared, shard, index);
@@ -159,7 +178,7 @@ impl<K: Copy + Ord> Client<K> {
     }
 
     /// Takes the versions that a WATCH has seen.
-    pub(super) fn take_watches(&mut self, note: &[u8]) {
+    pub(super) fn take_watches(&mut self, shared: &mut Shared<K>, at: At, note: &[u8]) {
         let seen: Option<Vec<(u8, Vec<u8>, u64)>> = borsh::from_slice(contents(note)).ok();
         self.has_lost_watch |= seen.is_none();
         self.add_watches(seen.into_iter().flatten().map(|(db, key, version)| Watch {
@@ -167,6 +186,15 @@ impl<K: Copy + Ord> Client<K> {
             key: key.into(),
             version,
         }));
+        let version_of = |key: &[u8]| {
+            let wanted = (self.context.database, key);
+            let found = (self.watches).binary_search_by_key(&wanted, |it| (it.db, &it.key[..]));
+            Some(self.watches[found.ok()?].version)
+        };
+        let keys = replies::arguments(&self.jobs.part(at).request).skip(1);
+        if let Some(versions) = keys.map(version_of).collect() {
+            shared.news.push((self.key, News::Versions(versions)));
+        }
     }
 
     pub(super) fn add_watches(&mut self, added: impl Iterator<Item = Watch>) {

@@ -13,8 +13,10 @@
 //! | `sweep` | lets adjacent reads of several shards share their rounds |
 //! | `returns` | holds replies back until those keys are at home |
 //! | `turns` | claims a turn with a key that other shards keep taking |
+//! | `branches` | the branches of a sidecar's session |
 //! | `joint`, `caching` | the steps of a joint read; invalidations |
 
+mod branches;
 mod caching;
 mod connections;
 mod detour;
@@ -51,6 +53,7 @@ use crate::job::{
 };
 use crate::lanes::Lanes;
 use crate::lent::LentKeys;
+use crate::relay::News;
 use crate::request::{Pipelining, Request};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
@@ -58,6 +61,8 @@ use crate::successors::Successors;
 use crate::table::Row;
 use crate::tracking::{Changes, Tracking};
 
+use self::branches::Branches;
+pub(crate) use self::branches::{BranchTicket, ClosedBranches};
 use self::connections::Connection;
 use self::order::Order;
 use self::pipeline::Pipeline;
@@ -102,6 +107,9 @@ pub(crate) struct Shared<K> {
     pub(crate) chain_count: u32,
     pub(crate) scripts: Scripts,
     pub(crate) lanes: Lanes<K>,
+    pub(crate) closed: ClosedBranches,
+    /// The news for sidecars' clients. Each precedes its client's next reply.
+    pub(crate) news: Vec<(K, News)>,
     pub(crate) redirect_count: u64,
     pub(crate) crossing_count: u64,
     pub(crate) miss_count: u64,
@@ -130,6 +138,8 @@ pub(crate) struct Client<K> {
     /// The time at which the last part was added to a lane.
     logged_us: u64,
     written: LastWrites,
+    /// Present once a sidecar's session has used the relay.
+    branches: Option<Box<Branches>>,
     /// The sizes of the last [`PARTS_MAX`] replies, about: each reply fades by that fraction with every later one.
     recent_bytes: usize,
     /// The version of the routes by which the parts in flight were sent.
@@ -174,6 +184,7 @@ impl<K: Copy + Ord> Client<K> {
             caller: Vec::new(),
             logged_us: 0,
             written: LastWrites::default(),
+            branches: None,
             chain: 0,
             borrower: None,
             watches: Vec::new(),
@@ -353,9 +364,12 @@ impl<K: Copy + Ord> Client<K> {
             }
             if job.is_ranked_by_setting && job.is_plain_read() {
                 job.read_hash = hash_of_only_key(spec, args);
-                self.sweeps.is_collecting |= is_followed && self.is_idle();
             }
         }
+        if let Some(numbering) = request.numbering {
+            self.number(&mut job, numbering, request.crosses);
+        }
+        self.sweeps.is_collecting |= job.read_hash.is_some() && is_followed && self.is_idle();
         job.may_move = may_move && has_slots;
         match request.operation {
             Operation::Command(spec, _) => {

@@ -125,7 +125,7 @@ impl<K: Copy + Ord> Client<K> {
         let source = (shard, connection.sent_us);
         match note {
             _ if kind != Kind::Watch || replies::is_error(&reply) => {}
-            Some(note) => self.take_watches(&note),
+            Some(note) => self.take_watches(shared, at, &note),
             None => connection.is_watching = true,
         }
         self.take_reply((shared, place), source, at, (reply, is_of_script));

@@ -224,17 +224,37 @@ impl<K: Copy + Ord> Client<K> {
         &mut self,
         (shared, place): (&mut Shared<K>, &Place<'_>),
         job_at: usize,
+        aim: Aim,
+    ) -> Choice {
+        let choice = self.choose_path((shared, place), job_at, aim);
+        let Choice::Lane(shard) = choice else {
+            return choice;
+        };
+        match (self.jobs[job_at].number > 0).then(|| self.has_branch((shared, place), shard)) {
+            None | Some(Ok(true)) => choice,
+            Some(Ok(false)) => Choice::Wait,
+            Some(Err(error)) => Choice::Reply(error),
+        }
+    }
+
+    #[inline]
+    fn choose_path(
+        &mut self,
+        (shared, place): (&mut Shared<K>, &Place<'_>),
+        job_at: usize,
         Aim { shard, needs_log }: Aim,
     ) -> Choice {
         let job = &self.jobs[job_at];
         if matches!(job.kind, Kind::Transaction { has_watches: true }) {
             return self.choose_for_watches(shared, place, shard);
         }
-        let is_bound = (self.connections.iter()).any(|it| it.shard == shard && it.is_bound());
+        // A branch knows only of the writes that its lane brings.
+        let is_bound = self.branches.is_none()
+            && (self.connections.iter()).any(|it| it.shard == shard && it.is_bound());
         let is_watch = matches!(job.kind, Kind::Watch);
         let is_logging =
             self.jobs.counts().open_writes > 0 || self.jobs.has_sent(|it| it == Path::Lane(shard));
-        let wants_lane = job.is_data && (is_logging || job.selects || needs_log);
+        let wants_lane = job.is_data && (is_logging || job.selects || needs_log || job.number > 0);
         let needs_lane = (wants_lane || is_watch) && !is_bound;
         let has_lane = needs_lane && shared.lanes.try_open(place, &mut shared.gateways, shard);
         match () {
@@ -262,7 +282,9 @@ impl<K: Copy + Ord> Client<K> {
             (0..self.connections.len()).filter(|at| self.connections[*at].is_watching);
         match (self.watches.is_empty(), watching.next(), watching.next()) {
             _ if self.has_lost_watch => {}
-            (true, Some(index), None) => return Choice::Connection(index, false),
+            (true, Some(index), None) if self.branches.is_none() => {
+                return Choice::Connection(index, false);
+            }
             (false, None, _) => {
                 return match shared.lanes.try_open(place, &mut shared.gateways, shard) {
                     true => Choice::Lane(shard),

@@ -31,6 +31,8 @@ pub(crate) enum Join {
     Any,
     /// Answers OK, unless a shard was not reached.
     Reached,
+    /// Answers OK if all parts do.
+    Fenced,
     /// MIGRATE in several parts.
     Migrate,
     Cover(Box<Cover>),
@@ -61,6 +63,12 @@ impl Join {
             let all = execs.iter().map(Vec::as_slice);
             return failure_of(all.clone(), is_write, false)
                 .unwrap_or_else(|| in_order(all, order, protocol));
+        }
+        if let Join::Fenced = self {
+            return match parts.iter().all(|it| it.reply() == replies::OK) {
+                true => replies::OK.to_vec(),
+                false => replies::error("NOSESSION a branch was not fenced"),
+            };
         }
         if let Join::Reached = self {
             let mut replies = parts.iter().map(Part::reply);

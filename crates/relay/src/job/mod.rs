@@ -54,6 +54,20 @@ pub enum Operation<'a> {
     Transaction(&'a [(&'a CommandSpec, Vec<&'a [u8]>)]),
 }
 
+impl Operation<'_> {
+    /// Returns true for a write that no lane can take, so that no branch learns of it.
+    pub fn writes_through_session(&self) -> bool {
+        match *self {
+            Operation::Command(spec, _) => spec.is_write() && !is_data(spec),
+            Operation::Transaction(commands) => {
+                let needs_session =
+                    |it: &CommandSpec| it.shard_rule != Rule::Select && !is_data(it);
+                self.is_write() && commands.iter().any(|it| needs_session(it.0))
+            }
+        }
+    }
+}
+
 /// Returns true if a command can run once for each slot of its keys. It is then not atomic.
 pub fn is_split(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     match spec.shard_rule {
@@ -203,6 +217,8 @@ pub(crate) enum Kind {
     Copies,
     /// The note of CLIENT UNBLOCK.
     Unblock,
+    /// The notes that fence the branches of a session.
+    Fence,
 }
 
 impl Kind {
@@ -248,6 +264,10 @@ pub(crate) struct Job {
     pub(crate) read_hash: Option<u32>,
     /// True for a transaction that does not run alone.
     pub(crate) is_chained: bool,
+    /// Its number in a sidecar's session, or 0 if its records have none.
+    pub(crate) number: u64,
+    /// True if a shard's reply to such a record is the job's whole reply.
+    pub(crate) is_kept: bool,
     /// The replies to the MULTI and the queued commands that came after it.
     pub(crate) later_replies: Vec<u8>,
     /// The slots of a command that crosses, unless it is a barrier.
@@ -347,12 +367,25 @@ impl Job {
 
     /// Makes the job that ends a wait for CLIENT UNBLOCK.
     pub(crate) fn unblock(shard: ShardId, note: &WaitNote) -> Job {
-        let part = Part::new(Target::Shard(shard), &note.to_args());
+        Job::notes(
+            Kind::Unblock,
+            Join::Only,
+            [(shard, note.to_args())].into_iter(),
+        )
+    }
+
+    /// Makes a job whose parts are the arguments of notes.
+    pub(crate) fn notes(
+        kind: Kind,
+        join: Join,
+        notes: impl Iterator<Item = (ShardId, impl AsRef<[Vec<u8>]>)>,
+    ) -> Job {
+        let parts = notes.map(|(shard, args)| Part::new(Target::Shard(shard), args.as_ref()));
         Job {
-            kind: Kind::Unblock,
+            kind,
             is_write: true,
             is_data: true,
-            ..Job::of_parts(Join::Only, SmallVec::from([part]))
+            ..Job::of_parts(join, parts.collect())
         }
     }
 
@@ -366,10 +399,22 @@ impl Job {
     /// Returns true for a command that only reads keys of one slot, and is no script.
     #[inline]
     pub(crate) fn is_plain_read(&self) -> bool {
-        let is_in_slot =
-            matches!(&self.parts[..], [part] if matches!(part.target, Target::Slot(_)));
+        let is_in_slot = self.only_slot().is_some();
         let is_plain = self.kind == Kind::Plain && matches!(self.join, Join::Only);
         is_plain && is_in_slot && self.is_data && !self.is_write && !self.is_unfenced
+    }
+
+    /// Returns the slot of a job that has exactly one.
+    pub(crate) fn only_slot(&self) -> Option<u16> {
+        match self.parts[..] {
+            [
+                Part {
+                    target: Target::Slot(slot),
+                    ..
+                },
+            ] => Some(slot),
+            _ => None,
+        }
     }
 
     /// Returns the slots in which a part keeps its order.
@@ -394,6 +439,8 @@ impl Job {
             may_move: false,
             read_hash: None,
             is_chained: false,
+            number: 0,
+            is_kept: false,
             later_replies: Vec::new(),
             slots: Box::default(),
             started_us: 0,

@@ -3,7 +3,7 @@
 use group::entry::batch::{BatchHeader, HEADER_LENGTH, without_abandoned_pops};
 use group::entry::command::{encoded_length, push_command};
 use group::entry::relayed::Style;
-use kv::{WAIT_NOTE, WaitNote};
+use kv::{SessionNote, WAIT_NOTE, WaitNote};
 use shards::ShardId;
 
 use super::{Answer, Outcomes, Ticket};
@@ -75,6 +75,17 @@ impl<K: Copy> Batch<K> {
             batch.notes.push(note);
         }
         batches
+    }
+
+    pub(super) fn of_renewal(branches: Vec<u64>, now_us: u64) -> Self {
+        let (mut batch, args) = (Batch::empty(now_us), SessionNote::Renew(branches).to_args());
+        push_command(
+            &mut batch.payload,
+            WAIT_NOTE,
+            0,
+            args.iter().map(Vec::as_slice),
+        );
+        batch
     }
 
     /// Adds a part of about `bytes`. Returns the buffer for its record.

@@ -22,6 +22,7 @@ use raft::NodeId;
 use shards::ShardId;
 
 use crate::channel::{Control, Place};
+use crate::client::BranchTicket;
 use crate::gateways::{DOUBT_US, Gateways};
 use crate::reports::UNCONFIRMED_BYTES_MAX;
 
@@ -63,6 +64,8 @@ pub(crate) enum Ticket<K> {
     Listing(K, PartId),
     /// It is a step in the return of a pipeline's keys, from the first of these shards to the second.
     Return(K, (ShardId, ShardId)),
+    /// It opens, lists or closes a branch of the client's session.
+    Branch(K, BranchTicket),
     /// Nothing waits for its answer. It may ask for keys that later scripts will probably need.
     Note(K),
 }
@@ -74,6 +77,7 @@ impl<K> Ticket<K> {
             | Ticket::Loan(client, _)
             | Ticket::Listing(client, _)
             | Ticket::Return(client, _)
+            | Ticket::Branch(client, _)
             | Ticket::Note(client) => client,
         }
     }
@@ -265,6 +269,11 @@ impl<K: Copy + Ord> Lane<K> {
 
     pub(crate) fn push_note(&mut self, note: WaitNote) {
         self.notes.push(note);
+    }
+
+    /// Renews branches. Like all notes, these are sent until the log has them.
+    pub(crate) fn renew_branches(&mut self, branches: Vec<u64>, now_us: u64) {
+        self.close(Batch::of_renewal(branches, now_us));
     }
 
     /// Closes the open batches, and sends those that the far node lacks.

@@ -50,6 +50,10 @@ impl<'a> LoggedCommand<'a> {
             let text = match SessionNote::of_args(&self.args) {
                 Some(SessionNote::Open { .. }) => "open a session".to_owned(),
                 Some(SessionNote::Resume { session, .. }) => format!("resume session {session}"),
+                Some(SessionNote::List { session, .. }) => {
+                    format!("list a branch of session {session}")
+                }
+                Some(SessionNote::Fence { session, .. }) => format!("fence branch {session}"),
                 Some(SessionNote::Renew(ids)) => format!("renew {} sessions", ids.len()),
                 None => WaitNote::of_args(&self.args).map_or("unknown".to_owned(), note_text),
             };

@@ -21,7 +21,7 @@ pub fn writer(bed: &mut Bed) -> sidecar::Socket {
     app
 }
 
-fn codes(replies: &str) -> Vec<&str> {
+pub fn codes(replies: &str) -> Vec<&str> {
     let words = replies.split_whitespace();
     words
         .filter(|it| it.starts_with('-') && it.len() > 2)
@@ -370,6 +370,11 @@ fn a_request_beyond_maxmemory_gets_an_error_that_tells_its_effect() {
     assert!(bed.is_closed(app) && bed.counts().clients_evicted == 2);
 }
 
+/// Keeps a cluster at the level of the last release, at which shards have no sessions.
+fn hold(config: &mut group::Config) {
+    config.feature_level_max = levels::BRANCHES - 1;
+}
+
 /// Checks what remains of the promise if the cluster opens no sessions.
 fn check_without_sessions(bed: &mut Bed, obstacle: &str) {
     bed.run_until("the obstacle is known", |it| {
@@ -392,7 +397,10 @@ fn check_without_sessions(bed: &mut Bed, obstacle: &str) {
 
 #[test]
 fn a_watcher_without_a_session_leaves_a_node_that_is_cut_off() {
-    let bed = &mut Bed::of(Shards::resting(2, 3));
+    let bed = &mut Bed::of(Shards::new(3, hold));
+    bed.cluster.add();
+    bed.cluster.rest();
+    bed.await_choice();
     let app = bed.connect();
     bed.ask(app, "SET {b}k 1; WATCH {b}k");
     let (node, began_us) = (bed.shell.linked_nodes()[0].1, bed.now_us());
@@ -419,8 +427,8 @@ fn a_write_that_arrives_only_after_the_first_added_shard_does_not_run_again() {
 }
 
 #[test]
-fn the_first_added_shard_ends_the_sessions() {
-    let bed = &mut Bed::new();
+fn the_first_added_shard_ends_the_sessions_of_an_unfinished_upgrade() {
+    let bed = &mut Bed::of(Shards::new(3, hold));
     let [app, doubtful] = [writer(bed), writer(bed)];
     let group = bed.cluster.start_group();
     let request = format!("QUORATE SHARD ADD 127.0.0.{group}:8001");
@@ -430,10 +438,14 @@ fn the_first_added_shard_ends_the_sessions() {
         assert_eq!(replies, format!("{count}; {count}; {count}"));
         bed.run_ms(100);
     }
+    assert_eq!(bed.ask(doubtful, "DEL nothing"), "0");
     lose_replies(bed, doubtful, "INCR b", Fault::Cut);
     assert_eq!(codes(&bed.take(doubtful, 1)), ["-UNCERTAIN"]);
     assert_eq!(bed.ask(app, "INCR a; GET b"), "21; 21");
-    check_without_sessions(bed, "the cluster has shards");
+    check_without_sessions(
+        bed,
+        "the cluster has shards, and has not finished its upgrade",
+    );
 }
 
 const WORDS: &str = "GET k; INCR n; MULTI; EXEC; EXEC x; DISCARD; WATCH n; UNWATCH; SUBSCRIBE c d; \

@@ -9,6 +9,7 @@ mod memory;
 mod reads;
 mod rights;
 mod scenes;
+mod shards;
 mod shell;
 mod transactions;
 mod waits;

@@ -32,7 +32,12 @@ fn rehearse(bed: &mut Bed, scene: &str) -> Expected {
             Some(at) => bed.world().receive(clients[at], &encode(requests)),
             None => _ = bed.direct(requests),
         }
-        bed.run_ms(50);
+        // Each message between shards takes a tick.
+        bed.run_ms(if bed.cluster.groups.len() > 1 {
+            600
+        } else {
+            50
+        });
         let sent = &bed.world().node(leader).sent;
         received.push(clients.map(|it| sent.get(&it.id).cloned().unwrap_or_default()));
     }
@@ -103,7 +108,7 @@ fn data(bed: &mut Bed) -> Vec<String> {
     values.iter().map(|it| format!("{it:?}")).collect()
 }
 
-fn check_in(bed: &mut Bed, scene: &str) {
+pub fn check_in(bed: &mut Bed, scene: &str) {
     let expected = rehearse(bed, scene);
     for fault in FAULTS {
         bed.at_each_step(fault, |bed, case| perform(bed, scene, &expected, case));

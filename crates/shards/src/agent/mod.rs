@@ -230,6 +230,11 @@ impl<C: Default> Agent<C> {
         self.broadcast.backlog_bytes() + self.shard_broadcast.backlog_bytes()
     }
 
+    /// Returns the exchanges of PUBLISH and of SPUBLISH.
+    pub fn broadcasts(&self) -> [&Broadcast; 2] {
+        [&self.broadcast, &self.shard_broadcast]
+    }
+
     /// Takes the messages that each [`Broadcast`] sends, each with its peer address.
     pub fn take_broadcast(&mut self, host: &impl Host) -> impl Iterator<Item = (String, Vec<u8>)> {
         let plain = self.broadcast.take_packets().into_iter();

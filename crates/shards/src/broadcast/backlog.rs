@@ -2,7 +2,7 @@
 
 use backlog::{Item, Queue};
 
-use super::wire::{Position, Published};
+use super::wire::{Entries, Position, Published, ReplayFrom, message_starts};
 
 /// The size of the messages that a node keeps for listeners.
 const KEPT_BYTES: usize = 16 << 20;
@@ -25,6 +25,8 @@ pub(super) struct Backlog {
     dropped_us: Option<u64>,
     /// The last entry with messages that the node has replayed at its start. Their age is unknown.
     replayed: u64,
+    /// The last entry that has changed the users. A user may have gained the right to the channels of earlier messages.
+    pub(super) users_index: u64,
 }
 
 #[derive(Debug)]
@@ -58,6 +60,7 @@ impl Backlog {
             next: index + 1,
             dropped_us,
             replayed: 0,
+            users_index: 0,
         }
     }
 
@@ -100,21 +103,78 @@ impl Backlog {
         (Position::before(index), last_us.map_or(u64::MAX, age_of))
     }
 
-    /// Returns some bytes after a position, and their end. Returns `None` if the node has dropped any.
-    pub(super) fn read(&self, from: Position) -> Option<(Position, Vec<u8>)> {
-        let mut bytes = Vec::new();
+    /// Returns the first bytes of a replay that has no message older than `age_us`, or than a change of users.
+    ///
+    /// # Errors
+    /// Returns the first position from which that is possible, if the replay must begin before it.
+    pub(super) fn replay(
+        &self,
+        from: ReplayFrom,
+        age_us: u64,
+        now_us: u64,
+    ) -> Result<Entries, Position> {
+        let (young, skipped_age_us) = self.start(age_us, now_us);
+        let entries = self.entries.items();
+        let hidden_count =
+            entries.partition_point(|it| it.index < young.index || it.index <= self.users_index);
+        let last_hidden = entries.range(..hidden_count).next_back().map(|it| it.index);
+        let first = Position::before(last_hidden.unwrap_or(self.entries.lost()) + 1);
+        let from = match from {
+            ReplayFrom::Age if skipped_age_us < age_us => return Err(first),
+            ReplayFrom::Age => young,
+            ReplayFrom::Message(from) => self.next_message(from),
+            ReplayFrom::Rest(from) => from,
+        };
+        (from >= first)
+            .then(|| self.read(from))
+            .flatten()
+            .ok_or(first)
+    }
+
+    /// Returns some bytes after a position. Returns `None` if the node has dropped any.
+    pub(super) fn read(&self, from: Position) -> Option<Entries> {
+        let (mut parts, mut to, mut room) = (Vec::new(), self.end(), READ_BYTES_MAX);
         for entry in self.entries.since(from.index)? {
             let index = entry.index;
             let start = if index == from.index { from.offset } else { 0 };
             let rest = entry.bytes.get(usize::try_from(start).ok()?..)?;
-            let count = rest.len().min(READ_BYTES_MAX - bytes.len());
-            bytes.extend_from_slice(&rest[..count]);
+            let count = rest.len().min(room);
+            parts.push((
+                Position {
+                    index,
+                    offset: start,
+                },
+                rest[..count].to_vec(),
+            ));
+            room = room.saturating_sub(count + size_of::<Position>());
             if count < rest.len() {
-                let offset = start + count as u64;
-                return Some((Position { index, offset }, bytes));
+                to = Position {
+                    index,
+                    offset: start + count as u64,
+                };
+                break;
             }
         }
-        Some((self.end(), bytes))
+        Some(Entries {
+            from,
+            to,
+            parts,
+            is_last: false,
+        })
+    }
+
+    /// Returns the start of the first message from a position on. From within a message, its bytes could pass for others.
+    fn next_message(&self, from: Position) -> Position {
+        let entries = self.entries.items();
+        let Ok(at) = entries.binary_search_by_key(&from.index, |it| it.index) else {
+            return from;
+        };
+        let mut starts = message_starts(&entries[at].bytes).map(|it| it as u64);
+        let offset = starts.find(|it| *it >= from.offset);
+        offset.map_or(Position::before(from.index + 1), |offset| Position {
+            offset,
+            ..from
+        })
     }
 }
 

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use crate::roster::{Contact, ShardId, Status};
 use crate::state::State;
 
-use super::wire::{Answer, Packet, Position, Published, Question};
+use super::FarMessage;
+use super::wire::{Answer, Entries, Packet, Position, Question, Received};
 
 /// The longest time for which the first subscription waits for a silent shard.
 const START_US_MAX: u64 = 500_000;
 
 /// The time after which another node is asked: for a start or after a refusal, and for the next bytes.
-const ASK_SOON_US: u64 = 150_000;
+pub(super) const ASK_SOON_US: u64 = 150_000;
 pub(super) const ASK_AGAIN_US: u64 = 1_000_000;
 
 /// The messages are lost if nodes refuse for this long, or if a removed shard is silent for this long.
-const LOST_US: u64 = 3_000_000;
+pub(super) const LOST_US: u64 = 3_000_000;
 
 #[derive(Debug)]
 pub(super) struct Listener {
@@ -32,7 +33,7 @@ struct Stream {
     identity: u64,
     /// The end of the received bytes. `None` until a node has named a start.
     position: Option<Position>,
-    undelivered: Published,
+    undelivered: Received,
     /// True while those messages wait for a subscription. The stream then rests.
     is_held: bool,
     /// The peer address of the node that was asked or has answered last.
@@ -78,25 +79,44 @@ impl Listener {
                 to,
                 bytes,
                 is_last,
-            } if stream.position == Some(from)
-                && (to > from || is_last || address == stream.address) =>
-            {
-                stream.undelivered.0.extend(bytes);
-                stream.has_ended = is_last;
-                stream.advance(to, address, now_us);
+            } => {
+                let parts = vec![(Position::UNKNOWN, bytes)];
+                stream.take(
+                    Entries {
+                        from,
+                        to,
+                        parts,
+                        is_last,
+                    },
+                    address,
+                    now_us,
+                );
             }
+            Answer::Entries(entries) => stream.take(entries, address, now_us),
             Answer::Missing(from) if stream.position == Some(from) => stream.note_refusal(now_us),
             _ => {}
         }
     }
 
     /// Delivers the received messages, except those that have come since `held_us`.
-    pub(super) fn deliver(&mut self, held_us: Option<u64>, mut deliver: impl FnMut(&[u8], &[u8])) {
+    pub(super) fn deliver(
+        &mut self,
+        held_us: Option<u64>,
+        mut deliver: impl FnMut(FarMessage<'_>),
+    ) {
         for stream in self.streams.values_mut() {
             let is_late = held_us.is_some_and(|held_us| stream.answered_us >= held_us);
-            stream.is_held = is_late && !stream.undelivered.0.is_empty();
+            stream.is_held = is_late && stream.undelivered.start().is_some();
             if !stream.is_held {
-                stream.undelivered.drain(&mut deliver);
+                let identity = stream.identity;
+                (stream.undelivered).drain(|position, channel, text| {
+                    deliver(FarMessage {
+                        identity,
+                        position,
+                        channel,
+                        text,
+                    })
+                });
             }
         }
     }
@@ -104,7 +124,7 @@ impl Listener {
     /// Follows the roster, and asks the questions that are due. Returns a shard whose messages are lost.
     pub(super) fn poll(
         &mut self,
-        state: &State,
+        (state, wants_entries): (&State, bool),
         now_us: u64,
         outbox: &mut Vec<(String, Packet)>,
     ) -> Option<ShardId> {
@@ -135,13 +155,25 @@ impl Listener {
                 return Some(number);
             }
             if now_us >= stream.ask_us && !stream.has_ended {
-                outbox.push(stream.ask(&shard.contact, self.began_us, now_us));
+                outbox.push(stream.ask(&shard.contact, wants_entries, self.began_us, now_us));
             }
         }
         if self.streams.values().all(|it| it.position.is_some()) {
             self.ready_us = self.ready_us.min(now_us);
         }
         None
+    }
+
+    /// Returns the position of a shard's next message, or `None` if the listener does not follow it. Its stream may not
+    /// have begun yet.
+    pub(super) fn position(&self, shard: ShardId) -> Option<Option<Position>> {
+        let stream = self.streams.get(&shard)?;
+        Some(stream.undelivered.start().or(stream.position))
+    }
+
+    /// Returns the node of a shard that was asked last.
+    pub(super) fn address(&self, shard: ShardId) -> Option<&str> {
+        Some(&self.streams.get(&shard)?.address)
     }
 
     /// Returns true if subscriptions may be confirmed.
@@ -157,7 +189,7 @@ impl Stream {
         Stream {
             identity,
             position: None,
-            undelivered: Published::default(),
+            undelivered: Received::default(),
             is_held: false,
             address: leader.unwrap_or_default(),
             is_answered: true,
@@ -165,6 +197,26 @@ impl Stream {
             answered_us: now_us,
             refused_us: None,
             has_ended: false,
+        }
+    }
+
+    fn take(
+        &mut self,
+        Entries {
+            from,
+            to,
+            parts,
+            is_last,
+        }: Entries,
+        address: String,
+        now_us: u64,
+    ) {
+        if self.position == Some(from) && (to > from || is_last || address == self.address) {
+            for (position, bytes) in parts {
+                self.undelivered.push(position, bytes);
+            }
+            self.has_ended = is_last;
+            self.advance(to, address, now_us);
         }
     }
 
@@ -181,14 +233,19 @@ impl Stream {
     }
 
     /// Returns the next question. It goes to the next member if the last one has not helped.
-    fn ask(&mut self, contact: &Contact, began_us: u64, now_us: u64) -> (String, Packet) {
+    fn ask(
+        &mut self,
+        contact: &Contact,
+        wants_entries: bool,
+        began_us: u64,
+        now_us: u64,
+    ) -> (String, Packet) {
         if !std::mem::take(&mut self.is_answered) {
-            let addresses = || contact.members.iter().map(|it| &it.peer_address);
-            let next = addresses().skip_while(|it| **it != self.address).nth(1);
-            self.address = next.or(addresses().next()).cloned().unwrap_or_default();
+            self.address = next_address(contact, &self.address);
         }
         let (token, age_us) = (began_us, now_us.saturating_sub(began_us));
         let (question, patience_us) = match self.position {
+            Some(position) if wants_entries => (Question::Entries(position), ASK_AGAIN_US),
             Some(position) => (Question::Next(position), ASK_AGAIN_US),
             None => (Question::Start { token, age_us }, ASK_SOON_US),
         };
@@ -197,4 +254,11 @@ impl Stream {
         let packet = Packet::Question { identity, question };
         (self.address.clone(), packet)
     }
+}
+
+/// Returns the peer address of the member that follows another.
+pub(super) fn next_address(contact: &Contact, last: &str) -> String {
+    let addresses = || contact.members.iter().map(|it| &it.peer_address);
+    let next = addresses().skip_while(|it| *it != last).nth(1);
+    next.or(addresses().next()).cloned().unwrap_or_default()
 }

@@ -34,6 +34,8 @@ impl Connection {
             number: 0,
             arrived_us: context.now_us,
             blocks: false,
+            is_narrow: false,
+            is_queued: false,
             pops: false,
             is_silent: false,
             is_repeated: false,

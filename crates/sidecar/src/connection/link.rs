@@ -39,8 +39,8 @@ pub(super) struct Link {
     pub(super) cursors: Cursors,
     pub(super) input: Buffer,
     pub(super) scanner: ReplyScanner,
-    /// The position of the message that comes next.
-    pub(super) position: Option<Position>,
+    /// The position of the message that comes next, with its stream if it is of another shard.
+    pub(super) position: Option<(Position, Option<u64>)>,
     /// The versions of the `WATCH` that is answered next.
     pub(super) versions: Option<Vec<u64>>,
     /// The reply to `EXEC` if this node has refused a command that the former one had queued.

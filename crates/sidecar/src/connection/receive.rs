@@ -5,7 +5,7 @@ use kv::Topic;
 use resp::{Encoder, Protocol};
 
 use super::link::{Attachment, Control};
-use super::recover::REQUEST_US_MAX;
+use super::recover::{MESSAGES_LOST, REQUEST_US_MAX};
 use super::{Connection, Stage};
 use crate::context::{Alias, Context};
 use crate::frames;
@@ -72,8 +72,10 @@ impl Connection {
         let is_message = self.is_message(frame);
         let Some(link) = &mut self.link else { return };
         if is_message {
-            if let Some(position) = link.position.take() {
-                self.state.note_message(position);
+            match link.position.take() {
+                Some((position, None)) => self.state.note_message(position),
+                Some((position, Some(stream))) => self.state.note_far_message(stream, position),
+                None => {}
             }
             context.sockets.send(self.client, frame);
         } else if link.is_announced && Condition::of(frame) == Some(Condition::OtherRelease) {
@@ -124,7 +126,12 @@ impl Connection {
     fn take_notice(&mut self, frame: &[u8], context: &mut Context) {
         let Some(link) = &mut self.link else { return };
         match Notice::parse(frame) {
-            Some(Notice::Message(position)) => link.position = Some(position),
+            Some(Notice::Message(position)) => link.position = Some((position, None)),
+            Some(Notice::FarMessage(stream, position)) => {
+                link.position = Some((position, Some(stream)))
+            }
+            Some(Notice::Streams(positions)) => self.state.streams = positions,
+            Some(Notice::Missed) => self.give_up(MESSAGES_LOST, context),
             Some(Notice::Reached(position)) => self.state.note_position(position),
             Some(Notice::Versions(versions)) if link.controls.is_empty() => {
                 link.versions = Some(versions);
@@ -221,6 +228,7 @@ impl Connection {
             && (!self.requests[0].has_bounced
                 || context.nodes.outage_us.is_some()
                 || has_timed_out)
+            && Condition::of(frame) != Some(Condition::FarShard)
             && !self.ends_with_link()
             && self.doubtful_request().is_none();
         if let Some(link) = self.link.as_ref()
@@ -258,7 +266,8 @@ impl Connection {
             if let (Some(word), Some(name)) = (words.next(), words.next())
                 && word == if is_start { start } else { end }
             {
-                self.state.confirm(topic, name, is_start);
+                self.state
+                    .confirm(topic, name, is_start, self.requests[0].arrived_us);
             }
         }
         // A position from a link without notices would be too old.

@@ -11,6 +11,8 @@ use crate::sockets::Action;
 
 pub(super) const REQUEST_US_MAX: u64 = gateway::resumption::REQUEST_MS_MAX * 1_000;
 
+pub(super) const MESSAGES_LOST: &str = "no node has the messages that the subscriber has missed";
+
 /// An older request still gets this long from the start of its trouble.
 const TROUBLE_US_MIN: u64 = 2_500_000;
 
@@ -183,7 +185,10 @@ impl Connection {
         for (place, request) in self.requests.iter().enumerate() {
             let may_have_run =
                 request.class >= Class::Write && (request.is_repeated || place < sent_count);
-            let is_bounded = request.number > 0 && context.nodes.obstacle.is_none();
+            // A relay goes on with a request after its deadline.
+            let is_bounded = request.number > 0
+                && context.nodes.obstacle.is_none()
+                && context.nodes.shard_count.is_none();
             let (code, outcome) = match (may_have_run, is_bounded) {
                 (true, true) => ("UNCERTAIN", "the command may or may not take effect"),
                 (true, false) => (

@@ -2,11 +2,14 @@
 
 use std::collections::VecDeque;
 
-use gateway::resumption::{ATTACH, Condition, HOLD, LINK, OPEN, REFUSAL, REPLAY, RESUME, VERSIONS};
+use gateway::resumption::{
+    ATTACH, Condition, HOLD, LINK, OPEN, REFUSAL, REPLAY, RESUME, STREAMS, VERSIONS,
+};
 use resp::{Protocol, encode_request};
 
 use super::Connection;
 use super::link::{Attachment, Control, Link, Phase};
+use super::recover::MESSAGES_LOST;
 use super::send::UNKNOWN;
 use crate::context::Context;
 use crate::frames;
@@ -88,12 +91,11 @@ impl Connection {
             && (self.state.is_subscribed()
                 || !self.state.watches.is_empty()
                 || self.has_numbered_requests());
-        let (state, mut script) = (&self.state, Script::default());
-        if let Some(session) = self.session.as_mut()
-            && needs_session
-        {
-            script.attach(session, context.nodes.era());
+        let mut script = Script::default();
+        if needs_session {
+            self.attach(&mut script, context);
         }
+        let state = &self.state;
         if state.protocol == Protocol::Resp3 {
             script.restore(&encoded(&["HELLO", "3"]));
         }
@@ -104,7 +106,9 @@ impl Connection {
         state.settings.values().for_each(|it| script.restore(it));
         tracking.iter().for_each(|it| script.restore(&encoded(it)));
         script.watch(state);
-        script.subscribe(state);
+        // Release 0.8.0 knows no streams. The cluster may have got a shard since the last probe.
+        let knows_streams = self.link.as_ref().is_some_and(|it| it.is_announced);
+        script.subscribe(state, knows_streams.then_some(context.now_us));
         state.caching.iter().for_each(|it| script.restore(it));
         script.queue(state);
         (self.link.iter_mut()).for_each(|it| it.enter(Phase::Restored));
@@ -141,13 +145,15 @@ impl Connection {
         }
         if self.session.is_none() {
             self.session = context.pool.take(&self.state.login, now_us);
+            // A branch in a shard that has left would fail its resumption, until a node has closed it.
+            (self.session).take_if(|it| it.place.1 > context.nodes.shard_count);
         }
         match &mut self.session {
             Some(session) => {
                 // WAIT counts the copies of the link's last entry.
                 let has_logged = self.link.as_ref().is_some_and(|it| it.has_logged);
                 session.needs_resume |= self.state.has_written && !has_logged;
-                script.attach(session, context.nodes.era());
+                self.attach(&mut script, context);
             }
             None => {
                 let secret = context.pool.new_secret();
@@ -207,10 +213,7 @@ impl Connection {
             }
             (Control::Resume | Control::Attach, Some(_)) => self.lose_session(context),
             (_, Some(code)) if code == REFUSAL.as_bytes() => {
-                self.give_up(
-                    "no node has the messages that the subscriber has missed",
-                    context,
-                );
+                self.give_up(MESSAGES_LOST, context);
             }
             (_, Some(_)) => {
                 let error = frames::error_text(frame);
@@ -220,12 +223,14 @@ impl Connection {
                 );
             }
             (Control::Open { secret }, None) => {
-                link.has_logged = true;
+                link.has_logged |= context.nodes.shard_count.is_none();
                 context.counts.sessions_opened += 1;
                 self.attach_new(frames::integer(frame).unwrap_or(0), secret, context);
             }
             (Control::Resume, None) => {
-                link.has_logged = true;
+                // With shards, only the fences of requests in doubt reach the other logs.
+                link.has_logged |= context.nodes.shard_count.is_none()
+                    || self.requests.iter().any(|it| it.number > 0);
                 context.counts.sessions_resumed += 1;
                 (self.session.iter_mut()).for_each(|it| it.needs_resume = false);
             }
@@ -247,16 +252,46 @@ impl Connection {
 
     fn attach_new(&mut self, id: u64, secret: u64, context: &mut Context) {
         let mut script = Script::default();
-        let session = self.session.insert(Session {
+        let run = self.link.as_ref().map_or(0, |it| it.run);
+        self.session = Some(Session {
             id,
             secret,
             generation: 0,
             next_number: 1,
             needs_resume: false,
+            place: (run, context.nodes.shard_count),
             linked_us: context.now_us,
         });
-        script.attach(session, context.nodes.era());
+        self.attach(&mut script, context);
         self.run(script, context);
+    }
+
+    /// Adds the controls that give the link the client's session, if it has one.
+    fn attach(&mut self, script: &mut Script, context: &Context) {
+        let (Some(session), Some(link)) = (&mut self.session, &self.link) else {
+            return;
+        };
+        let shard_count = context.nodes.shard_count;
+        // The former node may be closing a branch, which only a new generation prevents.
+        session.needs_resume |= shard_count.is_some() && session.place.0 != link.run;
+        session.place = (link.run, shard_count);
+        session.generation += u32::from(session.needs_resume);
+        let first_doubt = self.requests.iter().map(|it| it.number).find(|it| *it > 0);
+        let numbers = [
+            session.id,
+            session.secret,
+            session.generation.into(),
+            context.nodes.era(),
+            first_doubt.unwrap_or(0),
+        ];
+        if session.needs_resume {
+            push_control(&mut script.bytes, RESUME, &numbers[..3]);
+            script.controls.push_back(Control::Resume);
+        }
+        // Release 0.8.0 refuses the last number, and has no branches.
+        let count = numbers.len() - usize::from(shard_count.is_none());
+        push_control(&mut script.bytes, ATTACH, &numbers[..count]);
+        script.controls.push_back(Control::Attach);
     }
 
     fn go_without_session(&mut self, until_us: u64) {
@@ -283,17 +318,6 @@ impl Script {
         }
     }
 
-    fn attach(&mut self, session: &mut Session, era: u64) {
-        session.generation += u32::from(session.needs_resume);
-        let numbers = [session.id, session.secret, session.generation.into(), era];
-        if session.needs_resume {
-            push_control(&mut self.bytes, RESUME, &numbers[..3]);
-            self.controls.push_back(Control::Resume);
-        }
-        push_control(&mut self.bytes, ATTACH, &numbers);
-        self.controls.push_back(Control::Attach);
-    }
-
     /// Restores the watched keys, each in its database, and then selects the client's.
     fn watch(&mut self, state: &State) {
         let mut selected = 0;
@@ -314,7 +338,8 @@ impl Script {
         select(self, state.database);
     }
 
-    fn subscribe(&mut self, state: &State) {
+    /// Restores the subscriptions. With the present time, that includes the streams of other shards.
+    fn subscribe(&mut self, state: &State, now_us: Option<u64>) {
         let Some((position, count)) = state.position.filter(|_| state.is_subscribed()) else {
             return;
         };
@@ -325,6 +350,15 @@ impl Script {
                 encode_request(&mut self.bytes, &[&[words_of(topic).0], part].concat());
                 self.controls.push_back(Control::Confirmations(part.len()));
             }
+        }
+        if let Some(now_us) = now_us {
+            let ages_us = state.subscribed_us.map(|it| now_us - it);
+            let positions = state.streams.iter().flat_map(|it| it.numbers());
+            push_control(
+                &mut self.bytes,
+                STREAMS,
+                &Vec::from_iter(ages_us.into_iter().chain(positions)),
+            );
         }
         let mut replay = Vec::new();
         push_control(

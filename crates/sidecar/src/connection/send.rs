@@ -2,6 +2,9 @@
 //!
 //! One rule makes a repetition safe: **a write never overtakes a reply that could be lost.** So the
 //! reads beside a write are numbered too, and a write waits for the reads that have no number.
+//!
+//! With shards, a numbered read costs an entry whenever its shard is another than that of the request before it. Reads
+//! without numbers share their rounds instead. So only a few reads of one key each are numbered, and only before a write.
 
 use std::ops::Range;
 
@@ -13,6 +16,9 @@ use super::{Connection, QUEUED_BYTES_MAX, Stage};
 use crate::context::Context;
 use crate::request::{Class, Effect, Request, arguments, push_control, timeout_place};
 use crate::state::redirect_of;
+
+/// With shards, the most adjacent reads that get numbers.
+const NUMBERED_READS_MAX: usize = 4;
 
 /// A command that no node knows. Like any such command, it aborts a transaction.
 pub(super) const UNKNOWN: &[u8] = b"*1\r\n$1\r\n@\r\n";
@@ -45,7 +51,11 @@ impl Connection {
         if may_open && self.requests.is_empty() && self.state.is_subscribed() {
             return self.get_session(context);
         }
-        let places = self.before_waiting(self.next_places(), context);
+        let (mut places, has_shards) = (self.next_places(), context.nodes.shard_count.is_some());
+        if has_shards && is_attached {
+            places = self.apart_from_reads(places);
+        }
+        let places = self.before_waiting(places, context);
         if places.is_empty() || context.sockets.output(link.socket).len() >= QUEUED_BYTES_MAX {
             return false;
         }
@@ -78,7 +88,8 @@ impl Connection {
             _ => {
                 let may_keep =
                     is_attached && first.class != Class::LocalRead && !first.runs_alone();
-                let is_kept = has_write || (sent.write_count > 0 && sent.read_count == 0);
+                let is_kept =
+                    has_write || (sent.write_count > 0 && sent.read_count == 0 && !has_shards);
                 if first.number > 0 || (may_keep && is_kept && !self.has_number_after(places.end)) {
                     self.number(places.clone(), context);
                 }
@@ -114,6 +125,35 @@ impl Connection {
             (end, bytes) = (end + 1, bytes + next.length);
         }
         start..end
+    }
+
+    /// Cuts `places` before or behind the first reads that get no numbers with shards.
+    fn apart_from_reads(&self, places: Range<usize>) -> Range<usize> {
+        if places.is_empty() || self.requests[places.start].number > 0 {
+            return places;
+        }
+        // The requests since the last write, and the number of reads among them. A read that is not kept counts as many.
+        let (mut start, mut read_count) = (places.start, 0);
+        for place in places.clone() {
+            let request = &self.requests[place];
+            let is_kept = request.is_narrow && self.state.tracking.is_empty();
+            match request.class {
+                Class::Write if read_count <= NUMBERED_READS_MAX => {
+                    (start, read_count) = (place + 1, 0)
+                }
+                Class::Write if start == places.start => return start..place,
+                Class::Write => break,
+                Class::Read if is_kept || request.is_queued => {
+                    read_count += usize::from(!request.is_queued)
+                }
+                Class::Read => read_count += NUMBERED_READS_MAX + 1,
+                _ => {}
+            }
+        }
+        match start > places.start && read_count > 0 {
+            true => places.start..start,
+            false => places,
+        }
     }
 
     /// Cuts `places` off before a request that must wait. The node must not hear of that request's

@@ -608,10 +608,15 @@ impl Focus {
 
     fn of_sidecars(canary: Canary) -> Focus {
         let conditions: &[Condition] = match canary {
-            // A cluster with shards opens no sessions.
+            // A cluster that is held below the level of branches opens no sessions once it has shards.
             Canary::MissingReplyRepeatsWrite | Canary::SentWriteCalledRefused => {
-                &[Has(Shards), Lacks(Held)]
+                &[Has(Held), Has(Shards)]
             }
+            Canary::UnfencedBranch
+            | Canary::UnlistedBranch
+            | Canary::MissCountsAsRun
+            | Canary::BranchPopEntersReceipt
+            | Canary::FarMessagesSkipped => &[CalmNodes, Has(Shards), Lacks(Held)],
             Canary::ExpiredSessionReopens => &[With(F::Pause), Lacks(Held), Lacks(Shards)],
             Canary::SnapshotOmitsSessions => &[ShortLogs, Lacks(Held), Lacks(Shards)],
             Canary::AnotherUserResumes | Canary::SubscriberResumesEarly => {

@@ -162,7 +162,7 @@ fn add(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: &mu
     pubsub
         .reported
         .hold(client, connection, node.gateway.now.mono_us);
-    pubsub.mark_change(connection, out);
+    pubsub.mark_change(client, connection, out);
     for name in &args[1..] {
         let count = pubsub.subscribe(topic, client, connection, name);
         confirm(out, confirmations(topic).0, Some(name), count);
@@ -179,7 +179,7 @@ fn remove(node: &mut Node, client: ClientId, topic: Topic, args: &[&[u8]], out: 
     pubsub
         .reported
         .hold(client, connection, node.gateway.now.mono_us);
-    pubsub.mark_change(connection, out);
+    pubsub.mark_change(client, connection, out);
     let word = confirmations(topic).1;
     if args.len() > 1 {
         for name in &args[1..] {

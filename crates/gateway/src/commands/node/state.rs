@@ -7,7 +7,6 @@ use crate::commands::facts::{endpoint, is_plain};
 use crate::node::Node;
 use crate::record;
 use crate::resumption::Obstacle;
-use crate::sidecars::session_obstacle;
 
 /// A node is slow if its requests wait for this long.
 const SLOW_US: u64 = 1_000_000;
@@ -40,9 +39,15 @@ record! {
     /// A reading of the node's monotonic clock, for the deadlines of requests.
     "clock" pub clock_us: Option<u64> = Some(node.gateway.now.mono_us);
     /// The reason why the cluster opens no sessions.
-    "obstacle" pub obstacle: Option<Obstacle> = session_obstacle(node.group);
+    "obstacle" pub obstacle: Option<Obstacle> = node.gateway.sidecars.obstacle(node.group);
+    /// The number of shards, if sessions have branches.
+    "shards" pub shard_count: Option<u64> = shard_count(node.group.store());
     /// The members' addresses for clients. Only a client that has logged in gets them.
     "member_" pub members: BTreeMap<u64, String> = members(node, client);
+}
+
+fn shard_count(store: &kv::Store) -> Option<u64> {
+    (store.has_branches()).then(|| store.shards().roster().shards().count() as u64)
 }
 
 fn members(node: &Node, client: ClientId) -> BTreeMap<u64, String> {

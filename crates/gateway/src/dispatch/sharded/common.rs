@@ -1,5 +1,7 @@
 //! Passes changes of the [common state](shards::common) to the first shard, and guards a shard that lacks it.
 
+use std::ops::ControlFlow;
+
 use group::entry::command::encoded_length;
 use kv::facts::ServedEarly;
 use kv::users::CHANGE;
@@ -80,7 +82,7 @@ impl Node<'_> {
         Some(match refusal {
             _ if !self.is_alone(client, run) => Taken::No,
             Some(text) => self.reject(client, run, sent, args, text.into()),
-            None => self.start_change(client, (spec, sent), args, is_feed),
+            None => self.start_change((client, run), (spec, sent), args, is_feed),
         })
     }
 
@@ -93,7 +95,7 @@ impl Node<'_> {
     pub(super) fn start_script_flush(
         &mut self,
         client: ClientId,
-        run: &Run,
+        run: &mut Run,
         spec: &CommandSpec,
         args: &[&[u8]],
     ) -> Taken {
@@ -103,7 +105,7 @@ impl Node<'_> {
         let wrong: [&[u8]; 3] = [args[0], args[1], b""];
         let args = if is_short { args } else { &wrong[..] };
         match self.is_alone(client, run) {
-            true => self.start_change(client, (spec, spec), args, false),
+            true => self.start_change((client, run), (spec, spec), args, false),
             false => Taken::No,
         }
     }
@@ -111,7 +113,7 @@ impl Node<'_> {
     /// Sends a change to the first shard. `sent` is the command as the client has named it.
     fn start_change(
         &mut self,
-        client: ClientId,
+        (client, run): (ClientId, &mut Run),
         (spec, sent): (&CommandSpec, &'static CommandSpec),
         args: &[&[u8]],
         is_feed: bool,
@@ -119,6 +121,9 @@ impl Node<'_> {
         if self.gateway.sharded.askers.len() >= OPEN_MAX {
             self.gateway.connections.stall(client);
             return Taken::No;
+        }
+        if let ControlFlow::Break(taken) = self.mark_request(client, run) {
+            return taken;
         }
         let mut change = Change {
             command: spec.id.0,

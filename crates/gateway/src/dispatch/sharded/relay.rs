@@ -187,8 +187,12 @@ impl Node<'_> {
     #[inline]
     fn reads_here(&self, client: ClientId, run: &Run, spec: &CommandSpec, slot: u16) -> bool {
         let store = self.group.store();
-        let is_free =
-            |it: &Connection| !it.has_run_in_flight() && it.multi().is_none() && is_plain(it);
+        let is_free = |it: &Connection| {
+            !it.has_run_in_flight()
+                && it.multi().is_none()
+                && is_plain(it)
+                && it.numbering().is_none()
+        };
         run.is_last
             && run.target == Target::Undecided
             && matches!(kind(spec.id), Kind::Read)
@@ -269,11 +273,21 @@ impl Node<'_> {
 
     fn start_relayed(
         &mut self,
-        (client, run): (ClientId, &Run),
+        (client, run): (ClientId, &mut Run),
         spec: &CommandSpec,
         args: &[&[u8]],
         form: Form,
     ) -> Taken {
+        if self.is_numbered(client)
+            && self.writes_through_session(client, spec, args)
+            && let Break(taken) = self.mark_request(client, run)
+        {
+            return taken;
+        }
+        // Loading a script again changes nothing. A sequel completes the reply to a flush.
+        let is_kept = !matches!(form, Form::Whole(Need::Flush));
+        let numbering =
+            (spec.shard_rule != ShardRule::LoadScript).then(|| self.numbering(client, is_kept));
         self.survey_shards();
         let mut facts = self.context_facts(client);
         if let Some(facts) = facts.as_mut()
@@ -335,6 +349,7 @@ impl Node<'_> {
             has_watches: connection.watches().iter().any(|it| it.version == AT_RELAY),
             own_watches: own_watches.as_deref().unwrap_or_default(),
             context,
+            numbering: numbering.flatten(),
             source_of: &|digest| store.script_source(digest),
         };
         let relaying = gateway.sharded.relaying(&gateway.config);
@@ -382,6 +397,16 @@ impl Node<'_> {
             _ => {}
         }
         Taken::Yes
+    }
+
+    fn writes_through_session(&self, client: ClientId, spec: &CommandSpec, args: &[&[u8]]) -> bool {
+        let connection = self.gateway.connections.find(client);
+        match connection.and_then(|it| Some((it.multi()?, it.db()))) {
+            Some((multi, db)) => {
+                Operation::Transaction(&data_commands(multi, db)).writes_through_session()
+            }
+            None => Operation::Command(spec, args).writes_through_session(),
+        }
     }
 
     /// Returns a connection's context, unless its requests in flight have it already.

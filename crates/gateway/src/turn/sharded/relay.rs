@@ -4,7 +4,7 @@ use bytes::Bytes;
 use group::entry::batch::Watch;
 use kv::users::{Caller, Proof, UserId};
 use raft::LogIndex;
-use relay::{Activity, Changes, Clients, Context, Sessions, TrackedKeys, Tracking};
+use relay::{Activity, Changes, Clients, Context, News, Sessions, TrackedKeys, Tracking};
 use resp::Protocol;
 use shards::{SlotSet, Standing};
 
@@ -15,6 +15,7 @@ use crate::connection::login::Round;
 use crate::connection::tracker::{Mode, Tracker};
 use crate::connection::{CatchUp, Cover, ReplyEnd};
 use crate::node::{Gateway, Node};
+use crate::resumption::Notice;
 use crate::sharded::place;
 use crate::stats::timing::RequestKind;
 
@@ -57,6 +58,9 @@ impl Node<'_> {
     /// Passes relayed requests and replies on. Returns true if that calls for another round of the turn.
     #[inline]
     pub fn run_relay(&mut self) -> bool {
+        while let Some(branch) = self.gateway.sidecars.renewals.pop() {
+            self.gateway.relay().renew(&branch);
+        }
         let Some(relaying) = &self.gateway.sharded.relaying else {
             return false;
         };
@@ -78,9 +82,15 @@ impl Node<'_> {
         let gateway = &mut *self.gateway;
         gateway.sharded.reports.forget_silent(gateway.now.mono_us);
         gateway.connections.account.report_bytes = gateway.sharded.reports.counted_bytes();
+        let overview = gateway.sharded.agent.overview(gateway.now.mono_us);
+        if let Some(overview) = overview {
+            gateway.sidecars.follow_overview(overview);
+        }
         if let Some(relaying) = &mut gateway.sharded.relaying {
-            let overview = gateway.sharded.agent.overview(gateway.now.mono_us);
             relaying.relay.follow_overview(overview);
+            relaying
+                .relay
+                .close_branches(&place(self.group, gateway.now));
             self.survey_shards();
             self.check_lane_pops();
         }
@@ -153,6 +163,9 @@ impl Clients<ClientId> for Gateway {
                 self.timing
                     .add(RequestKind::Relayed, 1, self.now.since_us(start_us));
             }
+            if std::mem::take(&mut relayed.is_fencing) && reply.starts_with(b"-") {
+                return self.connections.close_with(client, &Notice::Lost);
+            }
             if let Some(multi) = relayed.exec.take() {
                 return self
                     .sharded
@@ -204,6 +217,25 @@ impl Clients<ClientId> for Gateway {
             connection.block_in_shard();
             self.connections.promise_relayed(client, |_| 0);
         }
+    }
+
+    fn note_news(&mut self, client: ClientId, news: News) {
+        let Some(connection) = self.connections.find_mut(client) else {
+            return;
+        };
+        let Some(attachment) = &mut connection.attachment else {
+            return;
+        };
+        let notice = match news {
+            News::Versions(versions) => Notice::Versions(versions),
+            News::Ids(ids) => Notice::ids(&ids),
+            News::Outcomes(outcomes) => {
+                attachment.last = attachment.last.max(outcomes.last);
+                return attachment.outcomes.get_or_insert_default().merge(outcomes);
+            }
+        };
+        connection.output.push(&notice.to_bytes());
+        self.connections.flush(client);
     }
 
     fn is_behind(&self, client: ClientId) -> bool {

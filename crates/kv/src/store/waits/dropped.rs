@@ -94,7 +94,8 @@ impl Store {
             if let Some(rejection) = self.wait_refusal(&record) {
                 self.take_record(wait);
                 if let Some(id) = record.request_id {
-                    self.answer_session_wait((id, wait), &rejection.reply(), effects);
+                    let reply = (!rejection.is_elsewhere()).then(|| rejection.reply());
+                    self.answer_session_wait((id, wait), &reply.unwrap_or_default(), effects);
                 }
                 return effects.wait_event(record.gateway, wait, WaitEvent::Rejected(rejection));
             }

@@ -334,6 +334,11 @@ impl Store {
         if !is_kept {
             self.state.undo(false);
             let rejection = self.state.take_rejection();
+            if let Some(id) = record.request_id
+                && rejection.is_elsewhere()
+            {
+                self.answer_session_wait((id, wait), &[], effects);
+            }
             self.end_wait(wait, effects, |out| rejection.write(out));
             return Tried::Ended;
         } else if self.state.is_paused() {

@@ -98,6 +98,8 @@ fn a_write_of_an_earlier_generation_is_left_out() {
             id,
             acknowledged,
             is_kept,
+            slot: None,
+            knows_shards: false,
         };
         numbered.push(&mut bytes);
         [bytes, command(line)].concat()

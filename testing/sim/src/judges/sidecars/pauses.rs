@@ -42,7 +42,11 @@ pub struct Circumstances {
     pub snapshot_index: u64,
     /// True once the log's time has leapt over the life of a session.
     pub has_time_leapt: bool,
-    /// True once the cluster has shards, or a failover has begun. Any request may then fail.
+    /// The last time at which a node of another shard has started, or has installed a snapshot.
+    pub far_restart_us: u64,
+    /// The last time at which another shard has not served, or could not be reached.
+    pub far_trouble_us: u64,
+    /// True once a failover has begun, or a shard is lost. Any request may then fail.
     pub is_beyond_promise: bool,
 }
 
@@ -93,6 +97,9 @@ impl Circumstances {
         let lacks_session = |since_us| self.has_time_leapt || self.sessionless_us >= since_us;
         let explains_request = |asked: Moment| {
             self.now_us >= asked.us + OUTAGE_US
+                || (self.far_trouble_us >= asked.us
+                    && self.now_us >= asked.us + self.request_timeout_us)
+                || (self.far_restart_us >= asked.us && event.contains("UNCERTAIN"))
                 || (event.contains(OVERTAKEN)
                     && (self.now_us >= asked.us + self.patience_us || self.full_us >= asked.us))
                 || (victim.writes
@@ -102,6 +109,7 @@ impl Circumstances {
         let explains_subscriber = |from: Moment| {
             lacks_session(from.us)
                 || self.snapshot_index > from.commit
+                || self.far_restart_us >= from.us
                 || self.users_changed_us >= from.us
                 || self.now_us >= from.us + SESSION_US_MIN
         };

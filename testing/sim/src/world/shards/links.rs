@@ -22,11 +22,17 @@ struct Link {
     cut_until_us: u64,
     /// No message arrives before this time.
     last_arrival_us: u64,
+    troubled_us: u64,
     old: VecDeque<Vec<u8>>,
     wire: Wire,
 }
 
 impl Links {
+    /// Returns the time until which the last fault of a link has lost or delayed messages.
+    pub(super) fn troubled_us(&self) -> u64 {
+        self.0.values().map(|it| it.troubled_us).max().unwrap_or(0)
+    }
+
     pub(super) fn wire(&mut self, from: usize, to: usize) -> &mut Wire {
         &mut self.0.entry((from, to)).or_default().wire
     }
@@ -76,6 +82,10 @@ impl Cluster {
                 false => (at_us + delay_us(&mut dice), bytes.clone()),
             };
             self.queue.push(at_us, Event::Message { from, to, bytes });
+        }
+        if arrives_us.is_none_or(|it| it > at_us + latency_us) {
+            let link = self.links.0.entry((from.group, to.group)).or_default();
+            link.troubled_us = link.troubled_us.max(arrives_us.unwrap_or(self.now_us));
         }
         self.show(|| TraceKind::Sent {
             from: from.lane(),

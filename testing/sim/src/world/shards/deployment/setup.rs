@@ -102,7 +102,7 @@ impl Setup {
             Some(pick(&[0, 8_000])).filter(|ms| *ms > 0),
         );
         setup.unready_client_timeout_ms = pick(&[0, 2_000, 1_000]);
-        // The first `add-shard` then ends the sessions of sidecars that are at work.
+        // The first `add-shard` then meets sessions that are at work.
         if features.has(Feature::Sidecars) && features.has(Feature::Moves) && pick(&[0, 1, 1]) == 1
         {
             setup.shard_count = 1;

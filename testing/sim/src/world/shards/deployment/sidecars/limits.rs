@@ -1,5 +1,7 @@
 //! Looks into the nodes and the network for the limits of the promise. It believes nothing that a sidecar says.
 
+use std::collections::BTreeMap;
+
 use raft::{LogIndex, Term};
 
 use super::super::{Deployment, Place};
@@ -16,7 +18,7 @@ const AFTERMATH_US: u64 = 1_500_000;
 /// The time for which a link may stay at a node that the sidecar no longer chooses.
 const FORMER_NODE_US: u64 = 300_000;
 
-/// The group through which the sidecars work. The promise ends when there is another shard.
+/// The group through which the sidecars work.
 const GROUP: usize = 0;
 
 #[derive(Default)]
@@ -27,11 +29,19 @@ pub(super) struct Limits {
     pub(super) has_losses: bool,
     /// True if the last leader that was seen had the level of sessions.
     has_level: bool,
+    groups: BTreeMap<usize, Progress>,
+    /// The log's time at the last look.
+    time_ms: u64,
+}
+
+/// The state of a group at the last look.
+#[derive(Default)]
+struct Progress {
     office: Option<(Term, usize)>,
     /// An entry that the nodes must apply, and the time since which the leader has it.
     mark: (LogIndex, u64),
-    /// The log's time at the last look.
-    time_ms: u64,
+    /// The last entry of the snapshot that each ready node has loaded.
+    loaded: Vec<(Place, LogIndex)>,
 }
 
 /// The view from one sidecar's machine.
@@ -56,16 +66,10 @@ impl Deployment<'_> {
 
     pub(super) fn watch_limits(&mut self) {
         self.watch_promise();
-        let (now_us, office) = (self.now_us(), self.world(GROUP).office());
-        let is_steady = std::mem::replace(&mut self.sidecars.limits.office, office) == office;
-        let ready = Vec::from_iter(self.machines(GROUP).filter(|it| {
-            let node = self.node(*it);
-            // A lone voter listens for its peers before it takes clients.
-            let serves = |it: &Process| it.replica.is_ready() && it.serves_from_us <= now_us;
-            node.is_awake(now_us) && node.process.as_ref().is_some_and(serves)
-        }));
-        let is_healthy = self.makes_progress(&ready)
-            && is_steady
+        self.watch_other_shards();
+        let (now_us, ready) = (self.now_us(), self.ready_machines(GROUP));
+        let is_healthy = self.makes_progress(GROUP, &ready)
+            && self.sidecars.limits.shared.far_trouble_us < now_us
             && !self.sidecars.limits.shared.is_beyond_promise;
         for (owner, machine) in self.sidecars.machines.iter_mut().enumerate() {
             let links = &self.sidecars.links;
@@ -116,9 +120,54 @@ impl Deployment<'_> {
         }
     }
 
+    fn ready_machines(&self, group: usize) -> Vec<Place> {
+        let now_us = self.now_us();
+        let is_ready = |it: &Place| {
+            let node = self.node(*it);
+            // A lone voter listens for its peers before it takes clients.
+            let serves = |it: &Process| it.replica.is_ready() && it.serves_from_us <= now_us;
+            node.is_awake(now_us) && node.process.as_ref().is_some_and(serves)
+        };
+        self.machines(group).filter(is_ready).collect()
+    }
+
+    fn watch_other_shards(&mut self) {
+        let now_us = self.now_us();
+        let mut is_troubled = self.cluster.missing_owner().is_some();
+        for group in self.cluster.listed().into_iter().filter(|it| *it != GROUP) {
+            let ready = self.ready_machines(group);
+            is_troubled |= !self.makes_progress(group, &ready);
+            let loaded = Vec::from_iter(ready.iter().map(|it| (*it, self.node(*it).loaded_index)));
+            let limits = &mut self.sidecars.limits;
+            let before = std::mem::replace(
+                &mut limits.groups.entry(group).or_default().loaded,
+                loaded.clone(),
+            );
+            // A relay needs a moment to leave a node that it has lost.
+            is_troubled |= before.iter().any(|it| !loaded.contains(it));
+            if loaded.iter().any(|it| !before.contains(it)) {
+                limits.shared.far_restart_us = now_us;
+            }
+        }
+        let troubled_us = self
+            .cluster
+            .links
+            .troubled_us()
+            .max(now_us * u64::from(is_troubled));
+        let shared = &mut self.sidecars.limits.shared;
+        shared.far_trouble_us = shared.far_trouble_us.max(troubled_us);
+    }
+
     fn watch_promise(&mut self) {
         let replicas = || self.machines(GROUP).filter_map(|it| self.replica(it));
-        let is_sharded = replicas().any(|it| it.store().shards().is_sharded());
+        let is_old =
+            |it: &replica::Replica| it.store().shards().is_sharded() && !it.store().has_branches();
+        let mut leaders = self
+            .cluster
+            .listed()
+            .into_iter()
+            .filter_map(|it| self.leader(it));
+        let has_old_shard = leaders.any(|it| is_old(it.1));
         let is_held = (self.leader(GROUP))
             .map(|it| it.1.group().machine().feature_level() < levels::SESSIONS);
         let full_us = match replicas().any(|it| it.group().lacks_space()) {
@@ -131,10 +180,10 @@ impl Deployment<'_> {
         let shared = &mut limits.shared;
         shared.now_us = now_us;
         shared.full_us = shared.full_us.max(full_us);
-        shared.is_beyond_promise |= is_sharded || limits.has_losses;
+        shared.is_beyond_promise |= limits.has_losses;
         // Without a leader, the level stays as it was.
         limits.has_level = is_held.map_or(limits.has_level, |it| !it);
-        if !limits.has_level {
+        if !limits.has_level || has_old_shard {
             shared.sessionless_us = now_us + AFTERMATH_US;
         }
         if let Some(time_ms) = time_ms.filter(|it| *it > limits.time_ms) {
@@ -143,18 +192,24 @@ impl Deployment<'_> {
         }
     }
 
-    /// Returns true if the leader is among the ready nodes, and all of those keep up with its log.
-    fn makes_progress(&mut self, ready: &[Place]) -> bool {
-        let Some((_, leader)) = self.leader(GROUP).filter(|it| ready.contains(&it.0)) else {
+    /// Returns true if the leader has kept its office and is among the ready nodes, and all of those keep up with its log.
+    fn makes_progress(&mut self, group: usize, ready: &[Place]) -> bool {
+        let office = self.world(group).office();
+        let progress = self.sidecars.limits.groups.entry(group).or_default();
+        let is_steady = std::mem::replace(&mut progress.office, office) == office;
+        let (index, since_us) = progress.mark;
+        let Some((_, leader)) = self.leader(group).filter(|it| ready.contains(&it.0)) else {
             return false;
         };
         let (now_us, last) = (self.now_us(), leader.raft().last_index());
-        let (index, since_us) = self.sidecars.limits.mark;
+
         let mut replicas = ready.iter().filter_map(|it| self.replica(*it));
         if index > last || replicas.all(|it| it.raft().applied_index() >= index) {
-            self.sidecars.limits.mark = (last, now_us);
+            self.sidecars.limits.groups.entry(group).or_default().mark = (last, now_us);
         }
-        let world = self.world(GROUP);
-        now_us <= since_us + LAG_US_MAX && !ready.iter().any(|it| world.has_bad_spill_disk(it.node))
+        let world = self.world(group);
+        is_steady
+            && now_us <= since_us + LAG_US_MAX
+            && !ready.iter().any(|it| world.has_bad_spill_disk(it.node))
     }
 }

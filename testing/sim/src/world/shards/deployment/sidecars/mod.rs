@@ -76,13 +76,12 @@ impl Deployment<'_> {
     pub(super) fn live_with_sidecars(&mut self) {
         let (duration_us, dice) = (self.cluster.options.duration_us, &mut self.dice());
         let until_us = self.now_us() + duration_us;
-        self.pass(dice.below(duration_us));
+        if self.has(Feature::Shards) {
+            self.reshard_under_sidecars(duration_us, dice);
+        }
         if self.has(Feature::Held) {
+            self.pass(dice.below(duration_us));
             let _ = self.run_tool(Tool::FinishUpgrade, None);
-        } else if self.has(Feature::Shards) {
-            let group = self.start_group();
-            self.pass(super::setup::FOUNDING_US);
-            let _ = self.run_tool(Tool::AddShard(group), None);
         }
         self.pass(until_us.saturating_sub(self.now_us()));
         self.pass(self.sidecars.nemesis.wakes_us.saturating_sub(self.now_us()));
@@ -90,6 +89,20 @@ impl Deployment<'_> {
         self.end_passing_faults();
         self.pass(AFTERMATH_US);
         self.finish_sidecars();
+    }
+
+    /// Adds one or two shards, and may remove one again.
+    fn reshard_under_sidecars(&mut self, duration_us: u64, dice: &mut Dice) {
+        let groups = Vec::from_iter((0..dice.between(1, 2)).map(|_| self.start_group()));
+        self.pass(super::setup::FOUNDING_US);
+        for group in &groups {
+            let _ = self.run_tool(Tool::AddShard(*group), None);
+            self.pass(dice.below(duration_us / 2));
+        }
+        if dice.percent(40) && self.cluster.listed().contains(&groups[0]) {
+            let _ = self.run_tool(Tool::RemoveShard(groups[0]), None);
+        }
+        self.pass(duration_us / 2);
     }
 
     pub(super) fn install_sidecars(&mut self) {
@@ -126,7 +139,16 @@ impl Deployment<'_> {
         }
         self.sidecars.links.receive(&mut self.cluster);
         self.watch_limits();
+        let (slot, owners) = (
+            kv::key_slot(workload::ANNOUNCER.as_bytes()),
+            &self.cluster.owners,
+        );
+        let origin = self
+            .groups()
+            .into_iter()
+            .find(|it| owners.served(*it).contains(slot));
         let all = &mut self.sidecars;
+        all.ledger.messages.note_far_origin(origin);
         if all.limits.has_losses {
             all.ledger.losses.failover_us = u64::MAX;
             (all.kept_history).get_or_insert_with(|| all.ledger.history.clone());

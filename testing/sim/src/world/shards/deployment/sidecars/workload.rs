@@ -10,12 +10,13 @@ use crate::judges::sidecars::Moment;
 
 pub(super) const CHANNEL: &str = "news";
 
-// All keys have one slot, so that their transactions need no loans.
-const REGISTER: &str = "{side}:register";
-const COUNTER: &str = "{side}:counter";
+/// The key of a script that publishes, so that its message passes through that key's shard.
+pub(super) const ANNOUNCER: &str = "side:announcer";
+const REGISTER: &str = "side:register";
+const COUNTER: &str = "side:counter";
 /// The judges of moves know the keys of blocking pops by their last letter.
-const QUEUE: &str = "{side}:q";
-pub(super) const LOG_PREFIX: &str = "{side}:log";
+const QUEUE: &str = "side:q";
+pub(super) const LOG_PREFIX: &str = "side:log";
 
 /// The writes after which the clients append to a new string.
 const TOKENS_PER_LOG: u64 = 100;
@@ -70,11 +71,13 @@ impl Pen<'_> {
                 (0..dice.between(1, 4)).for_each(|_| self.use_records(dice));
             }
             Role::Publisher if open_count < 4 => (0..dice.between(1, 3)).for_each(|_| {
-                let number = (self.ledger.messages).publish(self.connection.number, self.now);
-                self.ask(
-                    format!("PUBLISH {CHANNEL} {number}"),
-                    Meaning::Publish(number),
-                );
+                let is_far = dice.percent(60);
+                let number = (self.ledger.messages).publish(self.connection.number, is_far, self.now);
+                let request = match is_far {
+                    true => format!("EVAL return(redis.call('PUBLISH','{CHANNEL}',ARGV[1])) 1 {ANNOUNCER} {number}"),
+                    false => format!("PUBLISH {CHANNEL} {number}"),
+                };
+                self.ask(request, Meaning::Publish(number));
             }),
             _ if open_count > 0 => {}
             Role::Watcher => self.use_watch(),
@@ -111,13 +114,15 @@ impl Pen<'_> {
         let token = self.ledger.new_token();
         let log = log(token / TOKENS_PER_LOG);
         let append = format!("APPEND {log} {token},");
-        match dice.weighted(&[30, 30, 10, 10, 10, 10]) {
+        match dice.weighted(&[30, 30, 10, 10, 10, 10, 5]) {
             0 => self.record(append),
             1 => self.record(format!("GET {log}")),
             2 => self.record(format!("INCR {COUNTER}")),
             3 => self.record(format!("SET {REGISTER} {token}")),
             4 => self.record(format!("GET {REGISTER}")),
-            _ => self.transact(None, &[append, format!("GET {log}")]),
+            5 => self.transact(None, &[append, format!("GET {log}")]),
+            // With shards, this often needs a loan.
+            _ => self.transact(None, &[append, format!("GET other:{log}")]),
         }
     }
 

@@ -1,0 +1,292 @@
+//! The places of sidecars' subscribers in the messages of other shards.
+//!
+//! Each shard has a *stream* for PUBLISH, and one for SPUBLISH. A sidecar learns its client's position in each, and
+//! brings those to the next node. There the client has a *cursor* in each stream, until it is in step with the node's
+//! listener. A cursor that is behind gets fetched messages instead of the listener's. One that is ahead skips those.
+
+use std::collections::BTreeMap;
+
+use shards::{FarMessage, MessagePosition, Wanted};
+
+use crate::client::ClientId;
+use crate::connection::{Connection, Connections};
+use crate::resumption::{Notice, Position, StreamPosition};
+
+/// An idle subscriber is told its positions at this interval, or after this many bytes of messages. Those are an eighth
+/// of a shard's backlog.
+const TELL_US: u64 = 1_000_000;
+const TELL_BYTES: usize = 2 << 20;
+
+/// The messages of one shard, by its identity. Those of SPUBLISH are `sharded`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stream {
+    pub(crate) sharded: bool,
+    pub(crate) identity: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct FarStreams {
+    /// The position of each stream's next message at the listener, in the order of the streams.
+    positions: Vec<(Stream, MessagePosition)>,
+    /// Those positions when the subscribers were last told theirs, with the time of that and the bytes since.
+    told: Vec<(Stream, MessagePosition)>,
+    told_us: u64,
+    untold_bytes: usize,
+    /// Invariant: no inner map is empty.
+    cursors: BTreeMap<Stream, Cursors>,
+}
+
+pub(crate) type Cursors = BTreeMap<ClientId, Cursor>;
+
+#[derive(Debug)]
+pub(crate) struct Cursor {
+    /// The position of its next message. Without one, it wants all messages that are young enough.
+    position: Option<MessagePosition>,
+    /// The deliveries of the message at that position that it has had. Each matching subscription makes one.
+    skipped: u64,
+    /// The time of the oldest message that it may get. It can precede the start of this node's clock.
+    since_us: i128,
+    is_behind: bool,
+    /// True if the open fetch covers it.
+    is_fetched: bool,
+}
+
+impl Stream {
+    /// Returns the stream's name for a sidecar.
+    pub(crate) fn id(self) -> u64 {
+        self.identity ^ u64::from(self.sharded)
+    }
+
+    /// Returns true if a connection has subscriptions to such messages.
+    pub(crate) fn concerns(self, connection: &Connection) -> bool {
+        match self.sharded {
+            true => !connection.shard_channels.is_empty(),
+            false => connection.subscription_count() > 0,
+        }
+    }
+}
+
+impl FarStreams {
+    /// Takes the positions of the listeners, after their deliveries.
+    pub(crate) fn set_positions(
+        &mut self,
+        positions: impl Iterator<Item = (Stream, MessagePosition)>,
+    ) {
+        self.positions.clear();
+        self.positions.extend(positions);
+        self.positions.sort_unstable();
+    }
+
+    /// Gives a resumed subscriber its cursor in a stream. No message that is older than `age_us` is fetched for it.
+    pub(crate) fn resume(
+        &mut self,
+        (stream, client): (Stream, ClientId),
+        from: Option<&StreamPosition>,
+        age_us: u64,
+        now_us: u64,
+    ) {
+        let position = from.map(|it| MessagePosition {
+            index: it.position.index,
+            offset: it.position.ordinal,
+        });
+        let mut cursor = Cursor {
+            position,
+            skipped: from.map_or(0, |it| it.skipped),
+            since_us: i128::from(now_us) - i128::from(age_us),
+            is_behind: true,
+            is_fetched: false,
+        };
+        cursor.join(self.position(stream));
+        self.cursors
+            .entry(stream)
+            .or_default()
+            .insert(client, cursor);
+    }
+
+    /// Returns the streams in which a cursor is behind.
+    pub(crate) fn behind(&self) -> Vec<Stream> {
+        let behind = self
+            .cursors
+            .iter()
+            .filter(|it| it.1.values().any(|it| it.is_behind));
+        behind.map(|it| *it.0).collect()
+    }
+
+    /// Begins a fetch for the cursors that are behind. Those without a position come first.
+    pub(crate) fn wanted(&mut self, stream: Stream, now_us: u64) -> Wanted {
+        let cursors = self
+            .cursors
+            .get_mut(&stream)
+            .into_iter()
+            .flat_map(|it| it.values_mut());
+        let behind = Vec::from_iter(cursors.filter(|it| it.is_behind));
+        let from = behind.iter().map(|it| it.position).min().flatten();
+        let mut since_us = i128::from(now_us);
+        for cursor in behind {
+            cursor.is_fetched = cursor.position.is_some() == from.is_some();
+            if cursor.is_fetched {
+                since_us = since_us.min(cursor.since_us);
+            }
+        }
+        let age_us = (i128::from(now_us) - since_us).try_into();
+        Wanted {
+            from,
+            age_us: age_us.unwrap_or(u64::MAX),
+        }
+    }
+
+    /// Follows the delivery of the fetched messages before a position.
+    pub(crate) fn end_fetch(&mut self, stream: Stream, to: MessagePosition) {
+        let listener = self.position(stream);
+        let cursors = self
+            .cursors
+            .get_mut(&stream)
+            .into_iter()
+            .flat_map(|it| it.values_mut());
+        for cursor in cursors {
+            if std::mem::take(&mut cursor.is_fetched) && cursor.position < Some(to) {
+                (cursor.position, cursor.skipped) = (Some(to), 0);
+            }
+            cursor.join(listener);
+        }
+    }
+
+    /// Disconnects the subscribers whose fetch has failed for the messages before a position.
+    pub(crate) fn lose(
+        &mut self,
+        stream: Stream,
+        before: MessagePosition,
+        connections: &mut Connections,
+    ) {
+        self.remove_where(|it, client, cursor| {
+            let is_lost = it == stream
+                && std::mem::take(&mut cursor.is_fetched)
+                && cursor.position < Some(before);
+            if is_lost {
+                connections.close_with(client, &Notice::Missed);
+            }
+            is_lost
+        });
+    }
+
+    /// Notes a message that is about to be delivered. Returns the cursors of its stream, if it has any.
+    #[inline]
+    pub(crate) fn begin_message(
+        &mut self,
+        stream: Stream,
+        message: &FarMessage<'_>,
+        connections: &mut Connections,
+    ) -> Option<&mut Cursors> {
+        self.untold_bytes +=
+            message.channel.len() + message.text.len() + size_of::<FarMessage<'_>>();
+        if message.position == MessagePosition::UNKNOWN {
+            // Their sidecars resume them again.
+            let cursors = self.cursors.remove(&stream).unwrap_or_default();
+            cursors.into_keys().for_each(|it| connections.close(it));
+        }
+        self.cursors.get_mut(&stream)
+    }
+
+    /// Tells the sidecars their subscribers' positions if that is due, and drops the cursors that are not needed any more.
+    pub(crate) fn tell(&mut self, connections: &mut Connections, now_us: u64) {
+        let has_new_stream = self.positions.len() != self.told.len();
+        if !has_new_stream && now_us < self.told_us + TELL_US && self.untold_bytes < TELL_BYTES {
+            return;
+        }
+        (self.told_us, self.untold_bytes) = (now_us, 0);
+        if self.positions == self.told && self.cursors.is_empty() {
+            return;
+        }
+        self.told.clone_from(&self.positions);
+        let positions = BTreeMap::from_iter(self.positions.iter().copied());
+        self.remove_where(|stream, client, cursor| {
+            let listener = positions.get(&stream).copied();
+            let is_passed = !cursor.is_behind && (cursor.position, cursor.skipped) <= (listener, 0);
+            is_passed
+                || !connections
+                    .find(client)
+                    .is_some_and(|it| stream.concerns(it))
+        });
+        let hears = |it: &Connection| {
+            it.has_sidecar && it.attachment.is_some() && it.is_subscribed() && it.takes_messages()
+        };
+        for client in connections.select(hears) {
+            let notice = self.notice(client).to_bytes();
+            connections.connected(client).output.push(&notice);
+            connections.flush(client);
+        }
+    }
+
+    /// Returns the notice with all known positions of a client.
+    pub(crate) fn notice(&self, client: ClientId) -> Notice {
+        let live = self
+            .positions
+            .iter()
+            .map(|(stream, it)| (*stream, Some((*it, 0))));
+        let mut positions = BTreeMap::from_iter(live);
+        for (stream, cursors) in &self.cursors {
+            if let Some(cursor) = cursors.get(&client) {
+                let (own, live) = (
+                    cursor.position.map(|it| (it, cursor.skipped)),
+                    positions.entry(*stream).or_default(),
+                );
+
+                *live = if cursor.is_behind {
+                    own
+                } else {
+                    own.max(*live)
+                };
+            }
+        }
+        let known = positions.into_iter().filter_map(|(stream, position)| {
+            let (position, skipped) = position?;
+            Some(StreamPosition {
+                stream: stream.id(),
+                position: Position::of_far(position),
+                skipped,
+            })
+        });
+        Notice::Streams(known.collect())
+    }
+
+    fn position(&self, stream: Stream) -> Option<MessagePosition> {
+        let at = self.positions.binary_search_by_key(&stream, |it| it.0);
+        Some(self.positions[at.ok()?].1)
+    }
+
+    fn remove_where(&mut self, mut is_unwanted: impl FnMut(Stream, ClientId, &mut Cursor) -> bool) {
+        self.cursors.retain(|stream, cursors| {
+            cursors.retain(|client, cursor| !is_unwanted(*stream, *client, cursor));
+            !cursors.is_empty()
+        });
+    }
+}
+
+impl Cursor {
+    /// Returns true if a client with this cursor, or with none, gets one delivery of the message at a position.
+    pub(crate) fn takes(
+        cursor: Option<&mut Cursor>,
+        position: MessagePosition,
+        is_fetched: bool,
+    ) -> bool {
+        let Some(cursor) = cursor else {
+            return !is_fetched;
+        };
+        let is_its_source = if is_fetched {
+            cursor.is_fetched
+        } else {
+            !cursor.is_behind
+        };
+        if is_its_source && cursor.position == Some(position) && cursor.skipped > 0 {
+            cursor.skipped -= 1;
+            return false;
+        }
+        is_its_source && cursor.position <= Some(position)
+    }
+
+    /// Lets the listener take over, if it has delivered nothing that the cursor lacks.
+    fn join(&mut self, listener: Option<MessagePosition>) {
+        let is_known = listener.is_some_and(|it| it != MessagePosition::UNKNOWN);
+        self.is_behind &= !(is_known && listener <= self.position);
+    }
+}

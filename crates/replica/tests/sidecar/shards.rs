@@ -1,0 +1,324 @@
+//! A sidecar before two shards. Its nodes belong to the first, which has the keys `b` and `c`. The second has `a` and `d`.
+
+use shards::{ShardId, Status};
+use sidecar::Socket;
+
+use super::limits::{codes, writer};
+use super::rights::raw;
+use super::scenes::check_in;
+use super::{Bed, Fault};
+use crate::shards::Shards;
+
+/// Publishes its first argument on the channel `n`, through the log of its key.
+const ANNOUNCE: &str = "EVAL return~redis.call('publish','n',ARGV[1]) 1";
+
+fn two_shards() -> Bed {
+    let mut shards = Shards::resting(2, 3);
+    assert_eq!(
+        ["a", "b", "c", "d"].map(|it| shards.owner(it)),
+        [2, 1, 1, 2]
+    );
+    Bed::of(shards)
+}
+
+/// Returns a client that has a branch in the second shard.
+fn far_writer(bed: &mut Bed) -> Socket {
+    let app = bed.connect();
+    assert_eq!(bed.ask(app, "DEL {a}nothing"), "0");
+    app
+}
+
+/// Returns the number of sessions and branches in a shard.
+fn session_count(bed: &mut Bed, shard: usize) -> usize {
+    let leader = bed.cluster.leader(shard);
+    bed.cluster
+        .group(shard)
+        .replica(leader)
+        .group()
+        .store()
+        .session_count()
+}
+
+/// Lets the requests take effect, and strikes before the sidecar has any reply.
+fn lose_replies(bed: &mut Bed, app: Socket, requests: &str, fault: Fault) {
+    bed.send(app, requests);
+    (0..2).for_each(|_| _ = bed.step());
+    bed.cluster.run_ms(100);
+    bed.strike(fault);
+}
+
+#[test]
+fn a_pipeline_over_both_shards() {
+    let scene =
+        "a: INCR a; GET a; INCR b; GET a; INCR a; PUBLISH n m; RPUSH d x y; LPOP d; INCR d; GET b";
+    check_in(&mut two_shards(), scene);
+}
+
+#[test]
+fn operations_whose_keys_are_in_both_shards() {
+    let scene = "a: MSET a 1 b 2; MGET a b; RENAME a c; MULTI; INCR c; INCR d; EXEC
+                 a: EVAL return~redis.call('incr',KEYS[1])+redis.call('incr','b') 1 d";
+    check_in(&mut two_shards(), scene);
+}
+
+#[test]
+fn a_watch_in_another_shard_holds_or_is_overtaken() {
+    let scene = "a: WATCH a
+                 a: MULTI; INCR a; EXEC; WATCH a
+                 p: INCR a
+                 a: MULTI; INCR a; EXEC; GET a";
+    check_in(&mut two_shards(), scene);
+}
+
+#[test]
+fn waits_in_another_shard() {
+    let scene = "a: BLPOP a 0; LLEN a
+                 p: RPUSH a 1 2
+                 a: BLMOVE d b LEFT RIGHT 0
+                 p: RPUSH d 3 4";
+    check_in(&mut two_shards(), scene);
+}
+
+#[test]
+fn a_subscriber_gets_the_messages_of_both_shards() {
+    let scene = format!(
+        "a: SUBSCRIBE n; PSUBSCRIBE n*; SSUBSCRIBE d
+         p: {ANNOUNCE} a 1; {ANNOUNCE} a 2
+         p: PUBLISH n 3
+         p: SPUBLISH d 4
+         p: {ANNOUNCE} a 5"
+    );
+    check_in(&mut two_shards(), &scene);
+}
+
+#[test]
+fn a_subscriber_gets_a_message_that_is_larger_than_an_answer() {
+    let bed = &mut two_shards();
+    let app = bed.connect();
+    bed.ask(app, "SUBSCRIBE n");
+    bed.strike(Fault::Cut);
+    let (client, large) = (bed.cluster.client(2, 1), "x".repeat(1_200_000));
+    for text in ["1", &large, "3"] {
+        bed.cluster.call(2, client, &["PUBLISH", "n", text]);
+    }
+    assert!(bed.take(app, 3) == format!("[message n 1]; [message n {large}]; [message n 3]"));
+}
+
+#[test]
+fn a_read_of_new_entries_keeps_its_place_in_another_shard() {
+    let bed = &mut two_shards();
+    let app = bed.connect();
+    bed.send(app, "XREAD BLOCK 0 STREAMS a $");
+    bed.run_ms(100);
+    bed.strike(Fault::Cut);
+    assert_eq!(bed.cluster.show(2, "XADD a 1-1 f v"), "1-1");
+    assert_eq!(bed.take(app, 1), "[[a [[1-1 [f v]]]]]");
+}
+
+#[test]
+fn a_write_whose_reply_no_branch_has_is_uncertain_and_runs_once() {
+    let bed = &mut two_shards();
+    let app = far_writer(bed);
+    let library =
+        "FUNCTION LOAD #!lua~name=l\\nredis.register_function('f',function()return~1~end)";
+    for (request, check) in [("FLUSHALL", "DBSIZE"), (library, "FCALL f 0")] {
+        let mut bytes = Vec::new();
+        let words = request
+            .split(' ')
+            .map(|it| it.replace('~', " ").replace("\\n", "\n"));
+        resp::encode_request(&mut bytes, &Vec::from_iter(words));
+        bed.send_bytes(app, &bytes);
+        lose_replies(bed, app, "", Fault::Cut);
+        assert_eq!(bed.cluster.show(2, "SET a 1"), "OK");
+        assert_eq!(codes(&bed.take(app, 1)), ["-UNCERTAIN"], "{request}");
+        assert_eq!(bed.ask(app, check), "1", "{request}");
+    }
+}
+
+#[test]
+fn the_first_added_shard_keeps_the_sessions() {
+    let bed = &mut Bed::new();
+    let [app, worker, subscriber] = [(); 3].map(|()| writer(bed));
+    bed.send(worker, "BLPOP d 0");
+    bed.ask(subscriber, "SUBSCRIBE n");
+    bed.cluster.add();
+    for count in 1..=20 {
+        assert_eq!(
+            bed.ask(app, "INCR a; GET a; INCR b"),
+            format!("{count}; {count}; {count}")
+        );
+        bed.run_ms(100);
+    }
+    bed.cluster.rest();
+    bed.settle();
+    lose_replies(
+        bed,
+        app,
+        &format!("INCR a; RPUSH d job; {ANNOUNCE} a news"),
+        Fault::Kill,
+    );
+    assert!(bed.take(app, 3).starts_with("21; 1; "));
+    assert_eq!(bed.take(worker, 1), "[d job]");
+    assert_eq!(bed.take(subscriber, 1), "[message n news]");
+    assert_eq!(bed.counts().sessions_opened, 3);
+}
+
+#[test]
+fn a_pipeline_that_enters_the_log_after_the_first_added_shard_runs_in_its_order() {
+    let bed = &mut Bed::new();
+    let (app, leader) = (writer(bed), bed.world().leader());
+    let group = bed.cluster.start_group();
+    bed.await_choice();
+    bed.world().isolate(leader);
+    bed.send(app, "INCR a; INCR b; MULTI; INCR d; EXEC");
+    (0..2).for_each(|_| _ = bed.step());
+    // The sidecar gets no turn until its node is back.
+    bed.cluster.run_ms(1_500);
+    let other = leader % 3 + 1;
+    let client = bed.cluster.client(1, other);
+    let address = format!("127.0.0.{group}:8001");
+    bed.cluster
+        .call(1, client, &["QUORATE", "SHARD", "ADD", &address]);
+    bed.cluster.run_until("a key has moved", |it| {
+        it.state(group).slots().contains(kv::key_slot(b"a"))
+    });
+    bed.world().heal();
+    bed.cluster.run_ms(300);
+    assert_eq!(bed.take(app, 5), "1; 1; OK; QUEUED; [1]");
+}
+
+#[test]
+fn a_shard_without_a_majority_concerns_only_the_requests_for_it() {
+    let bed = &mut two_shards();
+    let [near, idle, subscriber] = [(); 3].map(|()| far_writer(bed));
+    bed.ask(subscriber, "SUBSCRIBE n");
+    [1, 2]
+        .into_iter()
+        .for_each(|it| bed.cluster.group(2).crash(it));
+    bed.run_ms(6_000);
+    lose_replies(bed, near, "INCR b", Fault::Kill);
+    assert_eq!(bed.take(near, 1), "1");
+    assert!(bed.ask(idle, "INCR b; PUBLISH n 1").starts_with("2; "));
+    assert_eq!(bed.take(subscriber, 1), "[message n 1]");
+    assert_eq!(codes(&bed.ask(idle, "INCR a")), ["-CLUSTERDOWN"]);
+
+    [1, 2]
+        .into_iter()
+        .for_each(|it| bed.cluster.group(2).start(it));
+    assert_eq!(
+        bed.ask(idle, &format!("INCR a; {ANNOUNCE} a 2"))
+            .split(';')
+            .next(),
+        Some("1")
+    );
+    assert_eq!(bed.take(subscriber, 1), "[message n 2]");
+    assert_eq!(bed.counts().clients_given_up, 0);
+}
+
+#[test]
+fn a_request_in_doubt_at_a_shard_without_a_majority_is_uncertain() {
+    let bed = &mut two_shards();
+    let app = far_writer(bed);
+    lose_replies(bed, app, "INCR a", Fault::Cut);
+    [1, 2]
+        .into_iter()
+        .for_each(|it| bed.cluster.group(2).crash(it));
+    assert_eq!(codes(&bed.take(app, 1)), ["-UNCERTAIN"]);
+    [1, 2]
+        .into_iter()
+        .for_each(|it| bed.cluster.group(2).start(it));
+    assert_eq!(bed.direct("GET a"), "1");
+}
+
+#[test]
+fn a_removed_shard_leaves_the_promise_whole() {
+    let bed = &mut two_shards();
+    let [app, subscriber] = [(); 2].map(|()| far_writer(bed));
+    bed.ask(subscriber, "SUBSCRIBE n");
+    bed.direct("QUORATE SHARD REMOVE 2");
+    bed.run_until("it is removed", |it| {
+        it.cluster.state(1).roster().status(ShardId(2)) == Some(Status::Removed)
+    });
+    bed.run_ms(2_000);
+    (1..=3).for_each(|it| bed.cluster.group(2).crash(it));
+    lose_replies(bed, app, "INCR a; PUBLISH n 1", Fault::Kill);
+    assert!(bed.take(app, 2).starts_with("1; "));
+    assert_eq!(bed.take(subscriber, 1), "[message n 1]");
+    bed.run_ms(4_000);
+    assert_eq!(bed.counts().clients_given_up, 0);
+}
+
+#[test]
+fn a_branch_lives_as_long_as_its_session() {
+    let bed = &mut two_shards();
+    let worker = bed.connect();
+    bed.send(worker, "BLPOP a 0");
+    bed.rest_ms(kv::SESSION_LIFE_MS + 10_000);
+    assert_eq!([1, 2].map(|it| session_count(bed, it)), [1, 1]);
+    assert_eq!(bed.cluster.show(2, "RPUSH a job"), "1");
+    lose_replies(bed, worker, "", Fault::Cut);
+    assert_eq!(bed.take(worker, 1), "[a job]");
+    bed.leave(worker);
+    bed.rest_ms(kv::SESSION_LIFE_MS + 1_000);
+    assert_eq!([1, 2].map(|it| session_count(bed, it)), [0, 0]);
+}
+
+/// Returns all that a client gets who asks for a replay of the second shard's messages from a position on.
+fn replay_from(
+    bed: &mut Bed,
+    (client, id): (crate::common::Client, u64),
+    index: u64,
+    offset: u64,
+) -> String {
+    let stream = bed.cluster.state(2).identity();
+    let own = bed.world().replica(client.node).metrics().applied_index + 1;
+    let requests = format!(
+        "@attach {id} 5 0 0 0; @hold; SUBSCRIBE n; @streams 0 0 {stream} {index} {offset} 0; @replay {own} 0 0"
+    );
+    bed.world().receive(client, &super::encode(&requests));
+    bed.run_ms(4_000);
+    raw(bed, client, "")
+}
+
+#[test]
+fn no_replay_of_another_shard_reaches_behind_its_session_or_a_change_of_users() {
+    let bed = &mut two_shards();
+    let open = |bed: &mut Bed| {
+        let client = bed.world().client(1);
+        (
+            client,
+            raw(bed, client, "@link 1; @open 5")[1..]
+                .trim()
+                .parse()
+                .expect("an id"),
+        )
+    };
+    let publish = |bed: &mut Bed, text: &str| {
+        let leader = bed.cluster.leader(2);
+        let index = bed.cluster.group(2).replica(leader).metrics().applied_index + 1;
+        bed.cluster.show(2, &format!("PUBLISH n {text}"));
+        bed.run_ms(1_500);
+        index
+    };
+    let index = publish(bed, "secret");
+    let [early, late, within, ungranted] = [(); 4].map(|()| open(bed));
+    let replayed = replay_from(bed, early, index, 0);
+    assert!(
+        replayed.ends_with("@missed ") && !replayed.contains("secret"),
+        "{replayed}"
+    );
+
+    let index = publish(bed, "news");
+    assert!(replay_from(bed, late, index, 0).contains("news"));
+    let replayed = replay_from(bed, within, index, 1);
+    assert!(
+        !replayed.contains("message") && !replayed.contains("@missed"),
+        "{replayed}"
+    );
+    assert_eq!(bed.direct("ACL SETUSER u on"), "OK");
+    let replayed = replay_from(bed, ungranted, index, 0);
+    assert!(
+        replayed.ends_with("@missed ") && !replayed.contains("news"),
+        "{replayed}"
+    );
+}

@@ -1,0 +1,136 @@
+//! Fetches messages of one shard that the listener has passed, for subscribers that have come from another node.
+
+use crate::roster::{Shard, Status};
+
+use super::listener::{ASK_SOON_US, LOST_US, next_address};
+use super::wire::{Entries, Packet, Position, Received, ReplayFrom};
+
+/// The start of the wanted messages.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted {
+    /// `None` asks for all that are young enough.
+    pub from: Option<Position>,
+    /// No older message is replayed.
+    pub age_us: u64,
+}
+
+/// The end of a fetch.
+#[derive(Debug)]
+pub enum Fetched {
+    /// All messages from the wanted start until the position `to`.
+    Messages { to: Position, messages: Received },
+    /// No node replays the messages before this position.
+    Lost(Position),
+}
+
+/// One fetch. It ends with the first answer that completes a message, or shows that there is none.
+#[derive(Debug)]
+pub(super) struct Fetch {
+    wanted: Wanted,
+    began_us: u64,
+    /// The token of the open question. Only the answers to that count.
+    token: u64,
+    /// The end of the received bytes.
+    received: Option<Position>,
+    messages: Received,
+    address: String,
+    ask_us: u64,
+    /// True if the next question goes to the same node.
+    is_answered: bool,
+    /// The time of the first refusal, and the lowest position from which a node would replay.
+    refusal: Option<(u64, Position)>,
+    /// The time since which the shard is known to have been removed.
+    removed_us: Option<u64>,
+    pub(super) result: Option<Fetched>,
+}
+
+impl Fetch {
+    pub(super) fn new(wanted: Wanted, address: String, now_us: u64) -> Fetch {
+        Fetch {
+            wanted,
+            began_us: now_us,
+            token: 0,
+            received: None,
+            messages: Received::default(),
+            address,
+            ask_us: now_us,
+            is_answered: true,
+            refusal: None,
+            removed_us: None,
+            result: None,
+        }
+    }
+
+    /// Returns the question that is due, with its peer address. `token` must be new.
+    pub(super) fn poll(
+        &mut self,
+        shard: &Shard,
+        token: u64,
+        now_us: u64,
+    ) -> Option<(String, Packet)> {
+        if self.result.is_some() || now_us < self.ask_us {
+            return None;
+        }
+        let is_gone = shard.status == Status::Removed
+            && now_us >= *self.removed_us.get_or_insert(now_us) + LOST_US;
+        let refused = self.refusal.filter(|it| now_us >= it.0 + LOST_US);
+        if is_gone || refused.is_some() {
+            self.result = Some(Fetched::Lost(refused.map_or(Position::END, |it| it.1)));
+            return None;
+        }
+        match std::mem::take(&mut self.is_answered) {
+            true => self.token = token,
+            false => self.address = next_address(&shard.contact, &self.address),
+        }
+        self.ask_us = now_us + ASK_SOON_US;
+        let packet = Packet::Replay {
+            identity: shard.identity,
+            token: self.token,
+            from: match (self.received, self.wanted.from) {
+                (Some(end), _) => ReplayFrom::Rest(end),
+                (None, from) => from.map_or(ReplayFrom::Age, ReplayFrom::Message),
+            },
+            age_us: self.wanted.age_us.saturating_add(now_us - self.began_us),
+        };
+        Some((self.address.clone(), packet))
+    }
+
+    pub(super) fn receive(&mut self, token: u64, entries: Result<Entries, Position>, now_us: u64) {
+        if token != self.token || self.is_answered || self.result.is_some() {
+            return;
+        }
+        let entries = match entries {
+            Ok(entries) => entries,
+            Err(first) => {
+                let (_, lowest) = self.refusal.get_or_insert((now_us, first));
+                return *lowest = first.min(*lowest);
+            }
+        };
+        // A node that is cut off would answer like this at once, and for ever.
+        let is_idle = self.wanted.from == Some(entries.to) && !entries.is_last;
+        if is_idle && now_us < self.began_us + ASK_SOON_US {
+            return;
+        }
+
+        for (position, bytes) in entries.parts {
+            self.messages.push(position, bytes);
+        }
+        let incomplete = self.messages.incomplete();
+        if incomplete.is_some() && incomplete == self.messages.start() {
+            self.received = Some(entries.to);
+            (self.is_answered, self.ask_us, self.refusal, self.removed_us) =
+                (true, now_us, None, None);
+            return;
+        }
+        let end = if entries.is_last {
+            Position::END
+        } else {
+            entries.to
+        };
+        let messages = std::mem::take(&mut self.messages);
+        self.result = Some(Fetched::Messages {
+            to: incomplete.unwrap_or(end),
+            messages,
+        });
+    }
+}
