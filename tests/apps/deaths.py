@@ -1,13 +1,17 @@
-"""Runs writers through the sidecars of two machines, while the node with their connections dies again and again."""
+"""Runs writers through the sidecars of two machines, while the node with their connections dies again and again.
+
+With shards, the second shard's leader suffers each fault too.
+"""
 
 import contextlib
+import itertools
 import signal
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from nodes import Node
 from outages import suffering
-from outcomes import CUT, CUTS, DEATHS, FREEZE, FREEZES, KILLS, POWER_LOSS, POWER_LOSSES, STOPS, Outcome
+from outcomes import CUT, CUTS, DEATHS, FREEZES, KILLS, POWER_LOSS, POWER_LOSSES, STOPS, Outcome
 from restarts import Trial
 from servers import Deployment, await_exit
 from setups import Setup
@@ -20,10 +24,10 @@ QUICK_COUNTS = {KILLS: 2, FREEZES: 1, POWER_LOSSES: 1}
 
 @contextlib.contextmanager
 def dead(phase: str, node: Node, deployment: Deployment) -> Iterator[None]:
-    """With sessions, a frozen node wakes again. Without them, it restarts, as in the runs without sidecars."""
+    """A frozen node wakes again, unlike in the runs without sidecars."""
     assert node.process
-    if phase in (POWER_LOSSES, CUTS) or (phase == FREEZES and not deployment.setup.has_sessions):
-        with suffering({POWER_LOSSES: POWER_LOSS, CUTS: CUT, FREEZES: FREEZE}[phase], node, deployment):
+    if phase in (POWER_LOSSES, CUTS):
+        with suffering({POWER_LOSSES: POWER_LOSS, CUTS: CUT}[phase], node, deployment):
             yield
         return
     if phase == FREEZES:
@@ -48,8 +52,8 @@ def run_deaths(names: Sequence[str], setup: Setup, folder: Path, is_quick: bool)
     counts = QUICK_COUNTS if is_quick else COUNTS
     for phase in (phase for phase in DEATHS if phase in counts):
         trial.begin(phase)
-        for number in range(1, counts[phase] + 1):
-            victim = max(deployment.nodes, key=deployment.count_clients)
+        for number, shard in itertools.product(range(1, counts[phase] + 1), deployment.shards):
+            victim = max(shard, key=deployment.count_clients) if shard is deployment.shards[0] else deployment.leader(shard)
             with dead(phase, victim, deployment):
                 trial.await_rounds(f"number {number} of the {phase}, at {victim}")
             deployment.check()

@@ -17,7 +17,6 @@ CLIENT, PEER, SENTINEL, DIRECT = 6379, 7379, 26379, 9379
 EXIT_CODE_REMOVED = 3
 # The addresses of the sidecars of two application machines.
 SIDECARS = ["127.0.0.1", "127.0.0.2"]
-# The last feature level without sessions.
 # Linux shares the processors among sessions. In one session on a busy machine, a process can starve for longer than a default timeout.
 OWN_SESSION = ["setsid"]
 
@@ -50,7 +49,6 @@ class Files:
         login, balancer = variables["REDIS_URL"].split("@")
         if setup.way == "sidecar":
             urls = (f"{login.replace('rediss:', 'redis:')}@{address}" for address in addresses)
-            variables |= {"SESSIONS": "yes"} if setup.has_sessions else {}
             return variables | dict(zip(("REDIS_URL", "OTHER_REDIS_URL"), urls, strict=True)) | {"ADDRESSES": addresses[0]}
         if addresses:
             variables |= {"REDIS_SENTINELS": ",".join(addresses)} if setup.way == "sentinel" else {"REDIS_URL": f"{login}@{addresses[0]}"}
@@ -186,6 +184,13 @@ class Deployment:
     def count_clients(self, node: Node) -> int:
         with contextlib.closing(self.files.connect(node.host, CLIENT)) as connection:
             return int(connection.info("clients")["connected_clients"])
+
+    def leader(self, shard: Sequence[Node]) -> Node:
+        def leads(node: Node) -> bool:
+            with contextlib.closing(self.files.connect(node.host, CLIENT)) as connection:
+                return connection.info("raft")["raft_role"] == "leader"
+
+        return wait_until(f"a leader among {shard}", lambda: list(filter(leads, shard)))[0]
 
     def balanced_node(self) -> Node:
         """Returns the node to which the balancer sends connections. Fails if it spreads them."""

@@ -34,10 +34,6 @@ class Setup:
     def route(self) -> str:
         return ROUTES[self.way]
 
-    @property
-    def has_sessions(self) -> bool:
-        return self.way == "sidecar" and not self.options
-
     def has_part(self, part: str) -> bool:
         return (self.way == "sidecar") == (part == "deaths")
 

@@ -50,14 +50,14 @@ class Judge(unittest.TestCase):
         pairs = (("celery", "balancer"), ("ioredis", "cluster"), ("ioredis", "balancer"))
         self.assertEqual([problem(*pair, "doubled 22 job") for pair in pairs], [None, None, "kill -9: job"])
 
-    def test_a_sidecar_must_hide_every_fault_and_with_shards_must_double_no_write(self) -> None:
+    def test_a_sidecar_must_hide_every_fault_also_with_shards(self) -> None:
         def fails(writer: str, setup: str, kind: str) -> bool:
             phases = count(parse(f"{kind} 11 text\n"), {START: 0, KILLS: 10})
             return bool(Outcome(phases, None).problem(WRITERS[writer].tolerated(Setup.parse(setup))))
 
         kinds = ("error", "failed", "doubled", "wrong")
-        self.assertTrue(all(fails(writer, "sidecar", kind) for writer in WRITERS for kind in kinds))
-        self.assertEqual([fails("redis-py", "sidecar+shards", kind) for kind in kinds], [False, False, True, True])
+        for setup in ("sidecar", "sidecar+shards"):
+            self.assertTrue(all(fails(writer, setup, kind) for writer in WRITERS for kind in kinds), setup)
 
     def test_only_the_wait_of_glide_may_time_out_at_a_sidecar(self) -> None:
         def fails(writer: str, probe: str) -> bool:

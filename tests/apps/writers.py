@@ -45,14 +45,14 @@ class Writer:
 
     def tolerated(self, setup: Setup) -> Faults:
         """Returns the faults that are only counted. A follower's own node never stops, and a session hides every fault."""
-        if setup.way == "follower" or setup.has_sessions:
+        if setup.way in ("follower", "sidecar"):
             return {(phase, text) for phase in DEATHS for text in self.early_timeouts}
         kinds = ["error", "failed", *(["doubled"] if self.is_queue or not self.is_recommended(setup) else [])]
-        faults = {(phase, kind) for phase in (RESTART, REMOVAL, KILL, *MACHINE_FAULTS, RETURN, *DEATHS) for kind in kinds}
+        faults = {(phase, kind) for phase in (RESTART, REMOVAL, KILL, *MACHINE_FAULTS, RETURN) for kind in kinds}
         if self.checks_connections and self.is_recommended(setup) and "redis" not in setup.options:
             faults -= {(RESTART, "error"), (REMOVAL, "error")}
         # Redis has no drain, so its restart is a crash for its clients.
-        crashes = [RESTART] if "redis" in setup.options else [KILL, *MACHINE_FAULTS, *DEATHS]
+        crashes = [RESTART] if "redis" in setup.options else [KILL, *MACHINE_FAULTS]
         return faults | {(crash, "wrong") for crash in crashes if self.loses_in_crash}
 
 
@@ -78,9 +78,9 @@ WRITERS = {
     "predis": Writer("php", BALANCER, ("direct",)),
     "redis-rb": Writer("ruby", BOTH, NO_CLUSTER),
     # These run only through sidecars.
-    "channels": Writer("python", (), (), is_queue=True, loses_in_crash=True, recovers=()),
-    "bullmq": Writer("node", (), (), is_queue=True, recovers=()),
-    "sidekiq": Writer("ruby", (), (), is_queue=True, loses_in_crash=True, recovers=()),
+    "channels": Writer("python", (), (), recovers=()),
+    "bullmq": Writer("node", (), (), recovers=()),
+    "sidekiq": Writer("ruby", (), (), recovers=()),
 }
 QUICK_WRITERS = ["jedis", "go-redis"]
 # The faults of a machine run beside the restarts in a quick run, so their writer must need little processor time.

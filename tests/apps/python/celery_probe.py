@@ -30,9 +30,6 @@ app.conf.broker_transport_options |= {"visibility_timeout": 10, "unacked_restore
 
 if env["ROUTE"] == "sidecar":
     app = Celery(broker=env["REDIS_URL"])
-    if "SESSIONS" not in env:
-        # The worker would exit at its first UNCERTAIN.
-        app.conf.broker_channel_error_retry = True
 
 
 def perform(number: int) -> None:
