@@ -34,7 +34,7 @@ class Node(nodes.Node):
 class Deployment:
     """One or two shards of three nodes, which the clients use. With shards, a further shard of one node, the guest, comes and goes.
 
-    With sidecars, the clients use those. One follows the leader, and each of the two others prefers the zone of one node.
+    With sidecars, the clients use those. One follows the first shard's leader, and each of the two others prefers the zone of one node.
     """
 
     def __init__(self, bed: Bed, folder: Path, has_leases: bool, has_shards: bool, has_sidecars: bool) -> None:
@@ -62,7 +62,7 @@ class Deployment:
 
     def start_sidecar(self, zone: int | None) -> nodes.Node:
         name, port = f"sidecar-{zone or 'leader'}", self.bed.free_port()
-        flags = ["--cluster", ",".join(f"127.0.0.1:{node.port}" for node in self.members), "--bind", f"127.0.0.1:{port}"]
+        flags = ["--cluster", ",".join(f"127.0.0.1:{node.port}" for node in self.shards[0]), "--bind", f"127.0.0.1:{port}"]
         command: list[object] = ["setsid", os.environ["QUORATE"], "sidecar", *flags, *([f"--zone=zone-{zone}"] if zone else [])]
         sidecar = nodes.Node(name, command, self.folder / f"{name}.log", port)
         sidecar.start()
