@@ -1,12 +1,14 @@
-"""Measures `quorate sidecar` beside HAProxy, and the cost of its sessions for the nodes. It writes no page, and takes about three minutes.
+"""Measures `quorate sidecar` beside HAProxy, and the cost of its sessions for the nodes. It writes no page, and takes about six minutes.
 
 The parts are:
 
-  proxies   The same requests pass HAProxy, a sidecar, and no proxy.
-  publish   Clients publish at the leader of a cluster with a session, which keeps a backlog of messages, and of one without.
-  resume    The leader is killed while 10,000 connections each have a write in flight. The sidecar speaks TLS to the nodes.
+  proxies         The same requests pass HAProxy, a sidecar, and no proxy.
+  publish         Clients publish at the leader of a cluster with a session, which keeps a backlog of messages, and of one without.
+  resume          The leader is killed while 10,000 connections each have a write in flight. The sidecar speaks TLS to the nodes.
+  shards          Writes pass a sidecar before two shards. With --against, they also pass the sidecar and the nodes of another build.
+  resume-shards   As `resume`, after each connection has written to each of eight shards. Seven of these have only one node.
 
-Each cluster has three nodes. The paths take turns in a shuffled order, and a ratio is the median of the rounds' own ratios.
+Each other cluster or shard has three nodes. The paths take turns in a shuffled order, and a ratio is the median of the rounds' own ratios.
 QUORATE names a program that is built already. Needs haproxy.
 """
 
@@ -27,18 +29,20 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.pairs import shuffled_rounds
-from comparison import machine, report, steal
+from comparison import machine, report, sides, steal
 from comparison.ratios import figure, rate, with_range, with_spread
+from comparison.sharded import is_resting
 from comparison.systems import Quorate
 from comparison.threads import make_certificates
 from nodes import Connection, Failure, Process, Refusal, encoded, serve_command, wait_until
 
-PARTS = ("proxies", "publish", "resume")
+PARTS = ("proxies", "publish", "resume", "shards", "resume-shards")
 KEYS = 10_000
 # The load generator times a turn in whole milliseconds.
 REQUESTS_MIN = 50
 # The connections that open at the same time, and the files that a process needs besides its connections.
 OPENING_COUNT, SPARE_FILES = 250, 500
+RESUMED_SHARDS = 8
 
 
 class Work(NamedTuple):
@@ -67,16 +71,42 @@ Results = dict[str, dict[str, list[Turn]]]
 
 
 class Cluster:
-    """Three nodes. With `certificates`, they and their proxies speak TLS."""
+    """The nodes of one shard, and further shards of the sizes in `others`. With `certificates`, they and their proxies speak TLS."""
 
-    def __init__(self, stack: contextlib.ExitStack, parent: str, certificates: Path | None, *flags: object) -> None:
-        self.stack, self.folder = stack, Path(tempfile.mkdtemp(dir=parent))
+    def __init__(self, stack: contextlib.ExitStack, parent: str, certificates: Path | None, *flags: object, program: str | None = None,
+                 size: int = 3, others: Sequence[int] = ()) -> None:
+        self.stack, self.folder, self.program = stack, Path(tempfile.mkdtemp(dir=parent)), program or Quorate.program
         self.authority = certificates / "ca.crt" if certificates else None
-        self.ports, peer_ports = machine.free_ports(3), machine.free_ports(3)
-        flags = (*flags, "--redis-mode", "plain", *(["--certs-dir", certificates] if certificates else []))
-        self.nodes = {port: self.spawn(*serve_command(Quorate.program, node, port, peer_ports, self.folder / f"node-{node}", *flags))
-                      for node, port in enumerate(self.ports, 1)}
+        self.ports, self.peer_ports = machine.free_ports(size), machine.free_ports(size)
+        self.direct_ports = machine.free_ports(size) if others or "--shard-of" in flags else []
+        self.nodes, self.shards = dict[int, Process](), [self]
+        for node, port in enumerate(self.ports, 1):
+            command = serve_command(self.program, node, port, self.peer_ports, self.folder / f"node-{node}", *flags)
+            command += ["--redis-mode", "plain", "--peer-bind", f"127.0.0.1:{self.peer_ports[node - 1]}"]
+            command += ["--direct-bind", f"127.0.0.1:{self.direct_ports[node - 1]}"] if self.direct_ports else []
+            self.nodes[port] = self.spawn(*command, *(["--certs-dir", certificates] if certificates else []))
         self.leader = self.settle()
+        for count in others:
+            joining = ("--shard-of", f"127.0.0.1:{self.peer_ports[0]}")
+            self.shards.append(Cluster(stack, parent, certificates, *flags, *joining, program=program, size=count))
+        if others:
+            self.enrol()
+
+    def enrol(self) -> None:
+        """Adds the further shards, and waits until no slot has to move."""
+        with contextlib.closing(Connection(self.leader, authority=self.authority)) as connection:
+            for shard in self.shards[1:]:
+                connection.call("QUORATE", "SHARD", "ADD", f"127.0.0.1:{shard.peer_ports[0]}")
+            wait_until("the moves to end", lambda: is_resting(connection.info("status"), len(self.shards)))
+
+    def own_key(self) -> str:
+        """Returns a key of this shard. The direct port refuses those of other shards."""
+        with contextlib.closing(Connection(self.direct_ports[self.ports.index(self.settle())], authority=self.authority)) as connection:
+            for key in map(str, range(1000)):
+                with contextlib.suppress(Refusal):
+                    connection.call("EXISTS", key)
+                    return key
+        raise Failure("a shard has hardly any slots")
 
     def spawn(self, *command: object) -> Process:
         process = Process(command, Path(tempfile.mkstemp(".log", dir=self.folder)[1]))
@@ -102,7 +132,7 @@ class Cluster:
         return wait_until("the nodes to settle", leader)
 
     def cpu_seconds(self) -> float:
-        return float(sum(machine.cpu_seconds(node.pid) for node in self.nodes.values()))
+        return float(sum(machine.cpu_seconds(node.pid) for shard in self.shards for node in shard.nodes.values()))
 
     def direct(self) -> Route:
         return Route(self, self.leader, None)
@@ -111,7 +141,7 @@ class Cluster:
         (port,) = machine.free_ports(1)
         flags = ["--cluster", ",".join(f"127.0.0.1:{it}" for it in self.ports), "--bind", f"127.0.0.1:{port}"]
         flags += ["--tls", "--cacert", str(self.authority)] if self.authority else []
-        return Route(self, port, self.spawn(Quorate.program, "sidecar", *flags)).awaited()
+        return Route(self, port, self.spawn(self.program, "sidecar", *flags)).awaited()
 
     def haproxy(self) -> Route:
         """HAProxy has one thread, like the sidecar, and sends all connections to the leader."""
@@ -162,7 +192,7 @@ class Route:
         if done.returncode != 0:
             raise Failure(f"valkey-benchmark failed at {work.title}: {' '.join(done.stderr.split())}")
         proxy_us, nodes_us = ((new - old) * 1e6 / count for new, old in zip(self.cpu_seconds(), before, strict=True))
-        if self.cluster.settle() != self.cluster.leader:
+        if [shard for shard in self.cluster.shards if shard.settle() != shard.leader]:
             machine.say(f"{work.title}: the leader has changed, so this turn may have gone through a follower")
         (row,) = csv.DictReader(done.stdout.splitlines())
         return Turn(float(row["rps"]), float(row["p50_latency_ms"]) * 1000, proxy_us, nodes_us)
@@ -171,9 +201,10 @@ class Route:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, metavar="PART", help="measure only these parts")
-    parser.add_argument("--rounds", type=int, default=5, help="turns of each path; `resume` has at most three (default: 5)")
+    parser.add_argument("--rounds", type=int, default=5, help="turns of each path; the resumptions have at most three (default: 5)")
     parser.add_argument("--seconds", type=float, default=0.8, help="the length of a turn (default: 0.8)")
-    parser.add_argument("--connections", type=int, default=10_000, help="the connections of `resume` (default: 10000)")
+    parser.add_argument("--connections", type=int, default=10_000, help="the connections that resume (default: 10000)")
+    parser.add_argument("--against", type=sides.program, metavar="PROGRAM", help="another build of Quorate, for the part `shards`")
     parser.add_argument("--tls", action="store_true", help="let both proxies speak TLS to the nodes in all parts")
     parser.add_argument("--smoke", action="store_true", help="test this script with one short round")
     parser.add_argument("--dir", help="a directory on a disk, for the data")
@@ -232,10 +263,23 @@ def publish(plain: Cluster, with_sessions: Cluster, options: argparse.Namespace)
             *table("messages a second", results, "throughput", list(routes))]
 
 
-def increment(connections: Mapping[int, Connection], expected: int, meanwhile: Callable[[], object] = lambda: None) -> None:
-    """Sends one INCR on each connection, and checks all replies."""
+def shards(clusters: Mapping[str, Cluster], options: argparse.Namespace) -> list[str]:
+    """The sidecar's node relays half of the writes of random keys, and all writes of a key in the second shard."""
+    keys = {cluster.shards[1].own_key() for cluster in clusters.values()}
+    if len(keys) > 1:
+        raise Failure("the two builds give their second shards different slots, so they would relay different writes")
+    spread = [work for work in WORKS if work.command == INCR]
+    relayed = [work._replace(title=f"{work.title}, all relayed", command=f"INCR {key}") for key in keys for work in spread]
+    results = measure({name: cluster.sidecar() for name, cluster in clusters.items()}, [*relayed, *spread], options)
+    return [*table("two shards: the nodes' processor µs", results, "nodes_us", list(clusters)),
+            *table("two shards: requests a second", results, "throughput", list(clusters))]
+
+
+def increment(connections: Mapping[int, Connection], prefixes: Sequence[str], expected: int,
+              meanwhile: Callable[[], object] = lambda: None) -> None:
+    """Sends one INCR on each connection, and checks all replies. The connections take the prefixes of their keys in turn."""
     for number, connection in connections.items():
-        connection.socket.sendall(encoded("INCR", f"counter:{number}"))
+        connection.socket.sendall(encoded("INCR", f"{prefixes[number % len(prefixes)]}:{number}"))
     meanwhile()
     for number, connection in connections.items():
         if (reply := connection.read()) != expected:
@@ -250,12 +294,14 @@ def resume(cluster: Cluster, options: argparse.Namespace) -> list[str]:
     sidecars = [cluster.sidecar() for _ in range(0, options.connections, share)]
     first = sidecars[0].proxy
     assert first
-    idle_memory = memory(first)
+    idle_memory, has_shards = memory(first), len(cluster.shards) > 1
+    prefixes = [f"{{{shard.own_key()}}}" for shard in cluster.shards] if has_shards else ["counter"]
     connections: dict[int, Connection] = {}
     for start in range(0, options.connections, OPENING_COUNT):
         numbers = range(start, min(start + OPENING_COUNT, options.connections))
         opened = {number: Connection(sidecars[number // share].port, "the sidecar") for number in numbers}
-        increment(opened, 1)
+        for prefix in prefixes:
+            increment(opened, [prefix], 1)
         connections |= opened
     busy_memory, seconds = memory(first), []
     for trial in range(min(options.rounds, 3)):
@@ -263,13 +309,14 @@ def resume(cluster: Cluster, options: argparse.Namespace) -> list[str]:
         port = cluster.settle()
         leader, began = cluster.nodes[port], time.monotonic()
         leader.send_signal(signal.SIGSTOP)
-        increment(connections, trial + 2, meanwhile=leader.kill)
+        increment(connections, prefixes, trial + 2, meanwhile=leader.kill)
         seconds.append(time.monotonic() - began)
         assert isinstance(leader.args, list)
         cluster.nodes[port] = cluster.spawn(*leader.args)
     count = min(share, options.connections)
     rest = f" Its limit of {files_max:,} files left the others to further sidecars." if sidecars[1:] else ""
-    return ["", f"{options.connections:,} connections had their replies {with_range(seconds)} s after the leader's death.",
+    where = f" on {len(cluster.shards)} shards" if has_shards else ""
+    return ["", f"{options.connections:,} connections{where} had their replies {with_range(seconds)} s after the leader's death.",
             f"The sidecar had {idle_memory} without clients, and {busy_memory} with {count:,}.{rest}"]
 
 
@@ -295,9 +342,15 @@ def main() -> None:
             if "publish" in options.only:
                 print(*publish(plain, with_sessions, options), sep="\n", flush=True)
         with contextlib.ExitStack() as stack:
-            if "resume" in options.only:
-                cluster = Cluster(stack, folder, certificates, "--max-clients", options.connections + 100)
-                print(*resume(cluster, options), sep="\n")
+            if "shards" in options.only:
+                start = functools.partial(Cluster, stack, folder, certificates if options.tls else None, others=[3])
+                clusters = {"Quorate": start()} | ({"other build": start(program=options.against)} if options.against else {})
+                print(*shards(clusters, options), sep="\n", flush=True)
+        for part, others in {"resume": [], "resume-shards": [1] * (RESUMED_SHARDS - 1)}.items():
+            with contextlib.ExitStack() as stack:
+                if part in options.only:
+                    cluster = Cluster(stack, folder, certificates, "--max-clients", options.connections + 100, others=others)
+                    print(*resume(cluster, options), sep="\n", flush=True)
         print(report.disturbance({"turns": tally}).strip())
     finally:
         shutil.rmtree(folder, ignore_errors=True)

@@ -44,12 +44,12 @@ def enrol(shards: list[Shard]) -> None:
 
 
 def wait_until_resting(shards: list[Shard]) -> None:
-    def is_resting() -> bool:
-        status = info(shards[0].ports[0], "status")
-        has_slots = all("slots=," not in status.get(f"shard_{number}", "slots=,") for number in range(1, len(shards) + 1))
-        return len(shards) == 1 or (has_slots and status.get("shards_resting") == "1")
+    wait_until("the moves to end", lambda: is_resting(info(shards[0].ports[0], "status"), len(shards)), seconds=300)
 
-    wait_until("the moves to end", is_resting, seconds=300)
+
+def is_resting(status: dict[str, str], shard_count: int) -> bool:
+    has_slots = all("slots=," not in status.get(f"shard_{number}", "slots=,") for number in range(1, shard_count + 1))
+    return shard_count == 1 or (has_slots and status.get("shards_resting") == "1")
 
 
 class Cluster:
