@@ -652,7 +652,7 @@ impl Unapplied {
     fn withdraw_pops(&mut self, is_gone: impl Fn(ClientId) -> bool) {
         let writers = self.plan.iter().flat_map(Plan::writers);
         let is_abandoned = Vec::from_iter(writers.map(|it| it != NOBODY && is_gone(it)));
-        if let Some(payload) = without_abandoned_pops(self.payload.bytes(), &is_abandoned) {
+        if let Some(payload) = without_abandoned_pops(self.payload.bytes(), &is_abandoned, false) {
             self.reduced = Some(payload);
         }
     }

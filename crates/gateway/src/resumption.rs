@@ -227,6 +227,8 @@ pub enum Notice {
     Killed,
     /// The first unanswered request has missed its deadline. The node drops it and all others until `@again`.
     Late,
+    /// A relayed write has missed its deadline, and the connection closes. Later requests may have run.
+    Overdue,
 }
 
 impl Notice {
@@ -259,6 +261,7 @@ impl Notice {
             Notice::Lost => "@lost".to_owned(),
             Notice::Killed => "@killed".to_owned(),
             Notice::Late => "@late".to_owned(),
+            Notice::Overdue => "@overdue".to_owned(),
         };
         out.extend_from_slice(line.as_bytes());
         out.extend_from_slice(b"\r\n");
@@ -295,6 +298,7 @@ impl Notice {
             "@lost" => Notice::Lost,
             "@killed" => Notice::Killed,
             "@late" => Notice::Late,
+            "@overdue" => Notice::Overdue,
             _ => return None,
         })
     }

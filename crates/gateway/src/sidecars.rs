@@ -35,8 +35,8 @@ const RENEWED_PER_NOTE: usize = 1_024;
 pub(crate) struct Sidecars {
     pub(crate) kept: KeptReplies,
     pub(crate) recorder: Recorder,
-    /// True if another shard was below [`levels::BRANCHES`] when it was last heard.
-    has_old_shard: bool,
+    /// True if another shard was below [`levels::BRANCHES`] when it was last heard. `None` until that is known.
+    has_old_shard: Option<bool>,
     /// The branches that the relay must renew.
     pub(crate) renewals: Vec<Branch>,
     /// The index and the time of the log's last entry at this node's start.
@@ -48,7 +48,7 @@ impl Sidecars {
         Sidecars {
             kept: KeptReplies::default(),
             recorder: Recorder::default(),
-            has_old_shard: false,
+            has_old_shard: None,
             renewals: Vec::new(),
             start: (
                 group.raft().status().last.index,
@@ -60,7 +60,7 @@ impl Sidecars {
     /// Learns the levels of the other shards.
     pub(crate) fn follow_overview(&mut self, overview: &Overview) {
         let is_old = |it: &shards::ShardView| it.is_heard() && it.level < levels::BRANCHES;
-        self.has_old_shard = overview.shards.iter().any(is_old);
+        self.has_old_shard = Some(overview.shards.iter().any(is_old));
     }
 
     /// Returns the reason why this node offers no sessions.
@@ -69,10 +69,18 @@ impl Sidecars {
         let store = group.store();
         match store.shards().standing() {
             _ if !store.shards().is_sharded() => None,
-            _ if !store.has_branches() || self.has_old_shard => Some(Obstacle::Shards),
+            _ if !store.has_branches() || self.has_old_shard == Some(true) => {
+                Some(Obstacle::Shards)
+            }
             Standing::Open => None,
             _ => Some(Obstacle::NotOpen),
         }
+    }
+
+    /// Returns true if the other shards should send the positions of their messages. Release 0.8.0 ignores that question.
+    pub(crate) fn wants_positions(&self, group: &Group) -> bool {
+        self.obstacle(group).is_none()
+            && (self.has_old_shard.is_some() || group.store().session_count() > 0)
     }
 
     /// Follows each renewal of a session, because a listed branch that has expired fails a resumption.

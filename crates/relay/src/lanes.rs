@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use group::entry::command::push_command;
-use group::entry::relayed::{RELAY_BIT, Style};
+use group::entry::relayed::RELAY_BIT;
 use kv::{SHARD_LOAN, SessionNote, Store, WAIT_NOTE, WaitId, WaitNote};
 use shards::{ShardId, Status};
 
 use crate::channel::Place;
 use crate::gateways::Gateways;
-use crate::lane::{Lane, Outcomes, Ticket};
+use crate::lane::{Demands, Lane, Outcomes, Ticket};
 use crate::wire::Offer;
 
 /// The most branches that one note renews. It is half of the lowest `max-entry-size`.
@@ -72,7 +72,7 @@ impl<K: Copy + Ord> Lanes<K> {
         now_us: u64,
     ) {
         let lane = self.open.get_mut(&shard).expect("the lane is open");
-        let records = lane.add(ticket, (Style::default(), false), entry.len() + 32, now_us);
+        let records = lane.add(ticket, Demands::default(), entry.len() + 32, now_us);
         push_command(records, SHARD_LOAN.id, 0, [&[][..], entry].into_iter());
     }
 
@@ -88,12 +88,7 @@ impl<K: Copy + Ord> Lanes<K> {
             self.open.get_mut(&shard).expect("the lane is open"),
             note.to_args(),
         );
-        let records = lane.add(
-            ticket,
-            (Style::default(), false),
-            args[1].len() + 32,
-            now_us,
-        );
+        let records = lane.add(ticket, Demands::default(), args[1].len() + 32, now_us);
         push_command(records, WAIT_NOTE, 0, args.iter().map(Vec::as_slice));
     }
 

@@ -75,6 +75,8 @@ pub enum News {
     Ids(Vec<Vec<u8>>),
     /// The answer of one branch to its fence.
     Outcomes(Outcomes),
+    /// A write has missed its deadline, so the connection must close at once.
+    Overdue,
 }
 
 /// A relay's figures for monitoring.
@@ -150,6 +152,7 @@ impl<K: Copy + Ord> Relay<K> {
                 scripts: Scripts::default(),
                 lanes: Lanes::new(node, incarnation),
                 closed: ClosedBranches::default(),
+                adopters: BTreeMap::new(),
                 news: Vec::new(),
                 redirect_count: 0,
                 crossing_count: 0,
@@ -466,6 +469,7 @@ impl<K: Copy + Ord> Relay<K> {
         if let Some(mut client) = self.clients.remove(key) {
             self.busy_count -= usize::from(!client.is_idle());
             client.close_all(&mut self.shared);
+            client.give_up_session(&mut self.shared);
             self.listeners.remove(&key);
             (self.shared.lanes.open.values_mut()).for_each(|lane| lane.leave(key));
         }

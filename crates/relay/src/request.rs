@@ -49,6 +49,8 @@ pub struct Numbering {
     pub acknowledged: u64,
     /// False if this node will add to the shard's reply.
     pub is_kept: bool,
+    /// The time after which its sidecar may have given it up. A write must enter the log before that.
+    pub limit_us: u64,
 }
 
 /// The place of a request among the others of its client.

@@ -65,6 +65,8 @@ pub(crate) struct Connection {
     troubled_us: Option<u64>,
     /// The latest deadline that any link has given its node.
     valid_us: u64,
+    /// The time to start that requests get after one has missed its deadline, until the next reply.
+    patience_us: u64,
     /// The errors of a closing client. They wait for `valid_us`, until which a node may still run a request.
     last_errors: Vec<u8>,
     /// The run of the node that has turned the last link away, and the time of that.
@@ -116,6 +118,7 @@ impl Connection {
             is_waiting: false,
             troubled_us: None,
             valid_us: 0,
+            patience_us: 0,
             last_errors: Vec::new(),
             refused: None,
             stream_ids: None,
@@ -246,7 +249,7 @@ impl Connection {
         }
         if let Some(link) = self.link.as_mut().filter(|it| it.sent.count > 0) {
             link.sent.remove(&request);
-            link.patience_us = 0;
+            self.patience_us = 0;
         }
         self.input.consume(request.length);
         self.parsed_bytes -= request.length;

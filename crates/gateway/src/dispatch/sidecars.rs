@@ -2,7 +2,7 @@
 
 use group::entry::batch::{HEADER_LENGTH, Numbered};
 use group::entry::command::{Reader, encoded_length, push_command};
-use kv::{CommandSpec, RequestId, SessionNote, Store, WAIT_NOTE};
+use kv::{CommandSpec, RequestId, SessionNote, ShardRule, Store, WAIT_NOTE};
 use relay::Fate;
 use resp::{Encoder, Protocol};
 
@@ -392,7 +392,10 @@ impl Node<'_> {
             self.gateway.connections.find(client)?.multi(),
         );
         let is_queued = multi.is_some() && !leaves_queue(spec, kind);
-        if is_queued || !matches!(kind, Kind::Read | Kind::Write | Kind::Exec) {
+        // The relay does not number the loading of a script, which changes nothing the second time.
+        let is_unnumbered =
+            spec.shard_rule == ShardRule::LoadScript && self.group.store().has_branches();
+        if is_queued || is_unnumbered || !matches!(kind, Kind::Read | Kind::Write | Kind::Exec) {
             return None;
         }
         let is_exec = matches!(kind, Kind::Exec);

@@ -15,10 +15,10 @@ use crate::watch::pubsub::PubSub;
 const STREAMS: [bool; 2] = [false, true];
 
 impl Sharded {
-    /// Delivers the messages of other shards, and sends this shard's. Their positions need `has_sessions`.
+    /// Delivers the messages of other shards, and sends this shard's.
     pub(crate) fn run_broadcast(
         &mut self,
-        (group, has_sessions): (&Group, bool),
+        (group, wants_positions): (&Group, bool),
         (watchers, connections): (&mut Watchers, &mut Connections),
         now_us: u64,
     ) {
@@ -34,7 +34,7 @@ impl Sharded {
                 |message: FarMessage<'_>| pubsub.pass_on(connections, sharded, message, false);
             if !has_listeners {
                 broadcast.stop_listening();
-            } else if !broadcast.listen((state, has_sessions), now_us, deliver) {
+            } else if !broadcast.listen((state, wants_positions), now_us, deliver) {
                 pubsub.disconnect_listeners(connections, sharded);
             }
         }
@@ -61,12 +61,12 @@ impl Sharded {
                         .map(move |(identity, it)| (Stream { sharded, identity }, it))
                 });
         pubsub.far.set_positions(positions);
-        let behind = pubsub.far.behind();
+        let behind = pubsub.far.join_cursors();
         for sharded in STREAMS {
             (self.broadcast(sharded))
-                .retain_fetches(|identity| behind.contains(&Stream { sharded, identity }));
+                .retain_fetches(|identity| behind.contains(&(Stream { sharded, identity }, true)));
         }
-        for stream in behind {
+        for (stream, _) in behind {
             let (Stream { sharded, identity }, far) = (stream, &mut pubsub.far);
             match (self.broadcast(sharded)).fetch(
                 state,
@@ -90,11 +90,18 @@ impl Sharded {
                     });
                     pubsub.far.end_fetch(stream, to);
                 }
-                Some(Fetched::Lost(before)) => far.lose(stream, before, connections),
+                Some(Fetched::Lost(refusal)) => far.lose(stream, refusal, connections),
                 None => {}
             }
         }
         pubsub.far.tell(connections, now_us);
+    }
+
+    /// Notes that a subscriber has come from another node.
+    pub(crate) fn note_resumed_subscriber(&mut self) {
+        for sharded in STREAMS {
+            self.broadcast(sharded).has_resumed = true;
+        }
     }
 
     /// Keeps the messages up to an entry that has changed the users from being replayed.

@@ -85,9 +85,9 @@ impl Node<'_> {
         if self.group.store().shards().is_sharded() {
             let gateway = &mut *self.gateway;
             let clients = (&mut gateway.watchers, &mut gateway.connections);
-            let has_sessions = gateway.sidecars.obstacle(self.group).is_none();
+            let wants_positions = gateway.sidecars.wants_positions(self.group);
             (gateway.sharded).run_broadcast(
-                (self.group, has_sessions),
+                (self.group, wants_positions),
                 clients,
                 gateway.now.mono_us,
             );

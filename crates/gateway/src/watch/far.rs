@@ -4,9 +4,9 @@
 //! brings those to the next node. There the client has a *cursor* in each stream, until it is in step with the node's
 //! listener. A cursor that is behind gets fetched messages instead of the listener's. One that is ahead skips those.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use shards::{FarMessage, MessagePosition, Wanted};
+use shards::{FarMessage, MessagePosition, ReplayRefusal, Wanted};
 
 use crate::client::ClientId;
 use crate::connection::{Connection, Connections};
@@ -32,8 +32,12 @@ pub(crate) struct FarStreams {
     told: Vec<(Stream, MessagePosition)>,
     told_us: u64,
     untold_bytes: usize,
+    /// True if only the subscribers of a new stream were told.
+    is_partly_told: bool,
     /// Invariant: no inner map is empty.
     cursors: BTreeMap<Stream, Cursors>,
+    /// The streams in which a cursor may be behind.
+    behind: BTreeSet<Stream>,
 }
 
 pub(crate) type Cursors = BTreeMap<ClientId, Cursor>;
@@ -46,9 +50,18 @@ pub(crate) struct Cursor {
     skipped: u64,
     /// The time of the oldest message that it may get. It can precede the start of this node's clock.
     since_us: i128,
-    is_behind: bool,
-    /// True if the open fetch covers it.
-    is_fetched: bool,
+    stage: Stage,
+}
+
+/// The cursors that are behind share their fetches in *rounds*. A later one waits until all of a round have joined the
+/// listener, so that it cannot keep them waiting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Waiting,
+    InRound,
+    /// The open fetch covers it.
+    Fetched,
+    Joined,
 }
 
 impl Stream {
@@ -89,44 +102,65 @@ impl FarStreams {
             index: it.position.index,
             offset: it.position.ordinal,
         });
-        let mut cursor = Cursor {
+        let cursor = Cursor {
             position,
             skipped: from.map_or(0, |it| it.skipped),
             since_us: i128::from(now_us) - i128::from(age_us),
-            is_behind: true,
-            is_fetched: false,
+            stage: Stage::Waiting,
         };
-        cursor.join(self.position(stream));
+        self.behind.insert(stream);
         self.cursors
             .entry(stream)
             .or_default()
             .insert(client, cursor);
     }
 
-    /// Returns the streams in which a cursor is behind.
-    pub(crate) fn behind(&self) -> Vec<Stream> {
-        let behind = self
-            .cursors
-            .iter()
-            .filter(|it| it.1.values().any(|it| it.is_behind));
-        behind.map(|it| *it.0).collect()
+    /// Lets the listeners take over the cursors that lack nothing. Returns the streams in which a cursor is still behind,
+    /// each with true if one waits for the open fetch.
+    pub(crate) fn join_cursors(&mut self) -> Vec<(Stream, bool)> {
+        let mut behind = Vec::new();
+        for stream in std::mem::take(&mut self.behind) {
+            let (listener, mut is_behind, mut is_awaited) = (self.position(stream), false, false);
+            for cursor in self
+                .cursors
+                .get_mut(&stream)
+                .into_iter()
+                .flat_map(|it| it.values_mut())
+            {
+                if listener.is_some_and(|it| it != MessagePosition::UNKNOWN)
+                    && listener <= cursor.position
+                {
+                    cursor.stage = Stage::Joined;
+                }
+                is_behind |= cursor.stage != Stage::Joined;
+                is_awaited |= cursor.stage == Stage::Fetched;
+            }
+            if is_behind {
+                self.behind.insert(stream);
+                behind.push((stream, is_awaited));
+            }
+        }
+        behind
     }
 
-    /// Begins a fetch for the cursors that are behind. Those without a position come first.
+    /// Begins a fetch from the lowest position of the round. It has the age limit of the oldest cursor there.
     pub(crate) fn wanted(&mut self, stream: Stream, now_us: u64) -> Wanted {
         let cursors = self
             .cursors
             .get_mut(&stream)
             .into_iter()
             .flat_map(|it| it.values_mut());
-        let behind = Vec::from_iter(cursors.filter(|it| it.is_behind));
-        let from = behind.iter().map(|it| it.position).min().flatten();
-        let mut since_us = i128::from(now_us);
-        for cursor in behind {
-            cursor.is_fetched = cursor.position.is_some() == from.is_some();
-            if cursor.is_fetched {
-                since_us = since_us.min(cursor.since_us);
-            }
+        let mut round = Vec::from_iter(cursors.filter(|it| it.stage != Stage::Joined));
+        if round.iter().any(|it| it.stage == Stage::InRound) {
+            round.retain(|it| it.stage == Stage::InRound);
+        }
+        let lowest = round.iter().map(|it| (it.position, it.since_us)).min();
+        let (from, since_us) = lowest.unwrap_or_default();
+        for cursor in round {
+            cursor.stage = match cursor.position.is_some() == from.is_some() {
+                true => Stage::Fetched,
+                false => Stage::InRound,
+            };
         }
         let age_us = (i128::from(now_us) - since_us).try_into();
         Wanted {
@@ -137,31 +171,47 @@ impl FarStreams {
 
     /// Follows the delivery of the fetched messages before a position.
     pub(crate) fn end_fetch(&mut self, stream: Stream, to: MessagePosition) {
-        let listener = self.position(stream);
         let cursors = self
             .cursors
             .get_mut(&stream)
             .into_iter()
             .flat_map(|it| it.values_mut());
-        for cursor in cursors {
-            if std::mem::take(&mut cursor.is_fetched) && cursor.position < Some(to) {
+        for cursor in cursors.filter(|it| it.stage == Stage::Fetched) {
+            cursor.stage = Stage::InRound;
+            if cursor.position < Some(to) {
                 (cursor.position, cursor.skipped) = (Some(to), 0);
             }
-            cursor.join(listener);
         }
     }
 
-    /// Disconnects the subscribers whose fetch has failed for the messages before a position.
+    /// Disconnects the subscribers to whom the refusal of a fetch applies. The others need another fetch.
     pub(crate) fn lose(
         &mut self,
         stream: Stream,
-        before: MessagePosition,
+        refusal: ReplayRefusal,
         connections: &mut Connections,
     ) {
+        let cursors = self
+            .cursors
+            .get(&stream)
+            .into_iter()
+            .flat_map(|it| it.values());
+        let fetched = cursors.filter(|it| it.stage == Stage::Fetched);
+        let (_, since_us) = fetched
+            .map(|it| (it.position, it.since_us))
+            .min()
+            .unwrap_or_default();
         self.remove_where(|it, client, cursor| {
-            let is_lost = it == stream
-                && std::mem::take(&mut cursor.is_fetched)
-                && cursor.position < Some(before);
+            if it != stream || cursor.stage != Stage::Fetched {
+                return false;
+            }
+            cursor.stage = Stage::InRound;
+            let first = if cursor.since_us < since_us {
+                refusal.kept
+            } else {
+                refusal.young
+            };
+            let is_lost = cursor.position < Some(first);
             if is_lost {
                 connections.close_with(client, &Notice::Missed);
             }
@@ -189,30 +239,54 @@ impl FarStreams {
 
     /// Tells the sidecars their subscribers' positions if that is due, and drops the cursors that are not needed any more.
     pub(crate) fn tell(&mut self, connections: &mut Connections, now_us: u64) {
-        let has_new_stream = self.positions.len() != self.told.len();
-        if !has_new_stream && now_us < self.told_us + TELL_US && self.untold_bytes < TELL_BYTES {
-            return;
+        let is_due = now_us >= self.told_us + TELL_US || self.untold_bytes >= TELL_BYTES;
+        let is_new = |it: &&(Stream, _)| self.told.binary_search_by_key(&it.0, |it| it.0).is_err();
+        let may_have_new = self.positions.len() > self.told.len();
+        let new = Vec::from_iter(
+            self.positions
+                .iter()
+                .filter(|it| may_have_new && is_new(it))
+                .map(|it| it.0),
+        );
+        if !is_due && new.is_empty() {
+            return self.told.retain(|told| {
+                self.positions
+                    .binary_search_by_key(&told.0, |it| it.0)
+                    .is_ok()
+            });
         }
-        (self.told_us, self.untold_bytes) = (now_us, 0);
-        if self.positions == self.told && self.cursors.is_empty() {
-            return;
-        }
+        let has_changed =
+            self.positions != self.told || !self.cursors.is_empty() || self.is_partly_told;
         self.told.clone_from(&self.positions);
-        let positions = BTreeMap::from_iter(self.positions.iter().copied());
-        self.remove_where(|stream, client, cursor| {
-            let listener = positions.get(&stream).copied();
-            let is_passed = !cursor.is_behind && (cursor.position, cursor.skipped) <= (listener, 0);
-            is_passed
-                || !connections
-                    .find(client)
-                    .is_some_and(|it| stream.concerns(it))
-        });
+        self.is_partly_told = !is_due;
+        if is_due {
+            (self.told_us, self.untold_bytes) = (now_us, 0);
+            let positions = BTreeMap::from_iter(self.positions.iter().copied());
+            self.remove_where(|stream, client, cursor| {
+                let listener = positions.get(&stream).copied();
+                let is_passed = cursor.stage == Stage::Joined
+                    && (cursor.position, cursor.skipped) <= (listener, 0);
+                is_passed
+                    || !connections
+                        .find(client)
+                        .is_some_and(|it| stream.concerns(it))
+            });
+        }
+        if !has_changed {
+            return;
+        }
         let hears = |it: &Connection| {
-            it.has_sidecar && it.attachment.is_some() && it.is_subscribed() && it.takes_messages()
+            let is_concerned =
+                it.is_subscribed() && (is_due || new.iter().any(|stream| stream.concerns(it)));
+            is_concerned && it.hears_positions(true) && it.takes_messages()
         };
+        let mut common = None;
         for client in connections.select(hears) {
-            let notice = self.notice(client).to_bytes();
-            connections.connected(client).output.push(&notice);
+            let output = &mut connections.connected(client).output;
+            match self.cursors.values().any(|it| it.contains_key(&client)) {
+                true => output.push(&self.notice(client).to_bytes()),
+                false => output.push(common.get_or_insert_with(|| self.notice(client).to_bytes())),
+            }
             connections.flush(client);
         }
     }
@@ -231,10 +305,10 @@ impl FarStreams {
                     positions.entry(*stream).or_default(),
                 );
 
-                *live = if cursor.is_behind {
-                    own
-                } else {
+                *live = if cursor.stage == Stage::Joined {
                     own.max(*live)
+                } else {
+                    own
                 };
             }
         }
@@ -272,21 +346,16 @@ impl Cursor {
         let Some(cursor) = cursor else {
             return !is_fetched;
         };
-        let is_its_source = if is_fetched {
-            cursor.is_fetched
-        } else {
-            !cursor.is_behind
-        };
+        let is_its_source = cursor.stage
+            == if is_fetched {
+                Stage::Fetched
+            } else {
+                Stage::Joined
+            };
         if is_its_source && cursor.position == Some(position) && cursor.skipped > 0 {
             cursor.skipped -= 1;
             return false;
         }
         is_its_source && cursor.position <= Some(position)
-    }
-
-    /// Lets the listener take over, if it has delivered nothing that the cursor lacks.
-    fn join(&mut self, listener: Option<MessagePosition>) {
-        let is_known = listener.is_some_and(|it| it != MessagePosition::UNKNOWN);
-        self.is_behind &= !(is_known && listener <= self.position);
     }
 }

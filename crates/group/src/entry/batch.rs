@@ -356,11 +356,15 @@ pub fn push_transaction(out: &mut Vec<u8>, watches: &[Watch], writes: u32) {
 }
 
 /// Returns a copy of a batch without the blocking writes that nobody awaits, or `None` if it has none.
-/// `is_abandoned` has one flag for each record, except for the reads of sessions.
+/// `is_abandoned` has one flag for each record. Unless it `has_reads`, it omits the reads of sessions.
 ///
 /// A note without effect takes each one's place. So the other records keep their replies, whichever copy the log
 /// applies. No request follows a blocking one before its reply, so no pipeline gets a gap.
-pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec<u8>> {
+pub fn without_abandoned_pops(
+    batch: &[u8],
+    is_abandoned: &[bool],
+    has_reads: bool,
+) -> Option<Vec<u8>> {
     let last = is_abandoned.iter().rposition(|it| *it)?;
     let (mut note, args) = (Vec::new(), WaitNote::Forget(WaitId(0)).to_args());
     push_command(&mut note, WAIT_NOTE, 0, args.iter().map(Vec::as_slice));
@@ -379,7 +383,7 @@ pub fn without_abandoned_pops(batch: &[u8], is_abandoned: &[bool]) -> Option<Vec
                 None
             }
         };
-        if spec.is_some_and(|it| matches!(it.handler, kv::Handler::Read(_))) {
+        if !has_reads && spec.is_some_and(|it| matches!(it.handler, kv::Handler::Read(_))) {
             continue;
         }
         let is_abandoned = flags.next()?;

@@ -126,12 +126,17 @@ pub struct Branch {
     /// The identity of that shard, which names one life of its log.
     pub identity: u64,
     pub id: u64,
-    /// No request with a higher number goes to the branch. It is [`Branch::OPEN`] while the branch is in use.
+    /// No request with a higher number runs in the branch. It is [`Branch::OPEN`] while the branch is in use.
     pub through: u64,
 }
 
 impl Branch {
     pub const OPEN: u64 = u64::MAX;
+
+    /// Returns true if the branch may have got a request from number `first_doubt` on. With 0, none is in doubt.
+    pub fn is_in_doubt(&self, first_doubt: u64) -> bool {
+        (1..=self.through).contains(&first_doubt)
+    }
 
     /// `(u64 identity | u64 id | u64 through)*`
     pub(crate) fn encode_all(branches: &[Branch]) -> Vec<u8> {

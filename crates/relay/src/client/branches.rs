@@ -4,8 +4,10 @@
 //! node can fence them all, and learn the [`Outcomes`] of the requests.
 //!
 //! 1. A numbered record leaves only for a branch that is listed as open.
-//! 2. A branch is closed with the highest number that it may have got, and is never used again. So a shard that is silent
+//! 2. A branch is closed with the highest number that it may have run, and is never used again. So a shard that is silent
 //!    or removed does not concern the resumption of later requests.
+//! 3. No record of a write enters a log after its sidecar's deadline. The link ends instead. A sidecar that still waits
+//!    resumes the session, and sends the write again with more time.
 
 use std::collections::BTreeMap;
 
@@ -32,20 +34,24 @@ const CLOSED_US: u64 = 2 * SESSION_LIFE_MS * 1_000;
 pub(super) struct Branches {
     session: Session,
     acknowledged: u64,
-    /// The highest number that an earlier generation has sent, and that its sidecar may lack the reply to.
+    /// The highest number that an earlier generation may have run, of those that are in doubt.
     inherited: u64,
+    /// The branches whose outcomes are missing from that number.
+    unfenced_count: usize,
     /// Invariant: each shard has at most one that is not closing.
     used: Vec<UsedBranch>,
 }
 
 #[derive(Debug)]
 struct UsedBranch {
+    /// `None` if the shard is gone.
+    shard: Option<ShardId>,
     identity: u64,
     stage: Stage,
     /// True while a note about it is on its way.
     is_asking: bool,
-    /// The highest number that this node has sent there.
-    sent: u64,
+    /// The highest number that this node may have run there, apart from those in flight.
+    through: u64,
 }
 
 /// All but the first and the last hold the branch's id.
@@ -87,6 +93,8 @@ impl<K: Copy + Ord> Client<K> {
         session: Session,
         listed: &[Branch],
     ) {
+        self.give_up_session(shared);
+        shared.adopters.insert(session.id, self.key);
         let mut used = Vec::<UsedBranch>::new();
         for &Branch { identity, id, .. } in listed.iter().filter(|it| it.through == Branch::OPEN) {
             let is_spare = used.iter().any(|it| it.serves(identity));
@@ -94,16 +102,31 @@ impl<K: Copy + Ord> Client<K> {
                 true => Stage::Closing(id),
                 false => Stage::Listed(id),
             };
-            used.push(UsedBranch::new(identity, stage));
+            used.push(UsedBranch::new(
+                shard_of_identity(place, identity),
+                identity,
+                stage,
+            ));
         }
         self.branches = Some(Box::new(Branches {
             session,
             acknowledged: 0,
             inherited: 0,
+            unfenced_count: listed
+                .iter()
+                .filter(|it| it.is_in_doubt(session.first_doubt))
+                .count(),
             used,
         }));
-        if session.first_doubt == 0 {
-            self.close_branches(shared, place);
+        self.close_branches(shared, place);
+    }
+
+    /// Forgets that this client has had its session last.
+    pub(crate) fn give_up_session(&self, shared: &mut Shared<K>) {
+        if let Some(branches) = &self.branches
+            && shared.adopters.get(&branches.session.id) == Some(&self.key)
+        {
+            shared.adopters.remove(&branches.session.id);
         }
     }
 
@@ -127,7 +150,9 @@ impl<K: Copy + Ord> Client<K> {
         else {
             return b"";
         };
-        branches.inherited = branches.inherited.max(outcomes.last);
+        let last = outcomes.requests.last_key_value().map_or(0, |it| *it.0);
+        branches.inherited = branches.inherited.max(last).max(outcomes.unknown_through);
+        branches.unfenced_count -= 1;
         shared.news.push((self.key, News::Outcomes(outcomes)));
         replies::OK
     }
@@ -149,6 +174,10 @@ impl<K: Copy + Ord> Client<K> {
         if job.is_data && (job.is_write || is_kept_read) {
             (job.number, job.is_kept) = (numbering.number, is_whole && numbering.is_kept);
             job.read_hash = None;
+            // A wait can be served at any later time anyway.
+            if job.is_write && !matches!(job.kind, Kind::Blocking(..)) {
+                job.limit_us = numbering.limit_us;
+            }
             // A record names one slot at most.
             if crosses {
                 job.rank = Rank::Barrier;
@@ -178,7 +207,7 @@ impl<K: Copy + Ord> Client<K> {
         let at = at.unwrap_or_else(|| {
             branches
                 .used
-                .push(UsedBranch::new(identity, Stage::Opening));
+                .push(UsedBranch::new(Some(shard), identity, Stage::Opening));
             branches.used.len() - 1
         });
         match &mut branches.used[at].stage {
@@ -195,15 +224,12 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Returns the head of a job's record for the shard with this identity, which [has a branch](Client::has_branch).
     #[inline]
-    pub(super) fn numbered(&mut self, identity: u64, job: usize) -> Option<Numbered> {
+    pub(super) fn numbered(&self, identity: u64, job: usize) -> Option<Numbered> {
         let protocol = self.protocol();
         let job = Some(&self.jobs[job]).filter(|it| it.number > 0)?;
-        let branches = self.branches.as_mut()?;
-        let listed = branches.used.iter_mut().find_map(|it| match it.stage {
-            Stage::Listed(id) if it.identity == identity => {
-                it.sent = it.sent.max(job.number);
-                Some(id)
-            }
+        let branches = self.branches.as_ref()?;
+        let listed = branches.used.iter().find_map(|it| match it.stage {
+            Stage::Listed(id) if it.identity == identity => Some(id),
             _ => None,
         });
         Some(Numbered {
@@ -218,6 +244,17 @@ impl<K: Copy + Ord> Client<K> {
             knows_shards: true,
             slot: job.only_slot().filter(|_| job.rank == Rank::InSlots),
         })
+    }
+
+    /// Notes a request that a shard has answered, or may have run. One that must go elsewhere does not concern the branch.
+    #[inline]
+    pub(super) fn note_outcome(&mut self, shard: ShardId, number: u64) {
+        let used = self.branches.iter_mut().flat_map(|it| &mut it.used);
+        for branch in
+            used.filter(|it| it.shard == Some(shard) && matches!(it.stage, Stage::Listed(_)))
+        {
+            branch.through = branch.through.max(number);
+        }
     }
 
     /// Follows a shard's refusal of a numbered record. Either the branch has expired, and the next round opens another
@@ -236,19 +273,20 @@ impl<K: Copy + Ord> Client<K> {
 
     /// Closes the branches that are lost, and the unused ones of shards that are silent or gone.
     pub(crate) fn close_branches(&mut self, shared: &mut Shared<K>, place: &Place<'_>) {
-        let is_fencing = self.jobs.front().is_some_and(|it| it.kind == Kind::Fence);
-        let Some(branches) = self
-            .branches
-            .as_mut()
-            .filter(|it| it.session.may_close && !is_fencing)
-        else {
+        // A client that has logged in as another user has left its session to the next connection.
+        let is_own = |it: &Branches| shared.adopters.get(&it.session.id) == Some(&self.key);
+        let may_close =
+            |it: &&mut Box<Branches>| it.session.may_close && it.unfenced_count == 0 && is_own(it);
+        let Some(branches) = self.branches.as_mut().filter(may_close) else {
             return;
         };
         for at in 0..branches.used.len() {
             let branch = &mut branches.used[at];
-            let is_unwanted = |shard| shared.silent.contains(&shard) && !self.jobs.is_busy(shard);
+            let is_busy = branch.shard.is_some_and(|it| self.jobs.is_busy(it));
             if let Stage::Listed(id) = branch.stage
-                && shard_of_identity(place, branch.identity).is_none_or(is_unwanted)
+                && !is_busy
+                && shard_of_identity(place, branch.identity)
+                    .is_none_or(|it| shared.silent.contains(&it))
             {
                 branch.stage = Stage::Closing(id);
             }
@@ -344,7 +382,7 @@ impl Branches {
                 (
                     id,
                     place.state.number(),
-                    list(id, branch.sent.max(self.inherited)),
+                    list(id, branch.through.max(self.inherited)),
                 )
             }
             Stage::Listed(_) | Stage::Refused(_) => return,
@@ -371,12 +409,13 @@ impl Branches {
 }
 
 impl UsedBranch {
-    fn new(identity: u64, stage: Stage) -> UsedBranch {
+    fn new(shard: Option<ShardId>, identity: u64, stage: Stage) -> UsedBranch {
         UsedBranch {
+            shard,
             identity,
             stage,
             is_asking: false,
-            sent: 0,
+            through: 0,
         }
     }
 

@@ -4,11 +4,10 @@
 //! names them, and tells the first shard that the pattern is *listed*. So it sees every key that has existed since its start.
 
 use group::entry::command::push_command;
-use group::entry::relayed::Style;
 use shards::{ShardId, SlotSet};
 
 use crate::channel::Place;
-use crate::lane::Ticket;
+use crate::lane::{Demands, Ticket};
 use crate::replies::{self, contents};
 
 use super::pipeline::At;
@@ -40,7 +39,7 @@ impl<K: Copy + Ord> Client<K> {
             }
             let lane = shared.lanes.open.get_mut(&shard).expect("the lane is open");
             let bytes = self.caller.len() + pattern.len() + 64;
-            let records = lane.add(ticket, (Style::default(), false), bytes, place.now_us);
+            let records = lane.add(ticket, Demands::default(), bytes, place.now_us);
             records.extend_from_slice(&self.caller);
             push_command(records, id, 0, args.into_iter());
             self.jobs.ask(at);

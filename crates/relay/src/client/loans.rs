@@ -232,7 +232,9 @@ impl<K: Copy + Ord> Client<K> {
                 Some(Detour::Missing(misses)) => Ok(misses),
                 _ => Err(reply.to_vec()),
             },
-            Answer::Bounced | Answer::Failed(Failure::Lost) => Ok(Misses::default()),
+            Answer::Bounced | Answer::Failed(Failure::Lost | Failure::Overdue) => {
+                Ok(Misses::default())
+            }
             Answer::Failed(Failure::Unsent { waited_ms } | Failure::Unconfirmed { waited_ms }) => {
                 Err(unsent_error(source, waited_ms))
             }

@@ -9,8 +9,8 @@ use shards::ShardId;
 use smallvec::SmallVec;
 
 use crate::channel::Place;
-use crate::job::{Attempt, Kind, Path};
-use crate::lane::{Answer, Failure, Ticket};
+use crate::job::{Attempt, Kind, Path, Stage};
+use crate::lane::{Answer, Demands, Failure, Ticket};
 use crate::relay::News;
 use crate::replies::{self, SCRIPT_ERROR, contents, elements};
 
@@ -61,7 +61,17 @@ impl<K: Copy + Ord> Client<K> {
         let bytes = bytes + origin.map_or(0, |it| HEAD_BYTES + it.len());
         let bytes = bytes + numbered.map_or(0, |_| HEAD_BYTES);
         let may_pop = matches!(kind, Kind::Blocking(..));
-        let records = lane.add(ticket, (style, may_pop), bytes, place.now_us);
+        let limit_us = self.branches.is_some().then_some(job.limit_us);
+        let records = lane.add(
+            ticket,
+            Demands {
+                style,
+                may_pop,
+                limit_us,
+            },
+            bytes,
+            place.now_us,
+        );
         if let Some(numbered) = numbered {
             numbered.push(records);
         }
@@ -173,7 +183,21 @@ impl<K: Copy + Ord> Client<K> {
                 self.pace.hurry_for(at);
                 self.bounce(at, place.now_us - self.logged_us);
             }
-            Answer::Failed(failure) => self.jobs.finish(at, error(&failure, shard, is_write)),
+            // A fence may be repeated. Another record of its batch may have caused the refusal.
+            Answer::Failed(Failure::Refused(_) | Failure::Lost)
+                if self.jobs[at.0].kind == Kind::Fence =>
+            {
+                self.bounce(at, 0)
+            }
+            Answer::Failed(failure) => {
+                if matches!(failure, Failure::Overdue) {
+                    shared.news.push((self.key, News::Overdue));
+                }
+                self.jobs.finish(at, error(&failure, shard, is_write));
+            }
+        }
+        if self.jobs[at.0].number > 0 && matches!(self.jobs.part(at).stage, Stage::Done(_)) {
+            self.note_outcome(shard, self.jobs[at.0].number);
         }
     }
 
@@ -262,6 +286,9 @@ fn error(failure: &Failure, shard: ShardId, is_write: bool) -> Vec<u8> {
         Failure::Unsent { waited_ms } => unsent_error(shard, *waited_ms),
         Failure::Unconfirmed { waited_ms } => replies::error(format_args!(
             "{code} shard {shard} did not confirm the request within {waited_ms} ms, {outcome}; see \"quorate status\""
+        )),
+        Failure::Overdue => replies::error(format_args!(
+            "{code} the request has not reached shard {shard} before the deadline of a sidecar, {outcome}"
         )),
         Failure::Lost => replies::error(format_args!(
             "{code} no running node of shard {shard} has the reply to the request, {outcome}"

@@ -108,6 +108,8 @@ pub(crate) struct Shared<K> {
     pub(crate) scripts: Scripts,
     pub(crate) lanes: Lanes<K>,
     pub(crate) closed: ClosedBranches,
+    /// The client that has had each session last.
+    pub(crate) adopters: BTreeMap<u64, K>,
     /// The news for sidecars' clients. Each precedes its client's next reply.
     pub(crate) news: Vec<(K, News)>,
     pub(crate) redirect_count: u64,

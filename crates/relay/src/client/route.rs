@@ -9,6 +9,7 @@ use shards::{ShardId, Status};
 
 use crate::channel::Place;
 use crate::job::{Join, Kind, Path, Target, rewrite};
+use crate::relay::News;
 use crate::replies;
 use crate::routes::Routes;
 
@@ -231,6 +232,10 @@ impl<K: Copy + Ord> Client<K> {
             return choice;
         };
         match (self.jobs[job_at].number > 0).then(|| self.has_branch((shared, place), shard)) {
+            Some(Ok(true)) if place.now_us >= self.jobs[job_at].limit_us => {
+                shared.news.push((self.key, News::Overdue));
+                Choice::Wait
+            }
             None | Some(Ok(true)) => choice,
             Some(Ok(false)) => Choice::Wait,
             Some(Err(error)) => Choice::Reply(error),

@@ -268,6 +268,8 @@ pub(crate) struct Job {
     pub(crate) number: u64,
     /// True if a shard's reply to such a record is the job's whole reply.
     pub(crate) is_kept: bool,
+    /// The time after which no record of it may enter a log.
+    pub(crate) limit_us: u64,
     /// The replies to the MULTI and the queued commands that came after it.
     pub(crate) later_replies: Vec<u8>,
     /// The slots of a command that crosses, unless it is a barrier.
@@ -441,6 +443,7 @@ impl Job {
             is_chained: false,
             number: 0,
             is_kept: false,
+            limit_us: u64::MAX,
             later_replies: Vec::new(),
             slots: Box::default(),
             started_us: 0,

@@ -30,6 +30,8 @@ pub(super) struct Batch<K> {
     pub(super) created_us: u64,
     /// The time until which a copy with its parts may enter the log.
     pub(super) valid_us: u64,
+    /// See [`Demands::limit_us`](super::Demands).
+    pub(super) limit_us: Option<u64>,
 }
 
 impl<K: Copy> Batch<K> {
@@ -49,6 +51,7 @@ impl<K: Copy> Batch<K> {
             sent_count: 0,
             created_us: now_us,
             valid_us: 0,
+            limit_us: None,
         }
     }
 
@@ -108,7 +111,7 @@ impl<K: Copy> Batch<K> {
         let tickets = self.tickets.iter();
         let is_abandoned =
             Vec::from_iter(tickets.map(|it| it.is_some_and(|it| is_gone(it.client()))));
-        if let Some(payload) = without_abandoned_pops(&self.payload, &is_abandoned) {
+        if let Some(payload) = without_abandoned_pops(&self.payload, &is_abandoned, true) {
             self.payload = payload;
         }
     }
@@ -142,5 +145,34 @@ impl<K: Copy> Batch<K> {
     /// Returns false if the batch has neither a number nor records.
     pub(super) fn is_needed(&self) -> bool {
         self.sequence > 0 || self.bytes() > HEADER_LENGTH
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_does_not_make_another_clients_pop_count_as_abandoned() {
+        let mut batch = Batch::empty(0);
+        for (client, request) in [
+            (1, "GET k"),
+            (1, "SET k v"),
+            (2, "BLPOP a-queue-with-a-long-name 0"),
+        ] {
+            let args = Vec::from_iter(request.split(' ').map(str::as_bytes));
+            let id = kv::lookup_request(&args).unwrap().id;
+            push_command(
+                batch.add(Ticket::Note(client), true, 0),
+                id,
+                0,
+                args.into_iter(),
+            );
+        }
+        let whole = batch.payload().to_vec();
+        batch.withdraw_pops(|client| client == 1);
+        assert_eq!(batch.payload(), whole);
+        batch.withdraw_pops(|client| client == 2);
+        assert!(batch.bytes() < whole.len());
     }
 }

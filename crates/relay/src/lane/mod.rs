@@ -83,6 +83,16 @@ impl<K> Ticket<K> {
     }
 }
 
+/// The needs of a record that decide which batch it joins.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Demands {
+    pub(crate) style: Style,
+    pub(crate) may_pop: bool,
+    /// Present for all parts of a sidecar's client. Those have batches of their own, which may enter the log only before
+    /// the earliest of these times.
+    pub(crate) limit_us: Option<u64>,
+}
+
 /// The end of a part.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
@@ -111,6 +121,8 @@ pub(crate) enum Failure {
     Unconfirmed { waited_ms: u64 },
     /// The part may have run, and no node has its report.
     Lost,
+    /// The part may have run, and no further copy of it is sent, because a sidecar's deadline has passed.
+    Overdue,
     /// The shard has refused the part with this error.
     Refused(String),
 }
@@ -250,11 +262,16 @@ impl<K: Copy + Ord> Lane<K> {
     pub(crate) fn add(
         &mut self,
         ticket: Ticket<K>,
-        (style, may_pop): (Style, bool),
+        Demands {
+            style,
+            may_pop,
+            limit_us,
+        }: Demands,
         bytes: usize,
         now_us: u64,
     ) -> &mut Vec<u8> {
-        let mut open = self.gathering.iter().position(|it| it.style == style);
+        let fits = |it: &Batch<K>| it.style == style && it.limit_us.is_some() == limit_us.is_some();
+        let mut open = self.gathering.iter().position(fits);
         let bytes_max = self.terms.batch_bytes_max as usize;
         if let Some(full) = open.take_if(|at| self.gathering[*at].bytes() + bytes > bytes_max) {
             let batch = self.gathering.remove(full);
@@ -264,7 +281,9 @@ impl<K: Copy + Ord> Lane<K> {
             self.gathering.push(Batch::of_commands(style, now_us));
             self.gathering.len() - 1
         });
-        self.gathering[at].add(ticket, may_pop, bytes)
+        let batch = &mut self.gathering[at];
+        batch.limit_us = limit_us.map(|it| it.min(batch.limit_us.unwrap_or(it)));
+        batch.add(ticket, may_pop, bytes)
     }
 
     pub(crate) fn push_note(&mut self, note: WaitNote) {
@@ -358,6 +377,15 @@ impl<K: Copy + Ord> Lane<K> {
         if !is_led || intake.sent_count == self.batches.len() {
             return;
         }
+        let is_overdue =
+            |it: &Batch<K>| it.has_parts() && it.limit_us.is_some_and(|it| place.now_us >= it);
+        if self.batches.range(intake.sent_count..).any(is_overdue) {
+            // The later ones may have requests that must follow.
+            let limited = self.batches.range_mut(intake.sent_count..);
+            for batch in limited.filter(|it| it.limit_us.is_some()) {
+                batch.answer_all(self.shard, &Answer::Failed(Failure::Overdue), out);
+            }
+        }
         if reply_bytes_max.abs_diff(intake.reply_bytes_max) > reply_bytes_max / 16 {
             intake.reply_bytes_max = reply_bytes_max;
             (outbound.channel).push(intake.connection, &Control::ReplyLimit(reply_bytes_max));
@@ -401,7 +429,8 @@ impl<K: Copy + Ord> Lane<K> {
                 if place.now_us < end_us {
                     batch.valid_us = end_us.max(place.now_us + place.timeout_us / COPY_TIME_PART);
                 }
-                let deadline = Control::Deadline(clock.translate(batch.valid_us));
+                let valid_us = batch.valid_us.min(batch.limit_us.unwrap_or(u64::MAX));
+                let deadline = Control::Deadline(clock.translate(valid_us));
                 outbound.channel.push(intake.connection, &deadline);
             }
             let head = Head {

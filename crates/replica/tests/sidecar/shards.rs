@@ -231,9 +231,59 @@ fn a_request_in_doubt_at_a_shard_without_a_majority_is_uncertain() {
 }
 
 #[test]
+fn a_connection_that_has_left_its_session_closes_none_of_its_branches() {
+    let bed = &mut two_shards();
+    assert_eq!(bed.direct("ACL SETUSER u on nopass +@all"), "OK");
+    let former = far_writer(bed);
+    assert_eq!(bed.ask(former, "AUTH u any"), "OK");
+    let worker = bed.connect();
+    bed.send(worker, "BLPOP a 0");
+    bed.run_ms(200);
+    assert_eq!(bed.counts().sessions_opened, 1);
+    bed.cluster.cut.extend([(1, 2), (2, 1)]);
+    bed.run_ms(5_000);
+    bed.cluster.cut.clear();
+    bed.run_ms(2_000);
+    assert_eq!(bed.cluster.show(2, "RPUSH a first second"), "2");
+    lose_replies(bed, worker, "", Fault::Cut);
+    assert_eq!(bed.take(worker, 1), "[a first]");
+}
+
+#[test]
+fn no_relayed_write_runs_after_its_sidecar_has_given_it_up() {
+    let bed = &mut two_shards();
+    let app = far_writer(bed);
+    bed.run_ms(1_000);
+    bed.cluster.cut.extend([(1, 2), (2, 1)]);
+    bed.send(app, "SET a late");
+    bed.settle();
+    // The relay keeps the write while all nodes stand still, and its own timeout has not ended when they go on.
+    bed.world().frozen.extend(1..=3);
+    assert_eq!(codes(&bed.take(app, 1)), ["-UNCERTAIN"]);
+    bed.world().frozen.clear();
+    bed.cluster.cut.clear();
+    bed.run_ms(2_000);
+    assert_eq!(bed.cluster.show(2, "GET a"), "nil");
+}
+
+#[test]
+fn a_relayed_write_that_misses_its_deadline_gets_another() {
+    let bed = &mut two_shards();
+    let app = far_writer(bed);
+    bed.run_ms(1_000);
+    bed.cluster.cut.extend([(1, 2), (2, 1)]);
+    bed.send(app, "INCR a; INCR b");
+    bed.run_ms(4_200);
+    bed.cluster.cut.clear();
+    assert_eq!(bed.take(app, 2), "1; 1");
+    assert_eq!(bed.counts().sessions_resumed, 1);
+}
+
+#[test]
 fn a_removed_shard_leaves_the_promise_whole() {
     let bed = &mut two_shards();
-    let [app, subscriber] = [(); 2].map(|()| far_writer(bed));
+    let [app, subscriber, worker] = [(); 3].map(|()| far_writer(bed));
+    bed.send(worker, "BLPOP d 0");
     bed.ask(subscriber, "SUBSCRIBE n");
     bed.direct("QUORATE SHARD REMOVE 2");
     bed.run_until("it is removed", |it| {
@@ -244,6 +294,8 @@ fn a_removed_shard_leaves_the_promise_whole() {
     lose_replies(bed, app, "INCR a; PUBLISH n 1", Fault::Kill);
     assert!(bed.take(app, 2).starts_with("1; "));
     assert_eq!(bed.take(subscriber, 1), "[message n 1]");
+    assert_eq!(bed.ask(app, "RPUSH d job"), "1");
+    assert_eq!(bed.take(worker, 1), "[d job]");
     bed.run_ms(4_000);
     assert_eq!(bed.counts().clients_given_up, 0);
 }

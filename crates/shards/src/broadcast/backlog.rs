@@ -2,7 +2,7 @@
 
 use backlog::{Item, Queue};
 
-use super::wire::{Entries, Position, Published, ReplayFrom, message_starts};
+use super::wire::{Entries, Position, Published, Refusal, ReplayFrom, message_starts};
 
 /// The size of the messages that a node keeps for listeners.
 const KEPT_BYTES: usize = 16 << 20;
@@ -106,29 +106,40 @@ impl Backlog {
     /// Returns the first bytes of a replay that has no message older than `age_us`, or than a change of users.
     ///
     /// # Errors
-    /// Returns the first position from which that is possible, if the replay must begin before it.
+    /// Refuses a replay that would begin too early.
     pub(super) fn replay(
         &self,
         from: ReplayFrom,
         age_us: u64,
         now_us: u64,
-    ) -> Result<Entries, Position> {
+    ) -> Result<Entries, Refusal> {
         let (young, skipped_age_us) = self.start(age_us, now_us);
         let entries = self.entries.items();
-        let hidden_count =
-            entries.partition_point(|it| it.index < young.index || it.index <= self.users_index);
-        let last_hidden = entries.range(..hidden_count).next_back().map(|it| it.index);
-        let first = Position::before(last_hidden.unwrap_or(self.entries.lost()) + 1);
+        // The position behind the last message before an entry.
+        let first_from = |index: u64| {
+            let mut hidden = entries.range(..entries.partition_point(|it| it.index < index));
+            Position::before(
+                hidden
+                    .next_back()
+                    .map_or(self.entries.lost(), |it| it.index)
+                    + 1,
+            )
+        };
+        let kept = first_from(self.users_index + 1);
+        let refusal = Refusal {
+            kept,
+            young: kept.max(first_from(young.index)),
+        };
         let from = match from {
-            ReplayFrom::Age if skipped_age_us < age_us => return Err(first),
+            ReplayFrom::Age if skipped_age_us < age_us => return Err(refusal),
             ReplayFrom::Age => young,
             ReplayFrom::Message(from) => self.next_message(from),
             ReplayFrom::Rest(from) => from,
         };
-        (from >= first)
+        (from >= refusal.young)
             .then(|| self.read(from))
             .flatten()
-            .ok_or(first)
+            .ok_or(refusal)
     }
 
     /// Returns some bytes after a position. Returns `None` if the node has dropped any.

@@ -25,6 +25,9 @@ pub(super) struct Listener {
     /// The time from which subscriptions are confirmed. Every later message must arrive.
     ready_us: u64,
     streams: BTreeMap<ShardId, Stream>,
+    /// True once it has subscribers that are older than itself, because they have come from another node.
+    pub(super) has_resumed: bool,
+    has_polled: bool,
 }
 
 /// The listener's progress in one life of a shard.
@@ -45,6 +48,8 @@ struct Stream {
     /// The times of the first and the last refusal since that answer.
     refused_us: Option<(u64, u64)>,
     has_ended: bool,
+    /// True if it begins at the oldest message that the shard has.
+    is_wanted_whole: bool,
 }
 
 impl Listener {
@@ -53,6 +58,8 @@ impl Listener {
             began_us,
             ready_us: now_us + START_US_MAX,
             streams: BTreeMap::new(),
+            has_resumed: false,
+            has_polled: false,
         }
     }
 
@@ -129,9 +136,14 @@ impl Listener {
         outbox: &mut Vec<(String, Packet)>,
     ) -> Option<ShardId> {
         let roster = state.roster();
+        // A new shard may have published between a resumed subscriber's subscription and this listener's start.
+        let is_wanted_whole = std::mem::replace(&mut self.has_polled, true) && self.has_resumed;
         for (number, shard) in roster.shards() {
             if Some(number) != state.number() && shard.identity != 0 {
-                let new = || Stream::new(shard.identity, &shard.contact, now_us);
+                let new = || Stream {
+                    is_wanted_whole,
+                    ..Stream::new(shard.identity, &shard.contact, now_us)
+                };
                 self.streams.entry(number).or_insert_with(new);
             }
         }
@@ -166,8 +178,11 @@ impl Listener {
 
     /// Returns the position of a shard's next message, or `None` if the listener does not follow it. Its stream may not
     /// have begun yet.
-    pub(super) fn position(&self, shard: ShardId) -> Option<Option<Position>> {
-        let stream = self.streams.get(&shard)?;
+    pub(super) fn position(&self, shard: ShardId, identity: u64) -> Option<Option<Position>> {
+        let stream = self
+            .streams
+            .get(&shard)
+            .filter(|it| it.identity == identity)?;
         Some(stream.undelivered.start().or(stream.position))
     }
 
@@ -197,6 +212,7 @@ impl Stream {
             answered_us: now_us,
             refused_us: None,
             has_ended: false,
+            is_wanted_whole: false,
         }
     }
 
@@ -243,7 +259,11 @@ impl Stream {
         if !std::mem::take(&mut self.is_answered) {
             self.address = next_address(contact, &self.address);
         }
-        let (token, age_us) = (began_us, now_us.saturating_sub(began_us));
+        let age_us = match self.is_wanted_whole {
+            true => u64::MAX,
+            false => now_us.saturating_sub(began_us),
+        };
+        let token = began_us;
         let (question, patience_us) = match self.position {
             Some(position) if wants_entries => (Question::Entries(position), ASK_AGAIN_US),
             Some(position) => (Question::Next(position), ASK_AGAIN_US),

@@ -34,7 +34,7 @@ pub use self::replay::{Fetched, Wanted};
 use self::wire::{Answer, Entries, Question, ReplayFrom};
 
 pub(crate) use self::wire::Packet;
-pub use self::wire::{Position, Published, Received};
+pub use self::wire::{Position, Published, Received, Refusal};
 
 /// The time after which a question is answered even without a message.
 const HELD_US_MAX: u64 = ASK_AGAIN_US / 2;
@@ -65,6 +65,8 @@ pub struct Broadcast {
     /// The time at which one of them may have an answer.
     answer_us: u64,
     listener: Option<Listener>,
+    /// True if a subscriber has come from another node since the last call of [`Broadcast::listen`].
+    pub has_resumed: bool,
     /// The open fetch of each shard, by its identity.
     fetches: BTreeMap<u64, Fetch>,
     /// The last token that a fetch has been offered.
@@ -176,6 +178,7 @@ impl Broadcast {
         let began_us = self.awaited_us.take().unwrap_or(now_us);
         let listener = (self.listener).get_or_insert_with(|| Listener::new(began_us, now_us));
         listener.deliver(self.held_us, deliver);
+        listener.has_resumed |= std::mem::take(&mut self.has_resumed);
         if state.is_member() {
             let Some(shard) = listener.poll((state, wants_positions), now_us, &mut self.outbox)
             else {
@@ -190,11 +193,16 @@ impl Broadcast {
     /// Returns the identity of each other shard with the position of its next message, if that is known.
     pub fn positions(&self, state: &State) -> impl Iterator<Item = (u64, Position)> {
         let shards = state.roster().shards().chain(state.roster().removed());
-        shards.filter_map(|(number, shard)| {
-            let ended = (shard.status == Status::Removed).then_some(Position::END);
-            let followed = self.listener.as_ref().and_then(|it| it.position(number));
-            Some((shard.identity, followed.unwrap_or(ended)?))
-        })
+        shards
+            .filter(|it| it.1.identity != 0)
+            .filter_map(|(number, shard)| {
+                let ended = (shard.status == Status::Removed).then_some(Position::END);
+                let followed = self
+                    .listener
+                    .as_ref()
+                    .and_then(|it| it.position(number, shard.identity));
+                Some((shard.identity, followed.unwrap_or(ended)?))
+            })
     }
 
     /// Begins or continues to fetch messages of the shard with this identity. Returns them once they have come.
@@ -208,7 +216,7 @@ impl Broadcast {
         let mut shards = state.roster().shards().chain(state.roster().removed());
         let Some((number, shard)) = shards.find(|it| it.1.identity == identity) else {
             self.fetches.remove(&identity);
-            return Some(Fetched::Lost(Position::END));
+            return Some(Fetched::ALL_LOST);
         };
         // The answers of the listener's own node reach the listener's position soonest.
         let asked = self.listener.as_ref().and_then(|it| it.address(number));
@@ -218,7 +226,8 @@ impl Broadcast {
         // An answer to an earlier process at this address must not fit.
         self.token = now_us.max(self.token + 1);
         self.outbox.extend(fetch.poll(shard, self.token, now_us));
-        let result = fetch.result.take_if(|_| self.held_us.is_none())?;
+        let (result, _) =
+            (fetch.result).take_if(|it| self.held_us.is_none_or(|held_us| it.1 < held_us))?;
         self.fetches.remove(&identity);
         Some(result)
     }
@@ -280,7 +289,7 @@ impl Broadcast {
             }
             (Packet::Replayed { token, entries }, _) => {
                 if let Some(fetch) = self.fetches.get_mut(&from) {
-                    fetch.receive(token, entries, now_us);
+                    fetch.receive((token, address), entries, now_us);
                 }
             }
             (Packet::Answer(answer), Some(listener)) => {
@@ -302,7 +311,7 @@ impl Broadcast {
         from: ReplayFrom,
         age_us: u64,
         now_us: u64,
-    ) -> Option<Result<Entries, Position>> {
+    ) -> Option<Result<Entries, Refusal>> {
         let backlog = self.backlog.as_ref().filter(|backlog| match from {
             ReplayFrom::Age => self.is_current,
             ReplayFrom::Message(from) | ReplayFrom::Rest(from) => from <= backlog.end(),

@@ -1,9 +1,11 @@
 //! Fetches messages of one shard that the listener has passed, for subscribers that have come from another node.
 
+use std::collections::BTreeSet;
+
 use crate::roster::{Shard, Status};
 
-use super::listener::{ASK_SOON_US, LOST_US, next_address};
-use super::wire::{Entries, Packet, Position, Received, ReplayFrom};
+use super::listener::{ASK_AGAIN_US, ASK_SOON_US, LOST_US, next_address};
+use super::wire::{Entries, Packet, Position, Received, Refusal, ReplayFrom};
 
 /// The start of the wanted messages.
 #[derive(Clone, Copy, Debug)]
@@ -19,8 +21,15 @@ pub struct Wanted {
 pub enum Fetched {
     /// All messages from the wanted start until the position `to`.
     Messages { to: Position, messages: Received },
-    /// No node replays the messages before this position.
-    Lost(Position),
+    /// No node replays them. Holds the lowest positions that any has named.
+    Lost(Refusal),
+}
+
+impl Fetched {
+    pub(super) const ALL_LOST: Fetched = Fetched::Lost(Refusal {
+        kept: Position::END,
+        young: Position::END,
+    });
 }
 
 /// One fetch. It ends with the first answer that completes a message, or shows that there is none.
@@ -34,14 +43,18 @@ pub(super) struct Fetch {
     received: Option<Position>,
     messages: Received,
     address: String,
+    /// The time of the next question, and the wait for its answer.
     ask_us: u64,
+    patience_us: u64,
     /// True if the next question goes to the same node.
     is_answered: bool,
-    /// The time of the first refusal, and the lowest position from which a node would replay.
-    refusal: Option<(u64, Position)>,
+    /// The time of the first refusal, and the lowest positions of all. The addresses are those of their nodes.
+    refusal: Option<(u64, Refusal)>,
+    refusers: BTreeSet<String>,
     /// The time since which the shard is known to have been removed.
     removed_us: Option<u64>,
-    pub(super) result: Option<Fetched>,
+    /// The result, with the time of its arrival.
+    pub(super) result: Option<(Fetched, u64)>,
 }
 
 impl Fetch {
@@ -54,8 +67,10 @@ impl Fetch {
             messages: Received::default(),
             address,
             ask_us: now_us,
+            patience_us: ASK_SOON_US,
             is_answered: true,
             refusal: None,
+            refusers: BTreeSet::new(),
             removed_us: None,
             result: None,
         }
@@ -73,16 +88,25 @@ impl Fetch {
         }
         let is_gone = shard.status == Status::Removed
             && now_us >= *self.removed_us.get_or_insert(now_us) + LOST_US;
-        let refused = self.refusal.filter(|it| now_us >= it.0 + LOST_US);
+        let have_all_refused =
+            (shard.contact.members.iter()).all(|it| self.refusers.contains(&it.peer_address));
+        let refused = self
+            .refusal
+            .filter(|it| have_all_refused || now_us >= it.0 + LOST_US);
         if is_gone || refused.is_some() {
-            self.result = Some(Fetched::Lost(refused.map_or(Position::END, |it| it.1)));
+            self.result = Some((
+                refused.map_or(Fetched::ALL_LOST, |it| Fetched::Lost(it.1)),
+                now_us,
+            ));
             return None;
         }
         match std::mem::take(&mut self.is_answered) {
             true => self.token = token,
             false => self.address = next_address(&shard.contact, &self.address),
         }
-        self.ask_us = now_us + ASK_SOON_US;
+        self.ask_us = now_us + self.patience_us;
+        // The answer may only be large, and the link slow.
+        self.patience_us = ASK_AGAIN_US.min(2 * self.patience_us);
         let packet = Packet::Replay {
             identity: shard.identity,
             token: self.token,
@@ -95,15 +119,28 @@ impl Fetch {
         Some((self.address.clone(), packet))
     }
 
-    pub(super) fn receive(&mut self, token: u64, entries: Result<Entries, Position>, now_us: u64) {
+    /// Takes the answer of the node at `address`.
+    pub(super) fn receive(
+        &mut self,
+        (token, address): (u64, String),
+        entries: Result<Entries, Refusal>,
+        now_us: u64,
+    ) {
         if token != self.token || self.is_answered || self.result.is_some() {
             return;
         }
         let entries = match entries {
             Ok(entries) => entries,
-            Err(first) => {
-                let (_, lowest) = self.refusal.get_or_insert((now_us, first));
-                return *lowest = first.min(*lowest);
+            Err(refusal) => {
+                let (_, lowest) = self.refusal.get_or_insert((now_us, refusal));
+                (lowest.kept, lowest.young) = (
+                    lowest.kept.min(refusal.kept),
+                    lowest.young.min(refusal.young),
+                );
+                if self.refusers.insert(address) {
+                    (self.ask_us, self.patience_us) = (now_us, ASK_SOON_US);
+                }
+                return;
             }
         };
         // A node that is cut off would answer like this at once, and for ever.
@@ -111,15 +148,21 @@ impl Fetch {
         if is_idle && now_us < self.began_us + ASK_SOON_US {
             return;
         }
-
         for (position, bytes) in entries.parts {
             self.messages.push(position, bytes);
         }
-        let incomplete = self.messages.incomplete();
-        if incomplete.is_some() && incomplete == self.messages.start() {
-            self.received = Some(entries.to);
-            (self.is_answered, self.ask_us, self.refusal, self.removed_us) =
-                (true, now_us, None, None);
+        let (incomplete, messages) = (
+            self.messages.incomplete(),
+            std::mem::take(&mut self.messages),
+        );
+        if incomplete.is_some() && incomplete == messages.start() {
+            let (received, began_us) = (Some(entries.to), self.began_us);
+            *self = Fetch {
+                received,
+                messages,
+                began_us,
+                ..Fetch::new(self.wanted, address, now_us)
+            };
             return;
         }
         let end = if entries.is_last {
@@ -127,10 +170,7 @@ impl Fetch {
         } else {
             entries.to
         };
-        let messages = std::mem::take(&mut self.messages);
-        self.result = Some(Fetched::Messages {
-            to: incomplete.unwrap_or(end),
-            messages,
-        });
+        let to = incomplete.unwrap_or(end);
+        self.result = Some((Fetched::Messages { to, messages }, now_us));
     }
 }

@@ -47,11 +47,19 @@ pub(crate) enum Packet {
         /// The subscriber may get no older message.
         age_us: u64,
     },
-    /// The error is the first position from which the node would replay.
     Replayed {
         token: u64,
-        entries: Result<Entries, Position>,
+        entries: Result<Entries, Refusal>,
     },
+}
+
+/// The first positions from which a node would replay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Refusal {
+    /// The one for a subscriber of any age.
+    pub kept: Position,
+    /// The one for a subscriber of the age that was asked for.
+    pub young: Position,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

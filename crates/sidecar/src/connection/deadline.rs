@@ -13,8 +13,14 @@ use crate::request::{Class, push_control};
 /// The least time that a request has to start. Its `UNCERTAIN` waits that long after a node's death.
 const START_US: u64 = 1_000_000;
 
+/// The most time that a relayed write gets. It covers the gathering of a million keys.
+const PATIENCE_US_MAX: u64 = 120_000_000;
+
 /// The bytes in flight that add a microsecond to a deadline.
 const BYTES_PER_US: u64 = 8;
+
+/// With shards, each request in flight adds this time, because it may wait for an entry in another shard.
+const ROUND_US: u64 = 2_000;
 
 /// A link keeps its deadline until it is this much too early, so a busy link sends few.
 const RENEWAL_US: u64 = 100_000;
@@ -31,8 +37,14 @@ impl Connection {
             return;
         }
         let bytes = link.sent.bytes + requests.map(|it| it.length).sum::<usize>();
-        let start_us =
-            context.now_us + START_US.max(link.patience_us) + bytes as u64 / BYTES_PER_US;
+        let rounds_us = context
+            .nodes
+            .shard_count
+            .map_or(0, |_| places.end as u64 * ROUND_US);
+        let start_us = context.now_us
+            + START_US.max(self.patience_us)
+            + bytes as u64 / BYTES_PER_US
+            + rounds_us;
         // A numbered write must also enter the log, which can take an election.
         let deadline_us = match self.requests[places.start].number {
             0 => start_us,
@@ -45,6 +57,15 @@ impl Connection {
             let time = [clock.translate(deadline_us)];
             (context.sockets).write(link.socket, |out| push_control(out, UNTIL, &time));
         }
+    }
+
+    /// Follows the node's word that a relayed write is overdue. The requests go again on a new link, with more time.
+    pub(super) fn resume_with_patience(&mut self, context: &mut Context) {
+        let oldest = self.requests.iter().find(|it| !it.blocks);
+        let waited_us = oldest.map_or(0, |it| context.now_us - it.arrived_us);
+        // An error may have to wait for the deadline.
+        self.patience_us = (2 * waited_us).min(PATIENCE_US_MAX);
+        self.lose_link(context);
     }
 
     /// Follows the node's word that it drops all unanswered requests. They go again, with more time.
@@ -60,7 +81,7 @@ impl Connection {
             return;
         }
         let arrived_us = (self.requests.front()).map_or(context.now_us, |it| it.arrived_us);
-        link.patience_us = 2 * (context.now_us - arrived_us);
+        self.patience_us = 2 * (context.now_us - arrived_us);
         (context.sockets).write(link.socket, |out| push_control(out, AGAIN, &[]));
     }
 }

@@ -24,8 +24,7 @@ pub(super) struct Link {
     pub(super) sent: Sent,
     /// The deadline that the node has for further requests, or 0.
     pub(super) deadline_us: u64,
-    /// The time to start that requests get after one has missed its deadline, until the next reply.
-    pub(super) patience_us: u64,
+
     /// True while the node knows that a sidecar is at this end.
     pub(super) is_announced: bool,
     /// True once the node sends the notices of a session.
@@ -125,7 +124,7 @@ impl Link {
             controls: VecDeque::new(),
             sent: Sent::default(),
             deadline_us: 0,
-            patience_us: 0,
+
             is_announced: false,
             has_had_session: false,
             has_logged: false,

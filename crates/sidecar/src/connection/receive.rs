@@ -139,6 +139,7 @@ impl Connection {
             Some(Notice::Ids(ids)) => self.stream_ids = Some(ids),
             Some(Notice::Lost) => self.lose_session(context),
             Some(Notice::Late) => self.send_again(context),
+            Some(Notice::Overdue) => self.resume_with_patience(context),
             Some(Notice::Killed) => self.begin_closing(context),
             Some(Notice::Versions(_)) | None => {}
         }

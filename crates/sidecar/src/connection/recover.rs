@@ -185,10 +185,7 @@ impl Connection {
         for (place, request) in self.requests.iter().enumerate() {
             let may_have_run =
                 request.class >= Class::Write && (request.is_repeated || place < sent_count);
-            // A relay goes on with a request after its deadline.
-            let is_bounded = request.number > 0
-                && context.nodes.obstacle.is_none()
-                && context.nodes.shard_count.is_none();
+            let is_bounded = request.number > 0 && context.nodes.obstacle.is_none();
             let (code, outcome) = match (may_have_run, is_bounded) {
                 (true, true) => ("UNCERTAIN", "the command may or may not take effect"),
                 (true, false) => (

@@ -11,6 +11,7 @@ use crate::client::ClientId;
 use crate::commands::kinds::{Kind, kind};
 use crate::dispatch::{Run, Taken, find_command};
 use crate::node::Node;
+use crate::resumption::Deadline;
 use crate::sharded::place;
 use crate::watch::far::Stream;
 
@@ -47,7 +48,7 @@ impl Node<'_> {
         }
         let mut doubtful = Some(store.branches(id)).filter(|it| !it.is_empty())?;
         let session = self.lend_session(client, first_doubt)?;
-        doubtful.retain(|it| (1..=it.through).contains(&first_doubt));
+        doubtful.retain(|it| it.is_in_doubt(first_doubt));
         let context = self.context(client).filter(|_| !doubtful.is_empty())?;
         let place = place(self.group, self.gateway.now);
         if !(self.gateway.relay()).start_fences(&place, (client, context), &session, &doubtful) {
@@ -62,8 +63,13 @@ impl Node<'_> {
     /// Returns the number with which the relay gets the request that starts now, if that has one.
     #[inline]
     pub(super) fn numbering(&mut self, client: ClientId, is_kept: bool) -> Option<Numbering> {
-        let attachment = self.connection(client).numbering()?;
+        let connection = self.connection(client);
+        let attachment = connection.numbering()?;
         let numbering = Numbering {
+            limit_us: match connection.deadline {
+                Some(Deadline::At(limit_us)) => limit_us,
+                _ => u64::MAX,
+            },
             number: attachment.number()?,
             acknowledged: attachment.acknowledged,
             is_kept,
@@ -182,6 +188,7 @@ impl Node<'_> {
                 gateway.now.mono_us,
             );
         }
+        gateway.sharded.note_resumed_subscriber();
         true
     }
 

@@ -220,6 +220,9 @@ impl Clients<ClientId> for Gateway {
     }
 
     fn note_news(&mut self, client: ClientId, news: News) {
+        if matches!(news, News::Overdue) {
+            return self.connections.close_with(client, &Notice::Overdue);
+        }
         let Some(connection) = self.connections.find_mut(client) else {
             return;
         };
@@ -228,6 +231,7 @@ impl Clients<ClientId> for Gateway {
         };
         let notice = match news {
             News::Versions(versions) => Notice::Versions(versions),
+            News::Overdue => return,
             News::Ids(ids) => Notice::ids(&ids),
             News::Outcomes(outcomes) => {
                 attachment.last = attachment.last.max(outcomes.last);
