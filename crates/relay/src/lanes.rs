@@ -63,6 +63,30 @@ impl<K: Copy + Ord> Lanes<K> {
         }
     }
 
+    /// Opens a lane for a fence. The shard may have been removed, as long as its nodes still run.
+    pub(crate) fn try_open_for_fence(
+        &mut self,
+        place: &Place<'_>,
+        far: &mut Gateways,
+        shard: ShardId,
+    ) -> bool {
+        if !self.try_open(place, far, shard) {
+            let outbound = far.choose(place, shard).and_then(|id| far.get(id));
+            if let Some(Offer::Lane(terms)) = outbound.and_then(|it| it.offer)
+                && was_removed(place, terms.identity)
+            {
+                // An earlier lane has used the numbers of the usual name.
+                let (node, incarnation) = self.node;
+                let gateway =
+                    gateway_id(place.state.identity() ^ place.now_us, node, terms.identity);
+                (self.open.entry(shard))
+                    .or_insert_with(|| Lane::new(shard, terms, gateway, incarnation));
+            }
+        }
+        let lane = self.open.get_mut(&shard);
+        lane.map(|it| it.fenced_us = place.now_us).is_some()
+    }
+
     /// Adds an encoded entry of [loans](shards::loans) to the lane of a shard, which must be open.
     pub(crate) fn push_loan_entry(
         &mut self,

@@ -11,7 +11,7 @@ use crate::gateways::{Ended, Gateways, row_of};
 use crate::heard::HeardShards;
 use crate::job::Job;
 use crate::lane::PopEvent;
-use crate::lanes::{Lanes, shard_of_identity};
+use crate::lanes::Lanes;
 use crate::lent::LentKeys;
 use crate::outcomes::Outcomes;
 use crate::request::{Pipelining, Request, Session};
@@ -311,7 +311,7 @@ impl<K: Copy + Ord> Relay<K> {
     }
 
     /// Starts a request of an idle client that fences some branches of its session. Their outcomes come as [`News`],
-    /// and the reply is OK if all have come. Returns false if the shard of a branch is gone.
+    /// and the reply is OK if all have come. Returns false if the shard of a branch was replaced, or has failed over.
     pub fn start_fences(
         &mut self,
         place: &Place<'_>,
@@ -319,9 +319,11 @@ impl<K: Copy + Ord> Relay<K> {
         session: &Session,
         branches: &[Branch],
     ) -> bool {
-        let shards = branches
-            .iter()
-            .map(|it| Some((shard_of_identity(place, it.identity)?, *it)));
+        let roster = place.state.roster();
+        let shards = branches.iter().map(|branch| {
+            let mut all = roster.shards().chain(roster.removed());
+            Some((all.find(|it| it.1.identity == branch.identity)?.0, *branch))
+        });
         let Some(branches) = shards.collect::<Option<Vec<_>>>() else {
             return false;
         };

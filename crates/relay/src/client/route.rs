@@ -161,7 +161,8 @@ impl<K: Copy + Ord> Client<K> {
             {
                 return Err(Choice::Reply(Vec::new()));
             }
-            let has_left = matches!(target, Target::Shard(_))
+            let has_left = kind != Kind::Fence
+                && matches!(target, Target::Shard(_))
                 && place.state.roster().status(shard) == Some(Status::Removed);
             // A shard that has left since the job began adds nothing to the reply.
             return match kind {
@@ -250,6 +251,12 @@ impl<K: Copy + Ord> Client<K> {
         Aim { shard, needs_log }: Aim,
     ) -> Choice {
         let job = &self.jobs[job_at];
+        if job.kind == Kind::Fence {
+            return match (shared.lanes).try_open_for_fence(place, &mut shared.gateways, shard) {
+                true => Choice::Lane(shard),
+                false => Choice::Wait,
+            };
+        }
         if matches!(job.kind, Kind::Transaction { has_watches: true }) {
             return self.choose_for_watches(shared, place, shard);
         }

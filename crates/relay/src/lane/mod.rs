@@ -211,6 +211,8 @@ pub(crate) struct Lane<K> {
     closed_us: u64,
     progress_us: u64,
     working_us: u64,
+    /// The last time at which a fence has needed the lane.
+    pub(crate) fenced_us: u64,
 }
 
 impl<K: Copy + Ord> Lane<K> {
@@ -235,6 +237,7 @@ impl<K: Copy + Ord> Lane<K> {
             closed_us: 0,
             progress_us: 0,
             working_us: 0,
+            fenced_us: 0,
         }
     }
 
@@ -330,6 +333,9 @@ impl<K: Copy + Ord> Lane<K> {
 
     /// Returns true if the lane expects no report, or if its shard has been silent for the timeout of a request.
     pub(crate) fn may_end(&self, place: &Place<'_>) -> bool {
+        if self.fenced_us > 0 && place.now_us < self.fenced_us + place.timeout_us {
+            return false;
+        }
         let sent = self.batches.iter().filter(|it| it.sent_count > 0);
         let sent_us = sent.map(|it| it.created_us).max();
         let heard_us = self.link.heard_us.max(self.progress_us);

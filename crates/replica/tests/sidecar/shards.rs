@@ -1,6 +1,6 @@
 //! A sidecar before two shards. Its nodes belong to the first, which has the keys `b` and `c`. The second has `a` and `d`.
 
-use shards::{ShardId, Status};
+use shards::{ShardId, Standing, Status};
 use sidecar::Socket;
 
 use super::limits::{codes, writer};
@@ -298,6 +298,19 @@ fn a_removed_shard_leaves_the_promise_whole() {
     assert_eq!(bed.take(worker, 1), "[d job]");
     bed.run_ms(4_000);
     assert_eq!(bed.counts().clients_given_up, 0);
+}
+
+#[test]
+fn a_shard_that_has_left_meanwhile_still_answers_a_fence() {
+    let bed = &mut two_shards();
+    let app = far_writer(bed);
+    lose_replies(bed, app, "INCR a", Fault::Cut);
+    bed.cluster.show(1, "QUORATE SHARD REMOVE 2");
+    (bed.cluster).run_until("it retires", |it| {
+        it.state(2).standing() == Standing::Retired
+    });
+    assert_eq!(bed.take(app, 1), "1");
+    assert_eq!(bed.ask(app, "INCR a"), "2");
 }
 
 #[test]
