@@ -84,7 +84,7 @@ impl Sidecars {
     }
 
     /// Follows each renewal of a session, because a listed branch that has expired fails a resumption.
-    pub(crate) fn renew_branches(&mut self, group: &Group, session: u64) {
+    fn renew_branches(&mut self, group: &Group, session: u64) {
         if group.store().has_branches() {
             let branches = group.store().branches(session).into_iter();
             (self.renewals).extend(branches.filter(|it| it.through == Branch::OPEN));

@@ -301,17 +301,6 @@ impl Node<'_> {
         gathering.plan.write(client);
         push_command(gathering.records(), WAIT_NOTE, 0, args);
         self.connection(client).run_alone();
-        if let SessionNote::Resume {
-            session, secret, ..
-        } = *note
-            && self
-                .group
-                .store()
-                .session(session)
-                .is_some_and(|it| it.secret == secret)
-        {
-            self.gateway.sidecars.renew_branches(self.group, session);
-        }
         Taken::Yes
     }
 

@@ -279,6 +279,25 @@ mod tests {
     }
 
     #[test]
+    fn only_database_0_counts_as_movable() {
+        let text = |fields| three(fields, "").database_sizes().movable_text();
+        let first = "raft_applied_index:11\nnode_database_0:db=0,keys=4,bytes=1048576";
+        let both = format!("{first}\nnode_database_1:db=3,keys=9,bytes=3145728");
+        assert_eq!(text("raft_applied_index:11"), None);
+        assert_eq!(
+            text(first).as_deref(),
+            Some("all 1.0MiB of data can spread over shards")
+        );
+        assert_eq!(
+            text(&both).as_deref(),
+            Some(
+                "1.0MiB of 4.0MiB (25 %) can spread over shards. Only database 0 does, and the others stay in the \
+                 first shard: database 3 has 3.0MiB"
+            )
+        );
+    }
+
+    #[test]
     fn reads_add_up_over_nodes_and_everything_adds_up_over_shards() {
         let leader = "raft_applied_index:11\nnode_database_0:db=1,cache=1,keys=10,bytes=2048,hits=1,misses=1,evicted=7\n\
                       shard_1:status=active\nshards_database_0:db=1,cache=1,keys=5,bytes=1024,hits=3,evicted=2";

@@ -273,8 +273,8 @@ const LOST: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tcp-backlog",
-        &["511"],
-        "A node's backlog is always 511 connections.",
+        &["511", "4096"],
+        "A node's backlog is always 4,096 connections.",
     ),
     (
         "bind-source-addr socket-mark-id mptcp repl-mptcp",

@@ -185,6 +185,13 @@ impl<K: Copy + Ord> Client<K> {
         }
     }
 
+    /// Ends the link of an overdue write. No later request may leave, because the write could not be repeated behind it.
+    #[cold]
+    pub(super) fn miss_deadline(&mut self, shared: &mut Shared<K>) {
+        self.is_doomed = true;
+        shared.news.push((self.key, News::Overdue));
+    }
+
     /// Returns true if a numbered record may enter the open lane of a shard, and false while its branch is on its way.
     ///
     /// # Errors

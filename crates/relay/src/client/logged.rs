@@ -191,7 +191,7 @@ impl<K: Copy + Ord> Client<K> {
             }
             Answer::Failed(failure) => {
                 if matches!(failure, Failure::Overdue) {
-                    shared.news.push((self.key, News::Overdue));
+                    self.miss_deadline(shared);
                 }
                 self.jobs.finish(at, error(&failure, shard, is_write));
             }

@@ -154,7 +154,7 @@ pub(crate) struct Client<K> {
     watches: Vec<Watch>,
     /// True if a watch of this client is not in force.
     has_lost_watch: bool,
-    /// True if a write may still take effect, after any later one. The client is closed after its replies.
+    /// True if a write may still take effect, after any later one. Nothing more is sent, and the client is closed after its replies.
     is_doomed: bool,
     tracking: Option<Tracking>,
     /// True once the client may rely on invalidations by these options.

@@ -9,7 +9,6 @@ use shards::{ShardId, Status};
 
 use crate::channel::Place;
 use crate::job::{Join, Kind, Path, Target, rewrite};
-use crate::relay::News;
 use crate::replies;
 use crate::routes::Routes;
 
@@ -234,7 +233,7 @@ impl<K: Copy + Ord> Client<K> {
         };
         match (self.jobs[job_at].number > 0).then(|| self.has_branch((shared, place), shard)) {
             Some(Ok(true)) if place.now_us >= self.jobs[job_at].limit_us => {
-                shared.news.push((self.key, News::Overdue));
+                self.miss_deadline(shared);
                 Choice::Wait
             }
             None | Some(Ok(true)) => choice,

@@ -116,6 +116,19 @@ fn a_read_of_new_entries_keeps_its_place_in_another_shard() {
 }
 
 #[test]
+fn the_writes_of_a_long_pipeline_do_not_wait_for_the_reads_between_them() {
+    let bed = &mut two_shards();
+    let app = far_writer(bed);
+    let round = "GET a; GET b; GET a; GET b; GET a; GET b; INCR a";
+    let requests = format!("MSET a 0 b x; {}", [round; 12].join("; "));
+    lose_replies(bed, app, &requests, Fault::Kill);
+    let replies = (0..12).map(|it| format!("{it}; x; {it}; x; {it}; x; {}", it + 1));
+    let replies = Vec::from_iter(replies).join("; ");
+    assert_eq!(bed.take(app, 85), format!("OK; {replies}"));
+    assert_eq!(bed.counts().requests_repeated, 85);
+}
+
+#[test]
 fn a_write_whose_reply_no_branch_has_is_uncertain_and_runs_once() {
     let bed = &mut two_shards();
     let app = far_writer(bed);
@@ -272,10 +285,11 @@ fn a_relayed_write_that_misses_its_deadline_gets_another() {
     let app = far_writer(bed);
     bed.run_ms(1_000);
     bed.cluster.cut.extend([(1, 2), (2, 1)]);
-    bed.send(app, "INCR a; INCR b");
+    // The read has no deadline. If it ran, the write before it could not be repeated.
+    bed.send(app, "INCR a; EXISTS b; INCR b");
     bed.run_ms(4_200);
     bed.cluster.cut.clear();
-    assert_eq!(bed.take(app, 2), "1; 1");
+    assert_eq!(bed.take(app, 3), "1; 0; 1");
     assert_eq!(bed.counts().sessions_resumed, 1);
 }
 

@@ -24,8 +24,9 @@ use crate::config::Address;
 use crate::error::ServeError;
 use crate::net::tokens::Source;
 
-/// The listen backlog, equal to Redis's default `tcp-backlog`.
-const BACKLOG: i32 = 511;
+/// The listen backlog, equal to Linux's default `somaxconn`. After a failure all of a node's clients connect at once, and
+/// each one that overflows the queue loses a second.
+const BACKLOG: i32 = 4_096;
 
 /// The pause after a failed accept.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

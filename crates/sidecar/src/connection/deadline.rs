@@ -22,6 +22,9 @@ const BYTES_PER_US: u64 = 8;
 /// With shards, each request in flight adds this time, because it may wait for an entry in another shard.
 const ROUND_US: u64 = 2_000;
 
+/// With shards, a repeated request gets this much more.
+const RESUMED_US: u64 = 2_000_000;
+
 /// A link keeps its deadline until it is this much too early, so a busy link sends few.
 const RENEWAL_US: u64 = 100_000;
 
@@ -37,10 +40,10 @@ impl Connection {
             return;
         }
         let bytes = link.sent.bytes + requests.map(|it| it.length).sum::<usize>();
-        let rounds_us = context
-            .nodes
-            .shard_count
-            .map_or(0, |_| places.end as u64 * ROUND_US);
+        // With shards, a missed deadline costs a new link, which a crowd of resumed connections could not afford.
+        let resumed_us = u64::from(self.requests[places.start].is_repeated) * RESUMED_US;
+        let rounds_us =
+            (context.nodes.shard_count).map_or(0, |_| resumed_us + places.end as u64 * ROUND_US);
         let start_us = context.now_us
             + START_US.max(self.patience_us)
             + bytes as u64 / BYTES_PER_US

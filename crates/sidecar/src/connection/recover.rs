@@ -158,7 +158,11 @@ impl Connection {
         let is_doubtful =
             |it: &Request| it.is_repeated && it.number > 0 && it.class == Class::Write;
         if self.requests.iter().any(is_doubtful) {
-            return self.give_up("the node has failed, and the session has ended", context);
+            let reason = match context.nodes.shard_count {
+                Some(_) => "a node or a whole shard has failed, and the session has ended",
+                None => "the node has failed, and the session has ended",
+            };
+            return self.give_up(reason, context);
         }
         self.requests.iter_mut().for_each(|it| it.number = 0);
         self.carry_on(context);

@@ -5,6 +5,7 @@
 //!
 //! With shards, a numbered read costs an entry whenever its shard is another than that of the request before it. Reads
 //! without numbers share their rounds instead. So only a few reads of one key each are numbered, and only before a write.
+//! A long pipeline is the exception, because the node brings its keys to one shard if it gets many requests at once.
 
 use std::ops::Range;
 
@@ -17,8 +18,9 @@ use crate::context::Context;
 use crate::request::{Class, Effect, Request, arguments, push_control, timeout_place};
 use crate::state::redirect_of;
 
-/// With shards, the most adjacent reads that get numbers.
+/// With shards, the most adjacent reads that get numbers, unless they are between the writes of a long pipeline.
 const NUMBERED_READS_MAX: usize = 4;
+const LONG_PIPELINE: usize = 64;
 
 /// A command that no node knows. Like any such command, it aborts a transaction.
 pub(super) const UNKNOWN: &[u8] = b"*1\r\n$1\r\n@\r\n";
@@ -132,21 +134,22 @@ impl Connection {
         if places.is_empty() || self.requests[places.start].number > 0 {
             return places;
         }
-        // The requests since the last write, and the number of reads among them. A read that is not kept counts as many.
-        let (mut start, mut read_count) = (places.start, 0);
+        let is_long = self.requests.len() >= LONG_PIPELINE;
+        let is_writing = self.link.as_ref().is_some_and(|it| it.sent.write_count > 0);
+        // The requests since the last write, the number of reads among them, and whether a shard would keep their replies.
+        let (mut start, mut read_count, mut are_kept) = (places.start, 0, true);
         for place in places.clone() {
             let request = &self.requests[place];
-            let is_kept = request.is_narrow && self.state.tracking.is_empty();
+            let is_cheap = read_count <= NUMBERED_READS_MAX
+                || (is_long && (is_writing || start > places.start));
             match request.class {
-                Class::Write if read_count <= NUMBERED_READS_MAX => {
-                    (start, read_count) = (place + 1, 0)
-                }
+                Class::Write if are_kept && is_cheap => (start, read_count) = (place + 1, 0),
                 Class::Write if start == places.start => return start..place,
                 Class::Write => break,
-                Class::Read if is_kept || request.is_queued => {
-                    read_count += usize::from(!request.is_queued)
+                Class::Read if !request.is_queued => {
+                    read_count += 1;
+                    are_kept &= request.is_narrow && self.state.tracking.is_empty();
                 }
-                Class::Read => read_count += NUMBERED_READS_MAX + 1,
                 _ => {}
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use kv::routing::Need;
-use kv::{CommandFlags, CommandSpec, SessionNote, WAIT_NOTE};
+use kv::{Branch, CommandFlags, CommandSpec, SESSION_LIFE_MS, SessionNote, WAIT_NOTE};
 use relay::{Fate, Numbering, Session};
 
 use crate::client::ClientId;
@@ -18,6 +18,9 @@ use crate::watch::far::Stream;
 /// The time by which a replay may reach behind its session or its subscription. It covers the way of the questions, and
 /// messages that have come late.
 const REPLAY_MARGIN_US: u64 = 1_000_000;
+
+/// The time in which `@attach` follows its `@resume`.
+const RESUMED_MS: u64 = 1_000;
 
 impl Node<'_> {
     /// Fences the branches of a session that a client has just attached, and collects the outcomes of its requests from
@@ -48,7 +51,12 @@ impl Node<'_> {
         }
         let mut doubtful = Some(store.branches(id)).filter(|it| !it.is_empty())?;
         let session = self.lend_session(client, first_doubt)?;
-        doubtful.retain(|it| it.is_in_doubt(first_doubt));
+        let others = doubtful.extract_if(.., |it| !it.is_in_doubt(first_doubt));
+        // A resumption renews the session, and a fence its branch. The other branches must not expire sooner.
+        let is_renewed =
+            store.session(id)?.until_ms + RESUMED_MS > store.time_ms() + SESSION_LIFE_MS;
+        let renewals = others.filter(|it| is_renewed && it.through == Branch::OPEN);
+        self.gateway.sidecars.renewals.extend(renewals);
         let context = self.context(client).filter(|_| !doubtful.is_empty())?;
         let place = place(self.group, self.gateway.now);
         if !(self.gateway.relay()).start_fences(&place, (client, context), &session, &doubtful) {
