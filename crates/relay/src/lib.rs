@@ -77,8 +77,8 @@ pub use job::{
     spans_shards,
 };
 pub use lane::PopEvent;
-pub use outcomes::{Fate, Outcome, Outcomes};
-pub use relay::{Clients, Counts, News, Relay};
+pub use outcomes::{Fate, News, Outcome, Outcomes};
+pub use relay::{Clients, Counts, Relay};
 pub use replies::{NO_BRANCH, SCRIPT_ERROR, split_array};
 pub use reports::{FORGOTTEN_US, KEPT_BYTES_MAX, Reports};
 pub use request::{Numbering, Pipelining, Request, Session};

@@ -35,6 +35,19 @@ pub enum Fate<'a> {
     Unknown,
 }
 
+/// The facts by which another node can continue a sidecar's client.
+#[derive(Debug)]
+pub enum News {
+    /// The versions of the keys of its WATCH.
+    Versions(Vec<u64>),
+    /// The ids after which its waiting XREAD reads.
+    Ids(Vec<Vec<u8>>),
+    /// The answer of one branch to its fence.
+    Outcomes(Outcomes),
+    /// A write has missed its deadline, so the connection must close at once.
+    Overdue,
+}
+
 impl Outcomes {
     /// Adds those of another branch.
     pub fn merge(&mut self, other: Outcomes) {

@@ -13,7 +13,7 @@ use crate::job::Job;
 use crate::lane::PopEvent;
 use crate::lanes::Lanes;
 use crate::lent::LentKeys;
-use crate::outcomes::Outcomes;
+use crate::outcomes::News;
 use crate::request::{Pipelining, Request, Session};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
@@ -64,19 +64,6 @@ pub trait Clients<K> {
 
     /// Disconnects a client once its output is written.
     fn close(&mut self, client: K);
-}
-
-/// The facts by which another node can continue a sidecar's client.
-#[derive(Debug)]
-pub enum News {
-    /// The versions of the keys of its WATCH.
-    Versions(Vec<u64>),
-    /// The ids after which its waiting XREAD reads.
-    Ids(Vec<Vec<u8>>),
-    /// The answer of one branch to its fence.
-    Outcomes(Outcomes),
-    /// A write has missed its deadline, so the connection must close at once.
-    Overdue,
 }
 
 /// A relay's figures for monitoring.

@@ -19,10 +19,9 @@ use shards::ShardId;
 use super::{Client, Shared};
 use crate::channel::Place;
 use crate::job::{Job, Join, Kind, Rank};
-use crate::lane::{Answer, Ticket};
+use crate::lane::{Answer, BranchTicket, Ticket};
 use crate::lanes::shard_of_identity;
-use crate::outcomes::Outcomes;
-use crate::relay::News;
+use crate::outcomes::{News, Outcomes};
 use crate::replies;
 use crate::request::{Numbering, Session};
 
@@ -63,15 +62,6 @@ enum Stage {
     Closing(u64),
     /// Holds the error for the next request.
     Refused(Vec<u8>),
-}
-
-/// Names a branch in the answer to a note. The id is 0 until the branch is open.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct BranchTicket {
-    session: u64,
-    identity: u64,
-    id: u64,
-    closes: bool,
 }
 
 /// The branches that this node has begun to close, by their shard's identity and their id. The session's next

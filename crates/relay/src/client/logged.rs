@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use crate::channel::Place;
 use crate::job::{Attempt, Kind, Path, Stage};
 use crate::lane::{Answer, Demands, Failure, Ticket};
-use crate::relay::News;
+use crate::outcomes::News;
 use crate::replies::{self, SCRIPT_ERROR, contents, elements};
 
 use super::pipeline::At;

@@ -53,7 +53,7 @@ use crate::job::{
 };
 use crate::lanes::Lanes;
 use crate::lent::LentKeys;
-use crate::relay::News;
+use crate::outcomes::News;
 use crate::request::{Pipelining, Request};
 use crate::routes::Routes;
 use crate::scripts::Scripts;
@@ -62,7 +62,7 @@ use crate::table::Row;
 use crate::tracking::{Changes, Tracking};
 
 use self::branches::Branches;
-pub(crate) use self::branches::{BranchTicket, ClosedBranches};
+pub(crate) use self::branches::ClosedBranches;
 use self::connections::Connection;
 use self::order::Order;
 use self::pipeline::Pipeline;

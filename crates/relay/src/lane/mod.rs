@@ -22,7 +22,6 @@ use raft::NodeId;
 use shards::ShardId;
 
 use crate::channel::{Control, Place};
-use crate::client::BranchTicket;
 use crate::gateways::{DOUBT_US, Gateways};
 use crate::reports::UNCONFIRMED_BYTES_MAX;
 
@@ -81,6 +80,15 @@ impl<K> Ticket<K> {
             | Ticket::Note(client) => client,
         }
     }
+}
+
+/// Names a branch in the answer to a note. The id is 0 until the branch is open.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BranchTicket {
+    pub(crate) session: u64,
+    pub(crate) identity: u64,
+    pub(crate) id: u64,
+    pub(crate) closes: bool,
 }
 
 /// The needs of a record that decide which batch it joins.
