@@ -36,6 +36,9 @@ const RESEND_US_MAX: u64 = 120_000_000;
 /// The time in which the shell finds the connections that their clients have closed.
 const HOLD_US: u64 = 250_000;
 
+/// A hold lasts at least this many turns, because a process that gets no processor finds nothing.
+const HOLD_TURNS_MIN: u64 = 5;
+
 /// The treatment of a write that may have waited through a freeze.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Doubt {
@@ -94,6 +97,9 @@ impl Dismissal {
             0 => FREEZE_US,
             timeout_us => FREEZE_US.min(timeout_us),
         };
+        if let Some((held, Doubt::Hold)) = &mut self.thaw {
+            held.until_us += now_us.saturating_sub(self.ticked_us + HOLD_US / HOLD_TURNS_MIN);
+        }
         (self.ticked_us, self.tick_due_us) = (now_us, Some(now_us + freeze_us.max(usual_us)));
         self.thaw.take_if(|it| now_us >= it.0.until_us);
         let frozen_us = frozen_us?;
@@ -209,6 +215,18 @@ mod tests {
         };
         let times = ticks.filter(begins).map(|it| it.0).collect();
         (times, dismissal.cutoff_us())
+    }
+
+    #[test]
+    fn a_hold_lasts_several_turns_however_slow_they_are() {
+        let mut dismissal = Dismissal::new(2_000_000);
+        let mut is_held_after = |now_us| {
+            dismissal.watch_clock(now_us, 0, Doubt::Hold);
+            dismissal.has_thawed()
+        };
+        assert!(!is_held_after(0));
+        let turns = (0..8).map(|it| 3_000_000 + it * 400_000);
+        assert_eq!(turns.filter(|it| is_held_after(*it)).count(), 5);
     }
 
     #[test]
