@@ -4,7 +4,7 @@ import itertools
 import random
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from nodes import Connection, Failure, encoded, wait_until
 
@@ -133,21 +133,35 @@ class Workloads:
         self.read(key, lambda: worker.ask(request)[0][1][0][1][1])
 
     def publish(self, key: str) -> None:
-        """The message of a script passes through the log of its key's shard."""
+        """The message of a script passes through the log of its key's shard. Once that key moves, a later one may come first."""
 
-        def channel(name: str, *words: object) -> None:
+        def channel(name: str, keeps_order: bool, *words: object) -> None:
             writer, subscriber = self.connect(), self.connect()
             subscriber.call("SUBSCRIBE", name)
             self.write(name, lambda number: writer.call(*words, name, number))
-            self.read(name, lambda: subscriber.read()[2])
+            messages = (subscriber.read()[2] for _ in itertools.count())
+            self.read(name, (messages if keeps_order else in_order(messages)).__next__)
 
-        channel(key, "PUBLISH")
-        channel(f"{key}:script", "EVAL", "return redis.call('PUBLISH', KEYS[1], ARGV[1])", 1)
+        channel(key, True, "PUBLISH")
+        channel(f"{key}:script", False, "EVAL", "return redis.call('PUBLISH', KEYS[1], ARGV[1])", 1)
 
     def lend(self) -> None:
         """A script counts, and borrows the key of another workload for that."""
         writer, script = self.connect(), "redis.call('EXISTS', KEYS[2]) return redis.call('INCR', KEYS[1])"
         self.write("lend", lambda number: expect(writer.call("EVAL", script, 2, "lend", random.choice(self.keys)), number))
+
+
+def in_order(messages: Iterator[str]) -> Iterator[str]:
+    """Sorts numbered messages. It waits for one that is missing, and fails for one that comes twice."""
+    early: set[int] = set()
+    for wanted in itertools.count(1):
+        while wanted not in early:
+            number = int(next(messages))
+            if number < wanted or number in early:
+                raise Failure(f"got {number} twice")
+            early.add(number)
+        early.remove(wanted)
+        yield str(wanted)
 
 
 def expect(reply: object, wanted: object) -> None:
