@@ -198,7 +198,7 @@ impl StreamPosition {
 /// The arguments of `@streams`.
 #[derive(Debug)]
 pub(crate) struct Streams {
-    /// Those of shard channels are the second.
+    /// The age of the subscriptions to plain channels, and then that of the ones to shard channels.
     pub(crate) ages_us: [u64; 2],
     pub(crate) positions: Vec<StreamPosition>,
 }

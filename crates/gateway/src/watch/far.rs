@@ -28,7 +28,7 @@ pub(crate) struct Stream {
 pub(crate) struct FarStreams {
     /// The position of each stream's next message at the listener, in the order of the streams.
     positions: Vec<(Stream, MessagePosition)>,
-    /// Those positions when the subscribers were last told theirs, with the time of that and the bytes since.
+    /// The positions of the last notice to the subscribers. Its time, and the bytes of messages since then, follow.
     told: Vec<(Stream, MessagePosition)>,
     told_us: u64,
     untold_bytes: usize,
